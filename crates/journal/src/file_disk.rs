@@ -4,23 +4,17 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
-use std::time::Duration;
+use std::sync::Arc;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, IFlags};
 use rustix::io::Errno;
 
 use crate::error::{At, JournalError};
+use crate::removed_file::{free_slowly, hold};
 use crate::{Disk, DiskFile};
 
 /// Maximum number of parts in one `pwritev` (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1024;
-
-/// Bytes of a removed file that are freed in one step.
-const FREED_BYTES: u64 = 4 << 20;
-/// Pause between two steps, in which other files can be synced.
-const FREED_EVERY: Duration = Duration::from_millis(5);
 
 /// File whose lock protects the directory.
 const LOCK: &str = "lock";
@@ -136,41 +130,19 @@ fn write_in_place(file: &File) {
     }
 }
 
-/// Frees the space of a removed file on another thread.
-///
-/// For a large file, this takes the file system tens of milliseconds, and syncs of other files wait for each step. A new snapshot
-/// can replace dozens of files, so they take turns.
-fn free_slowly(file: File) {
-    static TURN: Mutex<()> = Mutex::new(());
-    if file.metadata().is_ok_and(|file| file.len() <= FREED_BYTES) {
-        return;
-    }
-    let thread = thread::Builder::new().name("quorate-free".to_owned());
-    // If no thread can be started, the file is closed here.
-    let _ = thread.spawn(move || {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut left = file.metadata().map_or(0, |file| file.len());
-        while left > 0 {
-            left = left.saturating_sub(FREED_BYTES);
-            if file.set_len(left).is_err() {
-                return;
-            }
-            thread::sleep(FREED_EVERY);
-        }
-    });
-}
-
 impl Disk for FileDisk {
     type File = File;
 
     fn create(&self, name: &str, bytes: u64) -> io::Result<File> {
         self.writable()?;
+        let path = self.dir.join(name);
         let file = OpenOptions::new()
             .read(true)
             .write(true)
             .create(true)
             .truncate(true)
-            .open(self.dir.join(name))?;
+            .open(&path)
+            .and_then(|file| hold(file, &path))?;
         if bytes > 0 {
             write_in_place(&file);
             match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
@@ -184,10 +156,12 @@ impl Disk for FileDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<File> {
+        let path = self.dir.join(name);
         OpenOptions::new()
             .read(true)
             .write(self.lock.is_some())
-            .open(self.dir.join(name))
+            .open(&path)
+            .and_then(|file| hold(file, &path))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {

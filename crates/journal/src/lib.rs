@@ -55,6 +55,7 @@ mod mem;
 mod peer_disks;
 mod records;
 mod recover;
+mod removed_file;
 mod repair;
 mod run_record;
 mod scan;
