@@ -84,7 +84,10 @@ pub fn encode<T: Serialize + VisitBatches>(value: &T) -> Encoded {
 ///
 /// Without any facts, the result is that of [`encode`].
 pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInfo) -> Encoded {
-    let head = postcard::to_extend(value, Vec::from([0u8; 4]))
+    // Enough for most heads, so that the vector need not grow.
+    let mut head = Vec::with_capacity(96);
+    head.extend([0; 4]);
+    let head = postcard::to_extend(value, head)
         .map(|mut head| {
             info.append_to(&mut head);
             let length = head.len() as u32 - 4;

@@ -54,6 +54,14 @@ pub trait StateMachine: Sized + Send + 'static {
         batches.next()
     }
 
+    /// Returns the approximate size of a snapshot of the present state, in bytes. It is called after every batch, so it must be quick.
+    ///
+    /// While most commands add to the state, a complete snapshot would save little space. With this size, a member notices that, and
+    /// goes on storing only the new commands. A start then applies them again. The default, `None`, means that the size is unknown.
+    fn snapshot_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Checks a client's command before it is proposed.
     ///
     /// `Some` rejects it: the client gets this reply at once, and the command never reaches the log. The decision must

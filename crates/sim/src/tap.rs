@@ -142,6 +142,10 @@ impl<S: StateMachine> StateMachine for TappedMachine<S> {
         self.machine.apply(at, command)
     }
 
+    fn snapshot_bytes(&self) -> Option<u64> {
+        self.machine.snapshot_bytes()
+    }
+
     fn reject(&self, command: &[u8]) -> Option<S::Reply> {
         self.machine.reject(command)
     }

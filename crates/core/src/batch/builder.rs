@@ -11,6 +11,8 @@ use super::{Batch, BatchKind, CommandId, Whole};
 pub struct BatchBuilder {
     body: BytesMut,
     ends: Vec<u32>,
+    /// Size of the last batch with several commands, in bytes. Zero after a single command.
+    last_bytes: usize,
 }
 
 impl BatchBuilder {
@@ -19,6 +21,8 @@ impl BatchBuilder {
     const SHARED: usize = 4096;
     /// Size up to which a command counts as small: at most an eighth of a shared allocation stays unused.
     const SMALL: usize = Self::SHARED / 8;
+    /// Largest allocation that is made for several batches.
+    const SHARED_MAX: usize = 512 << 10;
 
     /// Creates an empty builder.
     pub fn new() -> Self {
@@ -37,16 +41,33 @@ impl BatchBuilder {
     pub(crate) fn push_parts(&mut self, head: &[u8], rest: &[u8]) {
         let room = self.body.capacity() - self.body.len();
         let bytes = head.len() + rest.len();
-        if room < bytes && bytes <= Self::SMALL {
-            self.body.reserve(Self::SHARED);
+        if room < bytes {
+            self.grow(bytes);
         }
-        self.body.extend_from_slice(head);
+        if !head.is_empty() {
+            self.body.extend_from_slice(head);
+        }
         self.body.extend_from_slice(rest);
         assert!(
             self.body.len() <= Batch::BYTES_MAX,
             "a batch body is limited to 4 GiB"
         );
         self.ends.push(self.body.len() as u32);
+    }
+
+    /// Makes room for a command of `bytes`.
+    ///
+    /// The unfinished batch is copied, and its former place stays unused as long as the log holds the batches before it. With room
+    /// for eight batches like the last, this happens to few of them.
+    #[cold]
+    fn grow(&mut self, bytes: usize) {
+        let least = if bytes <= Self::SMALL {
+            Self::SHARED
+        } else {
+            bytes
+        };
+        let ahead = (8 * self.last_bytes).min(Self::SHARED_MAX);
+        self.body.reserve(least.max(ahead));
     }
 
     /// Returns the number of commands.
@@ -67,6 +88,9 @@ impl BatchBuilder {
     /// Returns the batch, or `None` if there is no command, and empties the builder.
     pub fn finish(&mut self, label: CommandId) -> Option<Batch> {
         let body = self.body.split().freeze();
+        if !self.is_empty() {
+            self.last_bytes = if self.len() > 1 { body.len() } else { 0 };
+        }
         let batch = match self.ends.len() {
             0 => return None,
             1 => Batch::one(label, body),
@@ -89,6 +113,21 @@ impl BatchBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn few_batches_of_a_busy_builder_begin_a_new_allocation() {
+        let mut builder = BatchBuilder::new();
+        let built = |number| {
+            (0..100).for_each(|_| builder.push(&[number; 130]));
+            let batch = builder.finish(CommandId::default()).expect("commands");
+            assert_eq!(batch.body(), [number; 13_000][..]);
+            batch.body()
+        };
+        let bodies: Vec<_> = (0..80).map(built).collect();
+        let pairs = bodies.windows(2);
+        let apart = pairs.filter(|pair| pair[0].as_ptr_range().end != pair[1].as_ptr());
+        assert!(apart.count() <= 10);
+    }
 
     #[test]
     fn small_batches_of_one_builder_share_an_allocation_and_large_ones_do_not() {

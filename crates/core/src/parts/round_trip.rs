@@ -20,6 +20,8 @@ struct Way {
     peer: NodeId,
     /// Latest samples, the newest first.
     recent: [Option<Duration>; 3],
+    /// Their median. Every deadline needs it.
+    median: Duration,
 }
 
 impl RoundTrips {
@@ -32,10 +34,14 @@ impl RoundTrips {
     /// Records a round-trip time.
     pub fn note(&mut self, peer: NodeId, trip: Duration) {
         match self.ways.iter_mut().find(|way| way.peer == peer) {
-            Some(way) => way.recent = [Some(trip), way.recent[0], way.recent[1]],
+            Some(way) => {
+                way.recent = [Some(trip), way.recent[0], way.recent[1]];
+                way.median = median(way.recent);
+            }
             None => self.ways.push(Way {
                 peer,
                 recent: [Some(trip), None, None],
+                median: trip,
             }),
         }
     }
@@ -49,12 +55,7 @@ impl RoundTrips {
     /// none.
     pub fn to(&self, peer: NodeId) -> Duration {
         let way = self.ways.iter().find(|way| way.peer == peer);
-        let mut recent = way.map_or([None; 3], |way| way.recent);
-        recent.sort_unstable();
-        let known = recent.iter().flatten().count();
-        // Unknown samples sort first.
-        let median = recent[3 - known..].get(known.saturating_sub(1) / 2);
-        median.copied().flatten().unwrap_or_default()
+        way.map_or(Duration::ZERO, |way| way.median)
     }
 
     /// Returns `least`, or one and a half times `trip` if that is longer, because an answer may take half as long again as
@@ -68,6 +69,15 @@ impl RoundTrips {
         let trip = self.to(peer);
         (trip > Self::LONGEST && trip > least).then_some(trip)
     }
+}
+
+/// Returns the lower median of the known samples.
+fn median(mut recent: [Option<Duration>; 3]) -> Duration {
+    recent.sort_unstable();
+    let known = recent.iter().flatten().count();
+    // Unknown samples sort first.
+    let median = recent[3 - known..].get(known.saturating_sub(1) / 2);
+    median.copied().flatten().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -23,7 +23,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             bytes += weight;
             self.apply_run(&run, out);
             self.writes.intake.on_applied(&run.batch);
-            self.snapshots.on_applied(run, weight);
+            let state_bytes = self.state.machine.snapshot_bytes();
+            self.snapshots.on_applied(run, weight, state_bytes);
         }
         if self.state.halted.is_some() {
             return false;

@@ -2,6 +2,8 @@
 //!
 //! Such a snapshot costs as much as the entries, however large the state is. Once the entries since the last complete snapshot
 //! weigh as much as that one, the next is complete again. So each entry is stored a limited number of times.
+//!
+//! If the size of the state is known, a complete snapshot also waits until it saves a third of the space.
 
 use alloc::vec::Vec;
 
@@ -53,7 +55,7 @@ impl RecentEntries {
     }
 
     /// Adds the entries that were applied last.
-    pub(super) fn push(&mut self, run: Committed, weight: u64) {
+    pub(super) fn push(&mut self, run: Committed, weight: u64, state_bytes: Option<u64>) {
         let Some(after) = self.after else { return };
         let last = self.runs.last().map_or(after, Committed::last);
         if run.first != last.next() {
@@ -63,7 +65,9 @@ impl RecentEntries {
         self.weight += weight;
         self.runs.push(run);
         let SnapshotSizes { complete, entries } = self.sizes;
-        if entries + self.weight > complete / 100 * self.percent {
+        let entries = entries + self.weight;
+        let saves_space = state_bytes.is_none_or(|state| state < (complete + entries) / 3 * 2);
+        if saves_space && entries > complete / 100 * self.percent {
             self.restart(None);
         }
     }
@@ -103,5 +107,42 @@ impl RecentEntries {
     /// Records the lengths of the snapshots from which the state was loaded.
     pub(super) const fn on_loaded(&mut self, sizes: SnapshotSizes) {
         self.sizes = sizes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{Batch, CommandId, Epoch};
+
+    /// Stores entries of 100 bytes behind a complete snapshot of 1,000. Returns the one that needs a complete snapshot again.
+    fn next_complete(state_bytes: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+        let mut recent = RecentEntries::default();
+        recent.enable(100, None);
+        recent.on_stored(Some(1000));
+        recent.restart(Some(Position::ZERO));
+        (1..1000).find(|at| {
+            let run = Committed {
+                first: Position(*at),
+                epoch: Epoch::default(),
+                batch: Batch::one(CommandId::default(), Bytes::new()),
+            };
+            recent.push(run, 100, state_bytes(*at));
+            let stored = recent.take(Position(*at));
+            recent.on_stored(None);
+            stored.is_empty()
+        })
+    }
+
+    #[test]
+    fn a_growing_state_is_not_copied_until_that_saves_space() {
+        assert_eq!(next_complete(|_| None), Some(11));
+        assert_eq!(next_complete(|_| Some(1000)), Some(11));
+        assert_eq!(next_complete(|_| Some(0)), Some(11));
+        assert_eq!(next_complete(|at| Some(1000 + 100 * at)), None);
+        // It stops growing at 6,000 bytes, and all snapshots pass 9,000.
+        assert_eq!(next_complete(|at| Some(1000 + 100 * at.min(50))), Some(81));
     }
 }

@@ -85,10 +85,10 @@ impl Snapshots {
         self.joins = !on_disk;
     }
 
-    /// Records applied entries and their weight in bytes.
-    pub(crate) fn on_applied(&mut self, run: Committed, bytes: u64) {
+    /// Records applied entries, their weight in bytes, and the size of the state after them if it is known.
+    pub(crate) fn on_applied(&mut self, run: Committed, bytes: u64, state_bytes: Option<u64>) {
         self.since += bytes;
-        self.recent.push(run, bytes);
+        self.recent.push(run, bytes, state_bytes);
     }
 
     /// Records that the state is now that of the newest snapshot.

@@ -163,6 +163,9 @@ impl Writes {
 
     /// Ends the batch being built and queues it.
     pub(crate) fn gather(&mut self, now: Instant) {
+        if self.tickets.is_empty() {
+            return;
+        }
         let tickets = self.tickets.drain(..).map(Some).collect();
         let mut gathering = core::mem::take(&mut self.gathering);
         let kind = self.kind;
