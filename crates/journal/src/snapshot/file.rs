@@ -174,11 +174,11 @@ impl<D: Disk> SnapshotFile<D> {
     }
 
     /// Reads and checks a chunk. Returns no bytes behind the last one.
-    fn chunk(&self, index: u64) -> Result<Vec<u8>, SnapshotError> {
+    fn chunk(&self, index: u64) -> Result<Bytes, SnapshotError> {
         let left = self.meta.bytes.saturating_sub(index * self.chunk);
         let length = left.min(self.chunk) as usize;
         if length == 0 {
-            return Ok(Vec::new());
+            return Ok(Bytes::new());
         }
         let place = (self.at(index), index as u32);
         read_chunk(&self.file, &self.name, self.seed, place, length)
@@ -221,11 +221,12 @@ pub(super) fn read_chunk(
     seed: u32,
     (offset, index): (u64, u32),
     length: usize,
-) -> Result<Vec<u8>, SnapshotError> {
+) -> Result<Bytes, SnapshotError> {
     let mut bytes = vec![0; CHUNK_HEADER + length];
     read(file, name, offset, &mut bytes)?;
-    let data = bytes.split_off(CHUNK_HEADER);
-    if bytes != chunk_header(seed, index, &data) {
+    let mut data = Bytes::from(bytes);
+    let head = data.split_to(CHUNK_HEADER);
+    if head[..] != chunk_header(seed, index, &data) {
         let why = format!("the checksum of chunk {index} is wrong");
         return Err(SnapshotError::corrupt(name, offset, why));
     }
@@ -297,7 +298,7 @@ impl<D: Disk> SnapshotChunks<D> {
             }
             return Ok(None);
         }
-        Ok(Some(data.into()))
+        Ok(Some(data))
     }
 }
 

@@ -44,7 +44,15 @@ impl Index {
     pub(super) fn chain<'a>(&'a self, newest: &'a Kept) -> impl Iterator<Item = &'a Kept> {
         let before = |kept: &&'a Kept| {
             let after = kept.after?;
-            self.kept.iter().find(|other| other.link() == after)
+            // A chain can have thousands of snapshots, so the search begins where the order says.
+            let at = self
+                .kept
+                .partition_point(|other| other.file.position > after.0);
+            let (newer, others) = self.kept.split_at(at);
+            others
+                .iter()
+                .chain(newer)
+                .find(|other| other.link() == after)
         };
         std::iter::successors(Some(newest), before)
     }
