@@ -82,12 +82,13 @@ proptest! {
         time = run(&mut store, &before, time);
         // Taken before, read out after: it must not see what came between.
         let mut snapshot = store.snapshot();
-        let digest = store.digest();
+        let (digest, bytes) = (store.digest(), store.snapshot_bytes());
         run(&mut store, &after, time);
         let chunks: Vec<_> = std::iter::from_fn(|| snapshot.next_chunk(bytes_max)).collect();
         prop_assert!(chunks.iter().all(|chunk| !chunk.is_empty()));
         // The boundaries of chunks have no meaning.
         let stream = chunks.concat();
+        prop_assert_eq!(bytes, Some(stream.len() as u64));
         let recut = stream.chunks(cut).map(Bytes::copy_from_slice).collect();
         let mut copy = restored(recut);
         prop_assert_eq!(copy.digest(), digest);

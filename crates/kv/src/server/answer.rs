@@ -80,6 +80,9 @@ impl Answer {
 
     /// Appends the encoded answer to `out`.
     pub(crate) fn encode(self, protocol: Protocol, out: &mut BytesMut) {
+        if matches!(self, Self::Simple("OK")) {
+            return out.extend_from_slice(b"+OK\r\n");
+        }
         if (&self, protocol) == (&Self::NilArray, Protocol::Resp2) {
             return out.extend_from_slice(b"*-1\r\n");
         }

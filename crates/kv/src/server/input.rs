@@ -58,9 +58,9 @@ impl Input {
     pub(super) fn take_round(&mut self) -> (Vec<Request>, Option<ProtocolError>) {
         let (mut requests, mut weight) = (Vec::new(), 0);
         while requests.len() < ROUND_REQUESTS_MAX && weight < ROUND_WEIGHT_MAX {
-            let next = self.scanner.next(&mut self.buffer);
-            match next.and_then(|frame| frame.map(|frame| self.request(frame)).transpose()) {
-                Ok(Some((request, bytes))) => {
+            match self.scanner.next(&mut self.buffer) {
+                Ok(Some(frame)) => {
+                    let (request, bytes) = self.request(frame);
                     self.asks_for_data |= !matches!(request, Request::Alone(_));
                     requests.push(request);
                     weight += bytes;
@@ -74,7 +74,7 @@ impl Input {
 
     /// Returns the request in a frame, and the largest size of it and its answer. A rejected connection's request is not
     /// parsed.
-    fn request(&self, frame: Frame) -> Result<(Request, usize), ProtocolError> {
+    fn request(&self, frame: Frame) -> (Request, usize) {
         let refused = match self.admitted {
             AdmissionResult::Served => None,
             AdmissionResult::Refused { retry_after } => {
@@ -85,9 +85,9 @@ impl Input {
             && asks_for_data(frame.name())
         {
             // As part of a transaction, it is not queued.
-            return Ok((Request::Unfit(failure(refused)), 0));
+            return (Request::Unfit(failure(refused)), 0);
         }
-        let arguments = frame.arguments()?;
+        let arguments = frame.arguments();
         let request = match (parse(&arguments, &self.sizes), refused) {
             // `QUORATE READ …` and the like.
             (Request::Write(_) | Request::Read(..), Some(refused)) => {
@@ -103,7 +103,7 @@ impl Input {
             }) => self.sizes.value_bytes_max.min(ANSWER_WEIGHT_MAX),
             _ => 0,
         };
-        Ok((request, weight + answer))
+        (request, weight + answer)
     }
 
     /// Frees the buffer, so that an idle client uses no memory for it.

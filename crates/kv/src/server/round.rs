@@ -1,8 +1,10 @@
 //! Execution of the requests of one round.
 
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
+use std::pin::pin;
+use std::task::Poll;
 
 use bytes::Bytes;
 use quorate_core::{
@@ -239,8 +241,13 @@ impl<M: Member> Connection<M> {
         &mut self,
         outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
     ) -> Result<Reply, RequestError> {
-        // The member answers in time unless it is blocked. Then the outcome is unknown.
-        let outcome = timeout_at(self.deadline, outcome).await;
+        let mut outcome = pin!(outcome);
+        let outcome = match poll_fn(|context| Poll::Ready(outcome.as_mut().poll(context))).await {
+            // Most commands of a round are applied together with the first, and need no timer.
+            Poll::Ready(outcome) => Ok(outcome),
+            // The member answers in time unless it is blocked. Then the outcome is unknown.
+            Poll::Pending => timeout_at(self.deadline, outcome).await,
+        };
         let applied = outcome.unwrap_or(Err(RequestError::Unknown))?;
         self.seen = self.seen.max(applied.position);
         Ok(applied.reply)

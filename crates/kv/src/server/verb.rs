@@ -238,7 +238,8 @@ pub(crate) fn find(name: &[u8]) -> Option<(&'static str, Verb, usize, usize)> {
     let lower = lower.get_mut(..name.len())?;
     lower.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    let found = VERBS.binary_search_by(|verb| verb.0.as_bytes().cmp(lower));
+    // Most names differ in the first byte, which is not worth a call of `memcmp`.
+    let found = VERBS.binary_search_by(|verb| verb.0.bytes().cmp(lower.iter().copied()));
     found.ok().map(|index| VERBS[index])
 }
 

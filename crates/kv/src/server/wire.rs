@@ -1,12 +1,10 @@
 //! Splits the received bytes into requests.
 //!
-//! [`Scanner`] finds the end of a request before `redis-protocol` parses it. So no byte is parsed twice while a request
-//! arrives, and what no client needs to send is rejected early: nested arrays, on which the parser would recurse, other
-//! frames than bulk strings, and lengths beyond the limits.
+//! [`Scanner`] checks a request while it arrives, and looks at no byte twice. It rejects early what no client needs to send: nested
+//! arrays, other frames than bulk strings, and lengths beyond the limits. The arguments then share the received bytes.
 
 use bytes::{Bytes, BytesMut};
-use redis_protocol::resp2::decode::decode_bytes;
-use redis_protocol::resp2::types::BytesFrame;
+use smallvec::SmallVec;
 
 /// Largest inline request in bytes, as in Redis.
 const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -36,8 +34,6 @@ pub(crate) enum ProtocolError {
     Quotes,
     #[error("Protocol error: invalid bulk length: request over the limit of {0} bytes")]
     TooLarge(usize),
-    #[error("Protocol error: {0}")]
-    Frame(String),
 }
 
 /// Complete request.
@@ -154,24 +150,17 @@ impl Frame {
     pub(crate) fn name(&self) -> &[u8] {
         match self {
             Self::Words(words) => &words[0],
-            Self::Array(array) => {
-                let lengths = array.iter().position(|byte| *byte == b'$');
-                let bulk = &array[lengths.map_or(0, |at| at + 1)..];
-                let (length, begin) = length_line(bulk, ProtocolError::Length)
-                    .ok()
-                    .flatten()
-                    .unwrap_or_default();
-                let length = usize::try_from(length).unwrap_or_default();
-                bulk.get(begin..begin + length).unwrap_or_default()
-            }
+            Self::Array(array) => bulk_strings(array).next().unwrap_or_default(),
         }
     }
 
     /// Returns the arguments, at least one. The first is the name.
-    pub(crate) fn arguments(self) -> Result<Vec<Bytes>, ProtocolError> {
+    pub(crate) fn arguments(self) -> SmallVec<[Bytes; 6]> {
         match self {
-            Self::Words(words) => Ok(words),
-            Self::Array(array) => arguments(&array),
+            Self::Words(words) => words.into(),
+            Self::Array(array) => bulk_strings(&array)
+                .map(|one| array.slice_ref(one))
+                .collect(),
         }
     }
 }
@@ -186,29 +175,33 @@ fn length_line(rest: &[u8], error: ProtocolError) -> Result<Option<(i64, usize)>
             Ok(None)
         };
     };
-    let number = head[..end]
-        .strip_suffix(b"\r")
-        .and_then(|digits| std::str::from_utf8(digits).ok())
-        .filter(|digits| !digits.starts_with('+'))
-        .and_then(|digits| digits.parse().ok());
-    match number {
+    match head[..end].strip_suffix(b"\r").and_then(number) {
         Some(number) => Ok(Some((number, end + 1))),
         None => Err(error),
     }
 }
 
-/// Parses the arguments of a complete request.
-fn arguments(request: &Bytes) -> Result<Vec<Bytes>, ProtocolError> {
-    let frame = decode_bytes(request).map_err(|error| ProtocolError::Frame(error.to_string()))?;
-    let Some((BytesFrame::Array(frames), _)) = frame else {
-        // An array of length -1 is null, which equals an empty one here.
-        return Ok(Vec::new());
-    };
-    let bulk = |frame| match frame {
-        BytesFrame::BulkString(bytes) => Ok(bytes),
-        _ => Err(ProtocolError::Length),
-    };
-    frames.into_iter().map(bulk).collect()
+/// Parses a decimal number without a plus sign.
+fn number(text: &[u8]) -> Option<i64> {
+    let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |rest| (-1, rest));
+    digits.first()?;
+    digits.iter().try_fold(0_i64, |number, digit| {
+        let digit = i64::from(char::from(*digit).to_digit(10)?);
+        number.checked_mul(10)?.checked_add(sign * digit)
+    })
+}
+
+/// Returns the strings of an array that the [`Scanner`] has checked.
+fn bulk_strings(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let first = array.iter().position(|byte| *byte == b'$');
+    let mut rest = &array[first.unwrap_or(array.len())..];
+    std::iter::from_fn(move || {
+        let bulk = rest.strip_prefix(b"$")?;
+        let (length, begin) = length_line(bulk, ProtocolError::Length).ok()??;
+        let (string, behind) = bulk[begin..].split_at(usize::try_from(length).ok()?);
+        rest = &behind[2..];
+        Some(string)
+    })
 }
 
 /// Removes and returns the first line, without its line break.
@@ -319,11 +312,21 @@ mod tests {
         let mut requests = Vec::new();
         while let Some(frame) = scanner.next(&mut buffer)? {
             let name = frame.name().to_vec();
-            let request = frame.arguments()?;
+            let request = frame.arguments().into_vec();
             assert_eq!(request[0], name);
             requests.push(request);
         }
         Ok(requests)
+    }
+
+    #[test]
+    fn lengths_are_decimal_numbers_of_64_bits() {
+        for value in [0, 7, 130, -1, i64::MAX, i64::MIN] {
+            assert_eq!(number(value.to_string().as_bytes()), Some(value));
+        }
+        for text in ["", "-", "+1", "--1", "1 ", "1a", "9223372036854775808"] {
+            assert_eq!(number(text.as_bytes()), None, "{text}");
+        }
     }
 
     #[test]
@@ -416,7 +419,7 @@ mod tests {
                 rest = later;
                 buffer.extend_from_slice(now);
                 while let Some(frame) = scanner.next(&mut buffer).unwrap() {
-                    let request = frame.arguments().unwrap();
+                    let request = frame.arguments();
                     seen.push(request.iter().map(|argument| argument.to_vec()).collect::<Vec<_>>());
                 }
                 if rest.is_empty() {
@@ -438,7 +441,7 @@ mod tests {
                 match scanner.next(&mut buffer) {
                     Ok(Some(frame)) => {
                         let name = frame.name().to_vec();
-                        prop_assert_eq!(&frame.arguments().unwrap()[0], &name);
+                        prop_assert_eq!(&frame.arguments()[0], &name);
                     }
                     Ok(None) => prop_assert!(buffer.first() != Some(&b'*') || buffer.len() < 140),
                     Err(_) => break,

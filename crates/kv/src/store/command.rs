@@ -193,7 +193,9 @@ impl<'a> Command<'a> {
 
     /// Returns the bytes to propose.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, Vec::new())
+        // A growing vector would copy the value again, and the log would keep its unused half.
+        postcard::serialize_with_flavor(self, postcard::ser_flavors::Size::default())
+            .and_then(|bytes| postcard::to_extend(self, Vec::with_capacity(bytes)))
             .expect("a command holds nothing that postcard refuses")
             .into()
     }

@@ -67,9 +67,20 @@ impl Entry {
         }
     }
 
-    /// Starts to read it into the processor's caches.
+    /// Returns the length of key and value.
+    pub(super) fn bytes(&self) -> usize {
+        self.key().len() + self.value().len()
+    }
+
+    /// Starts to read its head into the processor's caches.
     pub(super) fn read_ahead(&self) {
         read_ahead(&self.0.header);
+    }
+
+    /// Does the same with the key and a short value. Waits for the head, which has their length.
+    pub(super) fn read_content_ahead(&self) {
+        let content = &self.0.slice[..self.0.slice.len().min(SHORT_MAX)];
+        content.iter().rev().step_by(64).for_each(read_ahead);
     }
 
     /// Returns the value for an answer.

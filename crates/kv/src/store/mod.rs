@@ -177,6 +177,10 @@ impl StateMachine for KvStore {
         replay_sets(&mut self.table, &mut self.time, batches)
     }
 
+    fn snapshot_bytes(&self) -> Option<u64> {
+        Some(snapshot::bytes(&self.table))
+    }
+
     fn reject(&self, command: &[u8]) -> Option<Reply> {
         let known = Command::decode(command).is_some() || Transaction::decode(command).is_some();
         (!known).then_some(Reply::Refused(CommandError::NotACommand))

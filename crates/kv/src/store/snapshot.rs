@@ -17,13 +17,16 @@ use quorate_core::{MalformedSnapshot, SnapshotSource, StateMachine, Timestamp};
 
 use super::filling::Filling;
 use super::table::{HashedEntry, Table};
-use super::trie::{Consumer, Trie};
+use super::trie::Trie;
+use super::trie::consumer::Consumer;
 use super::{Command, KvStore, Version};
 
 const MAGIC: &[u8; 4] = b"QKV1";
 const MAGIC_OF_2: &[u8; 4] = b"QKV2";
 const HEADER_BYTES: usize = 8 + 8 + 8;
 const ENTRY_HEADER_BYTES: usize = 4 + 4 + 8;
+/// Largest size that is allocated for a chunk in advance, in bytes.
+const RESERVED_MAX: usize = 1 << 20;
 /// Number of entries from which on two threads restore a table.
 const MANY: u64 = 10_000;
 
@@ -66,6 +69,11 @@ impl fmt::Debug for KvSnapshot {
     }
 }
 
+/// Returns the length of the stream for a table, without the version of its commands.
+pub(super) fn bytes(table: &Table) -> u64 {
+    (MAGIC.len() + HEADER_BYTES + table.len() * ENTRY_HEADER_BYTES + table.bytes()) as u64
+}
+
 /// Appends entries until the chunk is full. Returns the next item of the stream.
 fn fill(mut entries: Consumer, bytes_max: usize, chunk: &mut BytesMut) -> Next {
     while let Some((name, entry)) = entries.peek() {
@@ -88,7 +96,11 @@ impl SnapshotSource for KvSnapshot {
         let mut chunk = BytesMut::new();
         let entries = match std::mem::replace(&mut self.next, Next::End) {
             Next::End => return None,
-            Next::Entries(entries) => entries,
+            Next::Entries(entries) => {
+                // A state that has filled one chunk is likely to fill the next.
+                chunk.reserve(bytes_max.min(RESERVED_MAX));
+                entries
+            }
             Next::Header {
                 version,
                 time,

@@ -36,12 +36,13 @@ const SLOT_BITS: u32 = 48;
 /// until it is [removed](Self::remove).
 ///
 /// Invariants: `expiries` holds every entry with an expiry, and nothing else. `digest` is the wrapping sum of the
-/// digests of all entries.
+/// digests of all entries, and `bytes` the sum of their lengths.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     entries: Trie,
     expiries: BTreeSet<(Timestamp, Key)>,
     digest: u64,
+    bytes: usize,
     appended: Option<Box<Appended>>,
 }
 
@@ -84,12 +85,17 @@ impl Table {
     pub(crate) const LONG_VALUE: usize = 64 << 10;
 
     /// Number of entries from which on a table does not fit into the processor's caches.
-    const MANY: usize = 100_000;
+    const MANY: usize = 4096;
     /// Number of entries whose places are read at once.
     const PREFETCHED: usize = 16;
 
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns the length of all keys and values.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Returns the entries. A clone takes constant time and does not change any more.
@@ -109,6 +115,7 @@ impl Table {
             entries: self.entries.clone(),
             expiries: BTreeSet::new(),
             digest: self.digest,
+            bytes: self.bytes,
             appended: None,
         }
     }
@@ -137,6 +144,7 @@ impl Table {
             entry,
         } = new;
         self.digest = self.digest.wrapping_add(digest);
+        self.bytes += entry.bytes();
         let expiry = entry.expiry();
         let expiring = (expiry != NEVER).then(|| entry.clone());
         let former = self.entries.insert(hash, entry);
@@ -147,6 +155,7 @@ impl Table {
             return;
         };
         self.digest = self.digest.wrapping_sub(former.digest_with(hash));
+        self.bytes -= former.bytes();
         self.move_expiry((hash, former.key()), former.expiry(), expiry);
     }
 
@@ -191,6 +200,7 @@ impl Table {
             (former, entry.digest())
         });
         if let Some((former, digest)) = changed {
+            self.bytes += more.len();
             self.digest = self.digest.wrapping_sub(former).wrapping_add(digest);
         }
     }
@@ -214,6 +224,7 @@ impl Table {
         let hash = xxh3_64(key);
         let entry = self.entries.remove(hash, key)?;
         self.digest = self.digest.wrapping_sub(entry.digest_with(hash));
+        self.bytes -= entry.bytes();
         self.move_expiry((hash, key), entry.expiry(), NEVER);
         Some(entry)
     }
@@ -252,5 +263,20 @@ impl Table {
         if to != NEVER {
             self.expiries.insert((to, key));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn appended_bytes_count_until_the_key_is_removed() {
+        let mut table = Table::default();
+        table.insert(b"key", &vec![7; Table::LONG_VALUE], NEVER);
+        table.append(b"key", b"more");
+        assert_eq!(table.bytes(), Table::LONG_VALUE + 7);
+        table.remove(b"key");
+        assert_eq!(table.bytes(), 0);
     }
 }

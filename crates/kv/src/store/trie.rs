@@ -6,6 +6,7 @@
 //! single slot, another branch. A full leaf is divided in halves. Hashes are as good as random, so the tree is flat: with a hundred
 //! million keys, a search reads three branches and a leaf.
 
+pub(super) mod consumer;
 mod prefetch;
 
 #[cfg(feature = "server")]
@@ -84,23 +85,28 @@ impl Branch {
         }
     }
 
-    /// Returns the child that covers a slot.
-    fn child(&self, slot: usize) -> &Node {
+    /// Returns the index of the child that covers a slot.
+    fn index(&self, slot: usize) -> usize {
+        // Upper branches are full.
+        if self.children.len() == SLOTS {
+            return slot;
+        }
         let upto = self.begins[slot / 64] & (u64::MAX >> (63 - slot % 64));
         let before = self.begins[..slot / 64].iter();
         let before: u32 = before.map(|word| word.count_ones()).sum();
-        &self.children[(before + upto.count_ones()) as usize - 1]
+        (before + upto.count_ones()) as usize - 1
+    }
+
+    /// Returns the child that covers a slot.
+    fn child(&self, slot: usize) -> &Node {
+        &self.children[self.index(slot)]
     }
 
     /// Finds the child that covers a slot.
     fn place(&self, slot: usize) -> Place {
         let (word, bit) = (slot / 64, slot % 64);
         let upto = self.begins[word] & (u64::MAX >> (63 - bit));
-        let before: u32 = self.begins[..word]
-            .iter()
-            .map(|word| word.count_ones())
-            .sum();
-        let index = (before + upto.count_ones()) as usize - 1;
+        let index = self.index(slot);
         let from = if upto == 0 {
             let last = self.begins[..word].iter().rposition(|word| *word != 0);
             let last = last.expect("the first slot begins a child");
@@ -129,9 +135,9 @@ impl Branch {
         }
     }
 
-    /// Returns `true` if the leaf at `place` has no room for a key that it does not hold yet.
-    fn is_full(&self, place: Place, (hash, key): (u64, &[u8])) -> bool {
-        match &self.children[place.index] {
+    /// Returns `true` if the leaf at `index` has no room for a key that it does not hold yet.
+    fn is_full(&self, index: usize, (hash, key): (u64, &[u8])) -> bool {
+        match &self.children[index] {
             Node::Leaf(leaf) => leaf.items.len() >= LEAF_MAX && leaf.find(hash, key).is_err(),
             Node::Branch(_) => false,
         }
@@ -232,8 +238,7 @@ impl Trie {
     pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<&Entry> {
         let (mut branch, mut depth) = (&self.root, 0);
         loop {
-            let place = branch.place(slot(hash, depth));
-            match &branch.children[place.index] {
+            match branch.child(slot(hash, depth)) {
                 Node::Branch(inner) => (branch, depth) = (inner, depth + 1),
                 Node::Leaf(leaf) => {
                     let at = leaf.find(hash, key).ok()?;
@@ -248,12 +253,13 @@ impl Trie {
         let (mut branch, mut depth) = (&mut self.root, 0);
         loop {
             let inner = Arc::make_mut(branch);
-            let mut place = inner.place(slot(hash, depth));
-            while depth < DEPTH_MAX && inner.is_full(place, (hash, entry.key())) {
-                inner.divide(place, depth);
-                place = inner.place(slot(hash, depth));
+            let slot = slot(hash, depth);
+            let mut index = inner.index(slot);
+            while depth < DEPTH_MAX && inner.is_full(index, (hash, entry.key())) {
+                inner.divide(inner.place(slot), depth);
+                index = inner.index(slot);
             }
-            match &mut inner.children[place.index] {
+            match &mut inner.children[index] {
                 Node::Branch(next) => (branch, depth) = (next, depth + 1),
                 Node::Leaf(leaf) => {
                     let former = Arc::make_mut(leaf).insert(hash, entry);
@@ -442,46 +448,6 @@ impl<'a> Iterator for Iter<'a> {
                 None => drop(self.above.pop()),
             }
         }
-    }
-}
-
-/// Reader of a map that frees what it has read, if nobody else uses it.
-pub(crate) struct Consumer {
-    above: Vec<std::vec::IntoIter<Node>>,
-    /// Present leaf, and the index of the next entry in it.
-    leaf: Arc<Leaf>,
-    at: usize,
-}
-
-impl Consumer {
-    pub(crate) fn new(trie: Trie) -> Self {
-        let root = Arc::unwrap_or_clone(trie.root);
-        Self {
-            above: vec![root.children.into_iter()],
-            leaf: Arc::default(),
-            at: 0,
-        }
-    }
-
-    /// Returns the next key and its entry.
-    pub(crate) fn peek(&mut self) -> Option<(&[u8], &Entry)> {
-        while self.at == self.leaf.items.len() {
-            match self.above.last_mut()?.next() {
-                Some(Node::Leaf(leaf)) => (self.leaf, self.at) = (leaf, 0),
-                Some(Node::Branch(inner)) => {
-                    let inner = Arc::unwrap_or_clone(inner);
-                    self.above.push(inner.children.into_iter());
-                }
-                None => drop(self.above.pop()),
-            }
-        }
-        let item = &self.leaf.items[self.at];
-        Some((item.key(), item))
-    }
-
-    /// Goes on behind the entry that [`peek`](Self::peek) has returned.
-    pub(crate) const fn advance(&mut self) {
-        self.at += 1;
     }
 }
 

@@ -1,8 +1,10 @@
 //! Reading of many entries at once.
 
 use smallvec::SmallVec;
+use triomphe::Arc;
 
-use super::{Branch, Leaf, Node, Trie, slot};
+use super::{Branch, Leaf, Node, SLOTS, Trie, slot};
+use crate::store::entry::Entry;
 use crate::store::read_ahead::read_ahead;
 
 impl Trie {
@@ -12,7 +14,7 @@ impl Trie {
     pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         let mut ways: SmallVec<[(u64, &Branch); 16]> =
             hashes.map(|hash| (hash, &*self.root)).collect();
-        let mut leaves = SmallVec::<[(u64, &Leaf); 16]>::new();
+        let mut leaves = SmallVec::<[(u64, &Arc<Leaf>); 16]>::new();
         let mut depth = 0;
         while !ways.is_empty() {
             for (hash, branch) in &ways {
@@ -20,7 +22,8 @@ impl Trie {
             }
             ways.retain(|(hash, branch)| match branch.child(slot(*hash, depth)) {
                 Node::Branch(inner) => {
-                    read_ahead::<Branch>(inner);
+                    read_ahead(&inner.begins[SLOTS / 64 - 1]);
+                    read_ahead(&inner.children);
                     *branch = inner;
                     true
                 }
@@ -38,10 +41,20 @@ impl Trie {
             leaf.hashes.iter().skip(6).step_by(8).for_each(read_ahead);
             leaf.items.iter().skip(6).step_by(8).for_each(read_ahead);
         }
+        let mut entries = SmallVec::<[_; 16]>::new();
         for (hash, leaf) in leaves {
+            if !leaf.is_unique() {
+                // A snapshot shares the leaf, so a write copies it and counts a reference in each entry.
+                leaf.items.iter().for_each(Entry::read_ahead);
+            }
             if let Ok(at) = leaf.hashes.binary_search(&hash) {
                 leaf.items[at].read_ahead();
+                entries.push(&leaf.items[at]);
             }
+        }
+        // A write takes the former value out of the digest.
+        for entry in entries {
+            entry.read_content_ahead();
         }
     }
 }

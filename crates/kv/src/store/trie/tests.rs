@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{Rng, Timestamp};
 
+use super::consumer::Consumer;
 use super::*;
 
 type Model = BTreeMap<(u64, [u8; 1]), u64>;
