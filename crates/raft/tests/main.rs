@@ -5,7 +5,6 @@
     reason = "a test that cannot go on has failed; modules share their parts"
 )]
 
-mod holding;
 mod hostile;
 mod limits;
 mod restore;

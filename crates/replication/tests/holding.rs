@@ -1,31 +1,31 @@
 //! Information about stored commands: any member may learn which ones are committed; the others are shown only to members
 //! that name what they look for.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use quorate_core::{
     BatchBuilder, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
     Position, ReplicatedLog, SnapshotMeta, Ticket,
 };
+use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_raft::{Raft, RaftConfig};
 
-struct Alone {
-    log: Raft,
-    out: Outbox<Raft>,
+struct Alone<L: ReplicatedLog> {
+    log: L,
+    out: Outbox<L>,
     now: Instant,
     written: Mark,
 }
 
-impl Alone {
+impl<L: ReplicatedLog> Alone<L> {
     /// Returns a leader that is the only member.
-    fn new() -> Self {
+    fn new(config: L::Config) -> Self {
         let memory = PersistedState {
             records: &mut [].into_iter(),
             durable: Mark::ZERO,
             snapshot: None,
             configuration: None,
         };
-        let mut config = RaftConfig::new(NodeId(1), &[NodeId(1)]);
-        config.gather = false;
-        let log = Raft::restore(config, Instant::ZERO, memory).unwrap();
+        let log = L::restore(config, Instant::ZERO, memory).unwrap();
         let mut alone = Self {
             now: log.deadline().unwrap(),
             log,
@@ -38,7 +38,7 @@ impl Alone {
         alone
     }
 
-    fn step(&mut self, input: Input<<Raft as ReplicatedLog>::Message>) {
+    fn step(&mut self, input: Input<L::Message>) {
         self.log.step(self.now, input, &mut self.out);
         for output in self.out.drain() {
             if let Output::Persist { mark, .. } = output {
@@ -66,9 +66,7 @@ impl Alone {
     }
 }
 
-#[test]
-fn what_is_chosen_is_told_from_what_is_only_held() {
-    let mut alone = Alone::new();
+fn what_is_chosen_is_told_from_what_is_only_held(mut alone: Alone<impl ReplicatedLog>) {
     let chosen = alone.propose();
     alone.sync();
     let open = alone.propose();
@@ -92,9 +90,7 @@ fn what_is_chosen_is_told_from_what_is_only_held() {
     );
 }
 
-#[test]
-fn a_run_is_cut_to_what_is_asked_for_and_never_to_nothing() {
-    let mut alone = Alone::new();
+fn a_run_is_cut_to_what_is_asked_for_and_never_to_nothing(mut alone: Alone<impl ReplicatedLog>) {
     let first = alone.propose();
     alone.sync();
     let length = |bytes| alone.log.chosen(first, bytes).unwrap().batch.len();
@@ -103,9 +99,7 @@ fn a_run_is_cut_to_what_is_asked_for_and_never_to_nothing() {
     assert_eq!(held.len(), 3);
 }
 
-#[test]
-fn what_is_forgotten_is_neither_chosen_nor_held() {
-    let mut alone = Alone::new();
+fn what_is_forgotten_is_neither_chosen_nor_held(mut alone: Alone<impl ReplicatedLog>) {
     let (first, second) = (alone.propose(), alone.propose());
     alone.sync();
     let epoch = alone.log.status().epoch;
@@ -126,3 +120,29 @@ fn what_is_forgotten_is_neither_chosen_nor_held() {
     }
     assert!(alone.log.chosen(second, 1).is_some() && alone.log.held(second, 1).is_some());
 }
+
+macro_rules! holding {
+    ($($test:ident),*) => {$(
+        mod $test {
+            use super::*;
+
+            #[test]
+            fn raft() {
+                let config = RaftConfig::new(NodeId(1), &[NodeId(1)]);
+                $test(Alone::<Raft>::new(RaftConfig { gather: false, ..config }));
+            }
+
+            #[test]
+            fn paxos() {
+                let config = PaxosConfig::new(NodeId(1), &[NodeId(1)]);
+                $test(Alone::<Paxos>::new(PaxosConfig { gather: false, ..config }));
+            }
+        }
+    )*};
+}
+
+holding!(
+    what_is_chosen_is_told_from_what_is_only_held,
+    a_run_is_cut_to_what_is_asked_for_and_never_to_nothing,
+    what_is_forgotten_is_neither_chosen_nor_held
+);
