@@ -34,6 +34,9 @@ impl fmt::Display for Moment {
     }
 }
 
+/// Added to the sequence number of all events but those that come [first](Agenda::put_first).
+const USUAL: u64 = 1 << 63;
+
 /// Queue of events, ordered by time and then by insertion.
 #[derive(Debug)]
 pub(crate) struct Agenda<E> {
@@ -54,12 +57,18 @@ impl<E> Agenda<E> {
 
     pub(crate) fn put(&mut self, at: Moment, happening: E) {
         let key = self.happenings.insert(happening);
-        self.line_up(at, key);
+        self.line_up(at, USUAL, key);
     }
 
-    fn line_up(&mut self, at: Moment, key: usize) {
+    /// Adds an event before the usual ones of its time.
+    pub(crate) fn put_first(&mut self, at: Moment, happening: E) {
+        let key = self.happenings.insert(happening);
+        self.line_up(at, 0, key);
+    }
+
+    fn line_up(&mut self, at: Moment, rank: u64, key: usize) {
         self.sequence += 1;
-        self.order.push(Reverse((at, self.sequence, key)));
+        self.order.push(Reverse((at, rank + self.sequence, key)));
     }
 
     /// Moves events for which `chosen` is true and that are due after `latest` to `latest`, in their order.
@@ -73,7 +82,7 @@ impl<E> Agenda<E> {
         });
         late.sort_unstable();
         for (_, _, key) in late {
-            self.line_up(latest, key);
+            self.line_up(latest, USUAL, key);
         }
     }
 
@@ -93,8 +102,10 @@ mod tests {
         for (at, what) in [(5, 'd'), (1, 'a'), (3, 'b'), (3, 'c')] {
             agenda.put(Moment(at), what);
         }
+        agenda.put_first(Moment(3), 'x');
+        agenda.put_first(Moment(3), 'y');
         let order: String = std::iter::from_fn(|| agenda.next().map(|(_, what)| what)).collect();
-        assert_eq!(order, "abcd");
+        assert_eq!(order, "axybcd");
     }
 
     #[test]

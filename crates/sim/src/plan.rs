@@ -10,6 +10,7 @@ mod draw;
 mod extra;
 mod leases;
 mod orders;
+mod renames;
 mod returns;
 mod sessions;
 mod shortage;

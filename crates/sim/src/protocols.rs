@@ -59,8 +59,9 @@ pub const PRIMARY_BACKUP_LINKED: PrimaryBackup =
 
 /// All protocols.
 ///
-/// This also compiles them here, once, and not again in each program that runs them.
-pub static ALL: [&dyn AnyProtocol; 16] = [
+/// The simulator is compiled for each of them in the program that uses this or [`named`]. A program that needs only one is built
+/// much faster with the constant of that one.
+pub const ALL: [&dyn AnyProtocol; 16] = [
     &RaftProtocol,
     &RAFT_PUSH,
     &RAFT_PULL,
@@ -80,6 +81,8 @@ pub static ALL: [&dyn AnyProtocol; 16] = [
 ];
 
 /// Returns the protocol with this name.
+// Otherwise this crate would compile all protocols, for all its users.
+#[inline]
 pub fn named(name: &str) -> Option<&'static dyn AnyProtocol> {
     ALL.into_iter().find(|protocol| protocol.name() == name)
 }

@@ -265,7 +265,12 @@ impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
             && self.hosts[host].paused > self.now
         {
             let until = self.hosts[host].paused;
-            self.agenda.put(until, happening);
+            // A process that continues may serve a client before it notices timers and messages. That is hardest on leases.
+            if matches!(happening, Happening::Request { request } if self.is_lease_read(request)) {
+                self.agenda.put_first(until, happening);
+            } else {
+                self.agenda.put(until, happening);
+            }
             return Ok(());
         }
         match happening {

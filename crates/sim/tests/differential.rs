@@ -6,17 +6,16 @@ use quorate_core::{
     forward_log,
 };
 use quorate_sim::differential::Trial;
-use quorate_sim::protocols::{self, RaftProtocol};
+use quorate_sim::protocols::{PRIMARY_BACKUP, PaxosProtocol, RaftProtocol};
 use quorate_sim::{Claim, Cluster, Member, Options, Protocol, Remembered, Rules};
 
 #[test]
 fn every_log_ends_in_the_state_that_the_oracle_knows() {
     for seed in 0..12 {
         let mut trial = Trial::new(seed, &Options::default());
-        for name in ["raft", "paxos", "primary-backup"] {
-            let protocol = protocols::named(name).expect("a protocol");
-            protocol.try_script(&mut trial);
-        }
+        trial.run(&RaftProtocol);
+        trial.run(&PaxosProtocol);
+        trial.run(&PRIMARY_BACKUP);
         if let Err(why) = trial.verdict() {
             panic!("seed {seed}: {why}");
         }

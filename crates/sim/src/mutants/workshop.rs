@@ -51,6 +51,27 @@ const COPIED: [&str; 5] = ["Cargo.toml", "Cargo.lock", "crates", "benches", "xta
 /// Names to skip in all directories.
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
+/// Program that runs the first seeds of the protocol `PROTOCOL` until one fails, and reports it as the simulator does.
+///
+/// The simulator itself contains all protocols, so it takes several times as long to build.
+const SEARCH: &str = r#"
+use quorate_sim::protocols::{AnyProtocol, PROTOCOL};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() {
+    std::panic::set_hook(Box::new(|_| {}));
+    let seeds = std::env::args().nth(1).and_then(|seeds| seeds.parse().ok());
+    for seed in 0..seeds.expect("a number of seeds") {
+        let report = PROTOCOL.run(&PROTOCOL.draw(seed, &Default::default()), false);
+        if let Some(violation) = report.violation {
+            return println!("FAILED seed {seed} after {} s: {violation}", report.simulated.as_secs());
+        }
+    }
+}
+"#;
+
 impl Workshop {
     /// Updates the copy. Equal files are not touched, so cargo does not build them again.
     pub fn set_up(&self) -> io::Result<()> {
@@ -71,8 +92,8 @@ impl Workshop {
     /// # Errors
     /// If the code does not build, or the program cannot be copied.
     pub fn keep_original(&self) -> io::Result<()> {
-        self.build()?.map_err(io::Error::other)?;
-        fs::copy(self.simulator(), self.original()).map(drop)
+        self.build("sim")?.map_err(io::Error::other)?;
+        fs::copy(self.example("sim"), self.original()).map(drop)
     }
 
     /// Applies the patch, runs seeds until one fails, and reverts the patch.
@@ -118,17 +139,29 @@ impl Workshop {
     }
 
     fn build_and_run(&self, mutant: &Mutant) -> io::Result<Fate> {
-        if let Err(why) = self.build()? {
+        let protocol = match &*mutant.log {
+            "raft" => "RaftProtocol".to_owned(),
+            "paxos" => "PaxosProtocol".to_owned(),
+            other => other.to_uppercase().replace('-', "_"),
+        };
+        let name = format!("search-{}", mutant.log);
+        let source = self.scratch.join(format!("crates/sim/examples/{name}.rs"));
+        fs::write(source, SEARCH.replace("PROTOCOL", &protocol))?;
+        if let Err(why) = self.build(&name)? {
             return Ok(Fate::DoesNotBuild(why));
         }
-        simulate(&self.simulator(), mutant, 0, self.seeds)
+        simulate(Command::new(self.example(&name)).arg(self.seeds.to_string()))
     }
 
     fn unless_it_fails_anyway(&self, mutant: &Mutant, fate: Fate) -> io::Result<Fate> {
         let Fate::Killed { seed, .. } = fate else {
             return Ok(fate);
         };
-        let original = simulate(&self.original(), mutant, seed, 1)?;
+        let original = simulate(
+            Command::new(self.original())
+                .args(["--log", &mutant.log, "--seeds", "1"])
+                .args(["--from", &seed.to_string()]),
+        )?;
         Ok(if original == Fate::Survived {
             fate
         } else {
@@ -140,20 +173,20 @@ impl Workshop {
         self.scratch.join("target")
     }
 
-    fn simulator(&self) -> PathBuf {
-        self.target().join("release/examples/sim")
+    fn example(&self, name: &str) -> PathBuf {
+        self.target().join("release/examples").join(name)
     }
 
     fn original(&self) -> PathBuf {
         self.target().join("original")
     }
 
-    /// Builds the simulator in the scratch directory. Returns the first error line if that fails.
-    fn build(&self) -> io::Result<Result<(), String>> {
+    /// Builds an example of this crate in the scratch directory. Returns the first error line if that fails.
+    fn build(&self, example: &str) -> io::Result<Result<(), String>> {
         let built = Command::new("cargo")
             .current_dir(&self.scratch)
             .args(["build", "--release", "--quiet"])
-            .args(["-p", "quorate-sim", "--example", "sim"])
+            .args(["-p", "quorate-sim", "--example", example])
             .env("CARGO_TARGET_DIR", self.target())
             // With small compilation units, a patch takes seconds to build instead of minutes. Seeds take half as long
             // again, which costs less in total.
@@ -176,11 +209,8 @@ impl Workshop {
 }
 
 /// Runs seeds until one fails.
-fn simulate(simulator: &Path, mutant: &Mutant, from: u64, seeds: u64) -> io::Result<Fate> {
-    let run = Command::new(simulator)
-        .args(["--log", &mutant.log, "--jobs", "1", "--failures", "1"])
-        .args(["--from", &from.to_string(), "--seeds", &seeds.to_string()])
-        .output()?;
+fn simulate(simulator: &mut Command) -> io::Result<Fate> {
+    let run = simulator.output()?;
     Ok(fate(&String::from_utf8_lossy(&run.stdout)))
 }
 

@@ -9,7 +9,7 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, disks, distance, leases, orders, returns, shortage, traps,
+    damage, disks, distance, leases, orders, renames, returns, shortage, traps,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -84,6 +84,7 @@ impl ExtendedPlan {
         leases::draw(&mut Rng::new(seed ^ 0x6c65_6173_6573), &mut plan);
         let mut dice = Rng::new(seed ^ 0x7472_6170_7300);
         traps::draw(&mut dice, &mut plan, options.transfers);
+        renames::draw(&mut Rng::new(seed ^ 0x7265_6e61_6d65), &mut plan);
         clocks::draw(&mut Rng::new(seed ^ 0x636c_6f63_6b73), &mut plan);
         // In pull mode, links have timeouts of their own that do not fit long round trips.
         if !options.directed {

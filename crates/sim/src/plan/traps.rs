@@ -27,6 +27,9 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
     (plan.clients.count, plan.clients.think) = (6, Duration::from_millis(20));
     let lasts = Duration::from_nanos(plan.heals.0);
     let slow = dice.below(plan.voters() as u64) as usize;
+    // A lease by the timeout of this member would outlast the votes that the others withhold.
+    let long = plan.cluster().last_with_long_timeout();
+    let slow = long.map_or(slow, |id| id.get() as usize - 1);
     for member in 0..plan.members {
         let ppm = if member == slow { SLOW } else { FAST };
         put(plan, Duration::ZERO, lasts, Fault::Drift { member, ppm });
@@ -36,7 +39,11 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
     while at + timeout * 6 < lasts {
         let order = transfer(dice, slow);
         put(plan, at, Duration::ZERO, order);
-        late_word(dice, plan, at + timeout, slow);
+        if long.is_some() || dice.one_in(2) {
+            late_answers(dice, plan, at + timeout, slow);
+        } else {
+            late_word(dice, plan, at + timeout, slow);
+        }
         at += timeout * 6;
     }
     plan.faults.sort_by_key(|planned| planned.at);
@@ -57,6 +64,19 @@ fn late_word(dice: &mut Rng, plan: &mut Plan, at: Duration, slow: usize) {
     put(plan, at + MOMENT, Duration::ZERO, order);
     put(plan, at + cut, timeout * 2, Fault::Leader(Blow::CutOff));
     crowd(dice, plan, at + given_up, timeout);
+}
+
+/// Delays the answers to the last heartbeats of a leader that is then disconnected. They must not lengthen its lease.
+fn late_answers(dice: &mut Rng, plan: &mut Plan, at: Duration, slow: usize) {
+    let timeout = plan.limits.election_timeout;
+    let delayed = plan.limits.heartbeat_interval * 5 / 4;
+    let by = dice.duration(timeout / 2, timeout);
+    for from in (0..plan.members).filter(|from| *from != slow) {
+        put(plan, at, delayed, Fault::SlowLink { from, to: slow, by });
+    }
+    put(plan, at + delayed, timeout * 3, Fault::Leader(Blow::CutOff));
+    crowd(dice, plan, at + delayed + timeout, timeout / 2);
+    crowd(dice, plan, at + delayed + timeout * 3 / 2, timeout);
 }
 
 fn transfer(dice: &mut Rng, to: usize) -> Fault {

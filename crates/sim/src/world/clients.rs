@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{RequestError, SessionCall, SessionError, SessionId, Ticket};
+use quorate_core::{ReadLevel, RequestError, SessionCall, SessionError, SessionId, Ticket};
 
 use super::phases::Phase;
 use super::{Happening, World};
@@ -69,6 +69,10 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             Ask::Call(call, command) => process.replica.call(clock, ticket, call, command, out),
             Ask::Read => process.replica.read(clock, ticket, reads, out),
         })
+    }
+
+    pub(super) fn is_lease_read(&self, request: usize) -> bool {
+        self.crowd.workload.level(self.crowd.input(request)) == ReadLevel::Lease
     }
 
     /// Lets a client repeat its request before the first answer.
