@@ -6,7 +6,8 @@
 //! cargo run --release -p quorate-benches --example keys -- target/release/quorate-kv [other servers …] [keys …]
 //! ```
 //! Other servers with the Redis protocol can be measured beside it, if their names contain `redis` or `valkey`. They take turns.
-//! Figures are medians of five rounds, or of fewer with more than two million keys.
+//! So do the numbers of keys, because the speed of a host drifts. Figures are medians of five rounds; the other servers get fewer with
+//! more than two million keys.
 
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -28,11 +29,15 @@ const LOADERS: u64 = 8;
 const BATCH: u64 = 128;
 /// Pause between two writes whose latency is measured.
 const PROBE_EVERY: Duration = Duration::from_millis(2);
-/// Most rounds, and the number of keys that all rounds together load.
+/// Number of rounds, and of the keys that all rounds together load into another server.
 const ROUNDS: u64 = 5;
 const ROUNDS_KEYS: u64 = 10_000_000;
-/// Pause between two servers.
+/// Time that a new server gets for its files.
 const REST: Duration = Duration::from_secs(1);
+/// A disk is quiet if no sync was slow for some time. After the longest wait, the next server is measured anyway.
+const SLOW_SYNC: Duration = Duration::from_millis(30);
+const QUIET: Duration = Duration::from_secs(3);
+const QUIET_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// Server process. It is killed when this is dropped.
 struct Server(Child);
@@ -60,19 +65,39 @@ fn main() -> Result<(), Box<dyn Error>> {
         "| server | keys | keys a second | write p50, ms | write p99, ms | longest write, ms | memory a key, B | restart, s | new member, s | first start, s | its files, MiB |"
     );
     println!("|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|");
+    let mut rows = Vec::new();
     for count in counts {
-        let mut rounds = vec![Vec::new(); servers.len()];
-        for _ in 0..(ROUNDS_KEYS / count).clamp(1, ROUNDS) {
-            for (server, rounds) in servers.iter().zip(&mut rounds) {
-                rounds.push(measure(server, count)?);
-                // The file system frees the files of one server in the background, which would slow down the next.
-                rustix::fs::sync();
-                thread::sleep(REST);
+        rows.extend(servers.iter().map(|server| (server, count, Vec::new())));
+    }
+    for round in 0..ROUNDS {
+        for (server, count, rounds) in &mut rows {
+            if !is_redis(server) || round * *count < ROUNDS_KEYS {
+                await_quiet_disk()?;
+                rounds.push(measure(server, *count)?);
             }
         }
-        for (server, rounds) in servers.iter().zip(&rounds) {
-            print(server, count, rounds);
+    }
+    for (server, count, rounds) in rows {
+        print(server, count, &rounds);
+    }
+    Ok(())
+}
+
+/// Waits until the disk has freed the files of the last server. That delays syncs for seconds, which would count against the next.
+fn await_quiet_disk() -> io::Result<()> {
+    rustix::fs::sync();
+    let dir = directory();
+    let mut file = std::fs::File::create(dir.path().join("probe"))?;
+    let began = Instant::now();
+    let mut quiet_since = began;
+    while quiet_since.elapsed() < QUIET && began.elapsed() < QUIET_WAIT_MAX {
+        let asked = Instant::now();
+        file.write_all(&[1; 4096])?;
+        file.sync_data()?;
+        if asked.elapsed() > SLOW_SYNC {
+            quiet_since = Instant::now();
         }
+        thread::sleep(PROBE_EVERY);
     }
     Ok(())
 }
@@ -220,8 +245,20 @@ fn connect() -> io::Result<TcpStream> {
 }
 
 fn set(key: u64) -> Vec<u8> {
-    let value = "v".repeat(VALUE_BYTES);
-    format!("*3\r\n$3\r\nSET\r\n$20\r\n{key:020}\r\n${VALUE_BYTES}\r\n{value}\r\n").into_bytes()
+    let mut command = Vec::new();
+    push_set(&mut command, key);
+    command
+}
+
+/// Appends a command without an allocation, because the clients share the processors with the server.
+fn push_set(commands: &mut Vec<u8>, key: u64) {
+    write!(
+        commands,
+        "*3\r\n$3\r\nSET\r\n$20\r\n{key:020}\r\n${VALUE_BYTES}\r\n"
+    )
+    .expect("a vector takes all");
+    commands.extend_from_slice(&[b'v'; VALUE_BYTES]);
+    commands.extend_from_slice(b"\r\n");
 }
 
 /// Returns the ends of lines in `answers`.
@@ -279,7 +316,7 @@ fn load_some(next: &AtomicU64, count: u64) -> io::Result<()> {
         commands.clear();
         for key in first..end {
             // Scattered, as most keys are.
-            commands.extend(set(key.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+            push_set(&mut commands, key.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         }
         while !ask(&mut connection, &commands, (end - first) as usize)? {
             thread::sleep(Duration::from_millis(20));
