@@ -13,7 +13,7 @@ sed "s|/usr/local/bin/quorate-kv|$server|" quorate.service >"$work/quorate.servi
 said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
 
 python3 -m venv "$work/python"
-"$work/python/bin/pip" -q install kubernetes-validate
+"$work/python/bin/pip" -q install --no-compile kubernetes-validate
 "$work/python/bin/kubernetes-validate" --strict kubernetes.yaml
 
 # The settings are taken, but this member is alone and on loopback: it must not dial the hosts that the example names.

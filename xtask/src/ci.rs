@@ -60,8 +60,8 @@ fn script(name: &str, path: &'static str) -> Step {
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
 /// that are new.
 const SIMULATED: [(&str, u64, u64); 6] = [
-    ("raft", 500, 400),
-    ("paxos", 500, 400),
+    ("raft", 2000, 500),
+    ("paxos", 2000, 500),
     ("primary-backup", 500, 200),
     ("raft-linked", 500, 250),
     ("paxos-linked", 500, 250),
@@ -78,6 +78,8 @@ fn checks() -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others.
     const EXAMPLES: &str = "build --workspace --example counter --example embed --example mutants";
     const MUTANTS: &str = "examples/mutants";
+    // With an example, the dependencies have the features of the tests, so clippy has checked them already.
+    const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     let runner = if has_nextest() { "nextest run" } else { "test" };
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
@@ -93,7 +95,7 @@ fn checks() -> Vec<Step> {
         built("mutants apply", MUTANTS, "--check --scratch target"),
         Step {
             environment: &[("RUSTDOCFLAGS", "-D warnings")],
-            ..step("documentation", "doc --workspace --no-deps")
+            ..step("documentation", DOCS)
         },
     ]
 }

@@ -31,13 +31,12 @@ pub(crate) fn mutants(arguments: &[OsString]) -> Result<bool> {
     example("mutants", &arguments)
 }
 
-/// Runs loom's tests of quorate-handoff, built apart so that the flag does not rebuild everything else. Returns `true` if all pass.
+/// Runs loom's tests of quorate-handoff. Returns `true` if all pass.
 pub(crate) fn loom() -> Result<bool> {
     let mut command = cargo();
     command
-        .args(["test", "--release", "--package", "quorate-handoff"])
-        .args(["--test", "loom_*", "--target-dir"])
-        .arg(root().join("target").join("loom"))
+        .args(["test", "--profile", "loom", "--package", "quorate-handoff"])
+        .args(["--test", "loom_*"])
         .env("RUSTFLAGS", "--cfg loom");
     succeeds(command)
 }

@@ -5,7 +5,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 python3 -m venv "$work/venv"
-"$work/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$here/requirements.txt"
+"$work/venv/bin/pip" install --quiet --no-compile --disable-pip-version-check --requirement "$here/requirements.txt"
 cp "$here/package.json" "$work"
 npm install --prefix "$work" --silent --no-audit --no-fund
 NODE_PATH="$work/node_modules" "$work/venv/bin/python" "$here/redis_py.py" "$1"
