@@ -3,6 +3,7 @@
 mod changes;
 mod clocks;
 mod damage;
+mod deposed;
 mod dice;
 mod disks;
 mod distance;

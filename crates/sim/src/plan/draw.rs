@@ -9,7 +9,7 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, disks, distance, leases, orders, renames, returns, shortage, traps,
+    damage, deposed, disks, distance, leases, orders, renames, returns, shortage, traps,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -85,6 +85,11 @@ impl ExtendedPlan {
         let mut dice = Rng::new(seed ^ 0x7472_6170_7300);
         traps::draw(&mut dice, &mut plan, options.transfers);
         renames::draw(&mut Rng::new(seed ^ 0x7265_6e61_6d65), &mut plan);
+        deposed::draw(
+            &mut Rng::new(seed ^ 0x6465_706f_7365),
+            &mut plan,
+            options.transfers,
+        );
         clocks::draw(&mut Rng::new(seed ^ 0x636c_6f63_6b73), &mut plan);
         // In pull mode, links have timeouts of their own that do not fit long round trips.
         if !options.directed {

@@ -79,7 +79,7 @@ fn late_answers(dice: &mut Rng, plan: &mut Plan, at: Duration, slow: usize) {
     crowd(dice, plan, at + delayed + timeout * 3 / 2, timeout);
 }
 
-fn transfer(dice: &mut Rng, to: usize) -> Fault {
+pub(super) fn transfer(dice: &mut Rng, to: usize) -> Fault {
     let (to, dice) = (Some(to), dice.next());
     Fault::Transfer { to, dice }
 }
