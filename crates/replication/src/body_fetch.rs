@@ -180,3 +180,32 @@ impl MissingPart {
             .find(fresh)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_core::{CommandId, Position};
+
+    use super::*;
+
+    #[test]
+    fn the_wait_for_a_body_includes_the_round_trip() {
+        let batch = Batch::one(CommandId::default(), Bytes::from_static(b"body"));
+        let missing = MissingBody {
+            index: 0,
+            first: Position(1),
+            hollow: batch.header(),
+            fingerprint: 0,
+            holder: None,
+        };
+        let (patience, trip) = (Duration::from_millis(20), Duration::from_millis(120));
+        let mut waiting = Waiting::new(None, batch, 4, [missing].into(), patience);
+        let mut step = |after| {
+            let now = Instant::ZERO + after;
+            waiting.step(now, (NodeId(1), &[]), |_| true, |_| false, |_| trip, &mut 0)
+        };
+        assert!(matches!(step(Duration::ZERO), Some(Step::Ask { .. })));
+        assert!(step(trip).is_none(), "no answer can be here yet");
+        assert!(matches!(step(trip + patience * 2), Some(Step::GiveUp)));
+    }
+}
