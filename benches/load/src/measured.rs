@@ -16,7 +16,7 @@ pub struct Measured {
     pub seconds: f64,
     /// Requests that ended in the period.
     pub tally: Tally,
-    /// Latencies of the acknowledged requests in the period.
+    /// Latencies of the acknowledged requests in the period. An open loop adds the others, with one minute each.
     pub latency: Latency,
     /// Requests of the whole run. Use these with counters that cover the whole run.
     pub whole: Tally,
@@ -63,6 +63,11 @@ impl Latency {
     /// Adds a latency.
     pub fn record(&mut self, latency: Duration) {
         self.0.saturating_record(latency.as_micros() as u64);
+    }
+
+    /// Adds a request that was not served, with the highest latency.
+    pub(crate) fn record_failure(&mut self) {
+        self.0.saturating_record(LATENCY_MAX_US);
     }
 
     /// Adds all latencies of `other`.

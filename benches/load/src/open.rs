@@ -174,6 +174,8 @@ pub struct Opened {
 impl Opened {
     /// Summarises the requests with a planned start from `warm` on. The measured time lasts until the last of them has
     /// ended, or for `length` if that is longer.
+    ///
+    /// Requests that were refused or timed out count with one minute. Otherwise a server would look faster by dropping slow ones.
     pub fn measured(&self, warm: Duration, length: Duration) -> Measured {
         let last = self.ends.iter().map(|end| end.ended).max();
         let length = length.max(last.unwrap_or_default());
@@ -189,6 +191,8 @@ impl Opened {
             count(&mut measured.tally, end);
             if end.served() {
                 measured.latency.record(end.latency());
+            } else {
+                measured.latency.record_failure();
             }
         }
         measured

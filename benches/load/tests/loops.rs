@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_load::{
-    Closed, Ending, Keys, Measured, Open, Opened, RequestOutcome, Resp, Session, Target, Workload,
-    closed, in_this_thread, open,
+    Closed, End, Ending, Keys, Measured, Open, Opened, RequestOutcome, Resp, Session, Target,
+    Workload, closed, in_this_thread, open,
 };
 
 /// Behaviour of the test server.
@@ -179,7 +179,7 @@ fn a_server_that_stands_still_keeps_all_waiting_that_were_meant_to_start_meanwhi
     let waited = |end: &&quorate_load::End| end.latency() >= Duration::from_millis(300);
     let slow = opened.ends.iter().filter(waited).count();
     assert!(slow >= 140, "{slow}");
-    let longest = opened.ends.iter().map(quorate_load::End::latency).max();
+    let longest = opened.ends.iter().map(End::latency).max();
     assert!(
         longest.unwrap() >= Duration::from_millis(550),
         "{longest:?}"
@@ -188,6 +188,27 @@ fn a_server_that_stands_still_keeps_all_waiting_that_were_meant_to_start_meanwhi
     assert_eq!(measured.tally.done, 950);
     assert!(measured.latency.at(0.9).unwrap() > 300_000);
     assert_eq!(measured.whole.done, 1000);
+}
+
+#[test]
+fn failed_requests_of_an_open_loop_are_the_slowest() {
+    let end = |ending| End {
+        number: 0,
+        write: true,
+        intended: Duration::ZERO,
+        admitted: Duration::ZERO,
+        taken: Duration::ZERO,
+        ended: Duration::from_millis(1),
+        ending,
+        looked_for: 0,
+        retry_after: None,
+    };
+    let mut ends = vec![end(Ending::Written); 8];
+    ends.extend([Ending::Refused, Ending::Unknown].map(end));
+    let measured = Opened { ends }.measured(Duration::ZERO, Duration::from_secs(1));
+    assert_eq!(measured.latency.count(), 10);
+    assert_eq!(measured.latency.at(0.75), Some(1000));
+    assert!(measured.latency.at(0.85) >= Some(60_000_000));
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(crate) fn print(results: &Results, console: Console) {
     ));
     println!("{}", rows(results, &cells(results)));
     println!(
-        "latency in open loop counts from the planned start of a request; costs are the sum of all members"
+        "latency in open loop counts from the planned start of a request, and is one minute if it failed; costs are the sum of all members"
     );
     if let Some(limits) = limits(results) {
         println!(

@@ -92,13 +92,12 @@ impl LoadTarget {
         let measured = self.ask(plan).await?.measured(WARM, TRIAL);
         let latency = measured.latency.at(0.9).map(Duration::from_micros);
         let (done, failed) = (measured.tally.done, measured.tally.failed());
-        println!(
-            "{rate} a second: {failed} of {} failed, 90 % took at most {:.0?}",
-            done + failed,
-            latency.unwrap_or_default()
-        );
-        let acknowledged = done * 100 >= (done + failed) * ACKNOWLEDGED;
-        Ok(acknowledged && latency.is_some_and(|latency| latency <= WITHIN))
+        let all = done + failed;
+        let latency = latency.filter(|_| done * 100 >= all * ACKNOWLEDGED);
+        let took = latency.map(|p90| format!(", 90 % took at most {p90:.0?}"));
+        let took = took.unwrap_or_default();
+        println!("{rate} a second: {failed} of {all} failed{took}");
+        Ok(latency.is_some_and(|latency| latency <= WITHIN))
     }
 
     async fn most(&self) -> Result<u32> {
