@@ -141,6 +141,19 @@ impl SimDisk {
         self.medium.borrow_mut().rot(rot, rng)
     }
 
+    /// Notes where the next records are written, for [`Self::rot_watched`].
+    pub(crate) fn watch_writes(&self) {
+        for file in &mut self.medium.borrow_mut().inodes {
+            file.unwatched = file.writes.len();
+        }
+    }
+
+    /// Corrupts the first one to three writes to a segment since [`Self::watch_writes`], and returns a description. `None` if there
+    /// were too few.
+    pub(crate) fn rot_watched(&self, rng: &mut Rng) -> Option<String> {
+        self.medium.borrow_mut().rot_watched(rng)
+    }
+
     /// Returns a copy of what the disk would hold after a loss of power now.
     pub(crate) fn image(&self) -> DiskCopy {
         let mut medium = self.medium.borrow().clone();

@@ -18,6 +18,7 @@ mod shortage;
 mod snapshots;
 mod strikes;
 mod traps;
+mod votes;
 
 use std::fmt;
 use std::time::Duration;

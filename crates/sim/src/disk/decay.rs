@@ -58,6 +58,23 @@ impl Medium {
         Some(format!("{rot:?} of {name} at {at}"))
     }
 
+    /// Implements [`SimDisk::rot_watched`](super::SimDisk::rot_watched).
+    pub(super) fn rot_watched(&mut self, rng: &mut Rng) -> Option<String> {
+        let count = 1 + rng.below(3) as usize;
+        // The last write stays intact, because its damage could not be told from a torn write.
+        let (name, inode) = self.durable_names.iter().find(|(name, inode)| {
+            let file = &self.inodes[**inode];
+            name.ends_with(".segment") && file.writes.len() > file.unwatched + count
+        })?;
+        let file = &mut self.inodes[*inode];
+        let offsets = &file.writes[file.unwatched..][..count];
+        for at in offsets {
+            file.durable[*at] ^= 1 << rng.below(8);
+        }
+        file.cached.clone_from(&file.durable);
+        Some(format!("Flip of {name} at {offsets:?}"))
+    }
+
     /// Returns all segments, or all other complete files.
     fn candidates(&self, segments: bool) -> Vec<Candidate> {
         let candidate = |(name, inode): (&String, &usize)| {

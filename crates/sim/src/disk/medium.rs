@@ -15,7 +15,7 @@ pub(super) const HEADER: usize = 4096;
 /// Unsynced data that survives a loss of power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Survival {
-    /// No information.
+    /// Nothing.
     Nothing,
     /// Everything.
     Everything,
@@ -52,6 +52,8 @@ pub(super) struct Inode {
     pub(super) begun: Option<Vec<u8>>,
     /// Offsets of the writes behind the header, ascending.
     pub(super) writes: Vec<usize>,
+    /// Number of these writes before the last [`SimDisk::watch_writes`](super::SimDisk::watch_writes).
+    pub(super) unwatched: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -165,6 +167,7 @@ impl Medium {
             changes: vec![Change::Length(bytes as usize)],
             begun: None,
             writes: Vec::new(),
+            unwatched: 0,
         });
         let inode = self.inodes.len() - 1;
         self.names.insert(name.to_owned(), inode);

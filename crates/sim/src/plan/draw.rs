@@ -9,7 +9,7 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, deposed, disks, distance, leases, orders, renames, returns, shortage, traps,
+    damage, deposed, disks, distance, leases, orders, renames, returns, shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -99,6 +99,8 @@ impl ExtendedPlan {
         let mut extended = Self { plan, extra };
         disks::draw(&mut Rng::new(seed ^ 0x6f6c_6464_6973_6d00), &mut extended);
         changes::draw(&mut Rng::new(seed ^ 0x6368_616e_6765_8500), &mut extended);
+        let mut dice = Rng::new(seed ^ 0x766f_7465_7300);
+        votes::draw(&mut dice, &mut extended, options.transfers);
         damage::draw(&mut Rng::new(seed ^ 0x6461_6d61_6765), &mut extended);
         extended
     }
@@ -330,7 +332,7 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 28, "{on:?}");
+        assert_eq!(on.len(), 29, "{on:?}");
         let rare = [
             "decay",
             "wipe",
@@ -339,6 +341,7 @@ mod tests {
             "all voters replaced",
             "leader cut off from voters",
             "damaged state",
+            "damaged records",
         ];
         for (class, seeds) in on {
             assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");

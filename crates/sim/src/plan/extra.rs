@@ -55,6 +55,11 @@ pub enum ExtraFaultKind {
         /// Member.
         member: usize,
     },
+    /// At the end, the host loses power, and the first records that the member has written since the start are corrupted.
+    DamageRecords {
+        /// Member.
+        member: usize,
+    },
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -82,6 +87,7 @@ impl ExtraFaultKind {
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } => "damaged state",
+            Self::DamageRecords { .. } => "damaged records",
         }
     }
 }
@@ -126,7 +132,8 @@ impl ExtendedPlan {
             ExtraFaultKind::OldDisk => 1,
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
-            | ExtraFaultKind::DamageState { .. } => 0,
+            | ExtraFaultKind::DamageState { .. }
+            | ExtraFaultKind::DamageRecords { .. } => 0,
         });
         returning.fold(0, |all, one| all | one)
     }

@@ -8,6 +8,7 @@ use quorate_journal::Keep;
 use super::old_disk::OldDisk;
 use super::{Happening, World};
 use crate::checker::{Verdict, Violation};
+use crate::disk::SimDisk;
 use crate::plan::{ExtraFaultKind, Loss};
 use crate::{Fault, Protocol, Workload};
 
@@ -26,6 +27,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::OldDisk => self.copy_disk(index),
             ExtraFaultKind::ReplaceVoters => return self.replace_voters(),
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
+            ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
             ExtraFaultKind::DamageState { member } => {
                 if let Some(process) = &self.hosts[member].process {
                     process.replica.machine().damage();
@@ -40,6 +42,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
             ExtraFaultKind::OldDisk => self.put_back(index),
             ExtraFaultKind::CutFromVoters => self.network.end(self.plan.faults.len() + index),
+            ExtraFaultKind::DamageRecords { member } => self.decay(member, SimDisk::rot_watched),
             ExtraFaultKind::ReplaceVoters | ExtraFaultKind::DamageState { .. } => {}
         }
     }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_core::{Event, ReplicationMode};
+use quorate_core::{Event, ReplicationMode, Rng};
 
 use super::{Happening, Own, World};
 use crate::checker::Verdict;
-use crate::disk::CallFault;
+use crate::disk::{CallFault, SimDisk};
 use crate::{Blow, Fault, HOSTS_MAX, Protocol, Survival, Workload};
 
 impl<P: Protocol, W: Workload> World<'_, P, W> {
@@ -62,7 +62,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 self.hosts[member].disk.plan(call, CallFault::Io);
             }
             Fault::DiskFull { member, spare } => self.hosts[member].disk.limit(Some(spare)),
-            Fault::Decay { member, rot } => self.decay(member, rot),
+            Fault::Decay { member, rot } => self.decay(member, |disk, rng| disk.rot(rot, rng)),
             Fault::Wipe(member) => {
                 self.hosts[member].kill();
                 self.hosts[member].disk.wipe();
@@ -199,10 +199,15 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.network.begin(self.now, index, &Fault::Cut(blocked));
     }
 
-    fn decay(&mut self, member: usize, rot: crate::Rot) {
+    /// Cuts the power of a host and corrupts its disk. `rot` describes what it has changed, if anything.
+    pub(super) fn decay(
+        &mut self,
+        member: usize,
+        rot: impl FnOnce(&SimDisk, &mut Rng) -> Option<String>,
+    ) {
         self.survival[member] = Survival::Everything;
         self.lose_power(member);
-        if let Some(what) = self.hosts[member].disk.rot(rot, &mut self.rng) {
+        if let Some(what) = rot(&self.hosts[member].disk, &mut self.rng) {
             self.hosts[member].spoilt = true;
             self.trace.line(self.now, Some(member), || what);
         }
