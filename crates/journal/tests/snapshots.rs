@@ -457,3 +457,26 @@ fn all_that_was_received_but_the_end_is_taken_up_and_another_snapshot_clears_it_
     incoming.write(0, &stream(10, 512)).unwrap();
     assert_eq!(incoming.finish().unwrap(), other);
 }
+
+#[test]
+fn a_large_snapshot_is_synced_every_16_mib_while_it_is_received() {
+    let whole = stream(1, 20 << 20);
+    let meta = SnapshotMeta {
+        position: Position(1),
+        epoch: epoch(1),
+        bytes: whole.len() as u64,
+        checksum: crc32c::crc32c(&whole),
+    };
+    let disk = MemDisk::new();
+    let receive = || {
+        let (store, _) = SnapshotStore::open(disk.clone(), CLUSTER, 1 << 20).unwrap();
+        store.receive(meta).unwrap()
+    };
+    receive().write(0, &whole[..19 << 20]).unwrap();
+    disk.sync_dir().unwrap();
+    disk.power_loss(|| false);
+    let mut receiver = receive();
+    assert_eq!(receiver.received_upto(), 16 << 20);
+    receiver.write(0, &whole).unwrap();
+    assert_eq!(receiver.finish().unwrap(), meta);
+}

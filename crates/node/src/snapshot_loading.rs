@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quorate_core::{MalformedSnapshot, Restored, Restorer, SnapshotMeta, StateMachine};
 use quorate_journal::{Disk, SnapshotError, SnapshotStore};
 
-/// Number of chunks that are read before they are needed.
-const CHUNKS_AHEAD: usize = 8;
+/// Number of chunks that are read before they are needed. They keep the loading thread busy while a received snapshot is synced.
+const CHUNKS_AHEAD: usize = 64;
 
 /// Time without a further chunk after which a state that nobody has asked for is freed.
 pub(crate) const KEPT: Duration = Duration::from_secs(10);

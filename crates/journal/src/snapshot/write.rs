@@ -15,6 +15,8 @@ use crate::{Disk, DiskFile};
 /// Bytes after which a snapshot is synced and read back while it is written. More would keep the disk busy, and the journal would
 /// have to wait.
 const SYNC_BYTES: u64 = 2 << 20;
+/// The same for a received snapshot. Each sync stops the transfer, and the member needs the snapshot more urgently than its journal.
+const RECEIVED_SYNC_BYTES: u64 = 16 << 20;
 
 /// Snapshot that is being written. Dropping it before [`finish`](Self::finish) removes the file.
 pub struct SnapshotWriter<D: Disk> {
@@ -30,6 +32,8 @@ pub struct SnapshotWriter<D: Disk> {
     offset: u64,
     /// Offset up to which the file is synced.
     synced: u64,
+    /// Bytes between two syncs.
+    sync_bytes: u64,
     /// Number of chunks that were read back from the medium, and their checksum.
     verified: (u32, u32),
     pending: Vec<u8>,
@@ -62,6 +66,7 @@ impl<D: Disk> SnapshotWriter<D> {
             Self::begin_as(store, named, None, part, |disk, part| disk.create(part, 0))?
         };
         this.stays = true;
+        this.sync_bytes = RECEIVED_SYNC_BYTES;
         if there {
             this.take_up(meta.bytes)?;
         }
@@ -130,6 +135,7 @@ impl<D: Disk> SnapshotWriter<D> {
             chunks: 0,
             offset: 0,
             synced: 0,
+            sync_bytes: SYNC_BYTES,
             verified: (0, 0),
             pending: Vec::with_capacity(store.chunk as usize),
             stays: false,
@@ -202,7 +208,7 @@ impl<D: Disk> SnapshotWriter<D> {
         self.chunks += 1;
         self.pending = data;
         self.pending.clear();
-        if self.offset >= self.synced + SYNC_BYTES {
+        if self.offset >= self.synced + self.sync_bytes {
             self.verify()?;
         }
         Ok(())
