@@ -6,8 +6,7 @@
 //! cargo run --release -p quorate-benches --example keys -- target/release/quorate-kv [other servers …] [keys …]
 //! ```
 //! Other servers with the Redis protocol can be measured beside it, if their names contain `redis` or `valkey`. They take turns.
-//! So do the numbers of keys, because the speed of a host drifts. Figures are medians of five rounds; the other servers get fewer with
-//! more than two million keys.
+//! So do the numbers of keys, because the speed of a host drifts. Figures are medians of five rounds.
 
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -20,7 +19,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_benches::journal::directory;
-use quorate_load::Latency;
+use quorate_load::{Latency, Middle};
 
 const PORT: u16 = 17_093;
 const VALUE_BYTES: usize = 100;
@@ -29,9 +28,7 @@ const LOADERS: u64 = 8;
 const BATCH: u64 = 128;
 /// Pause between two writes whose latency is measured.
 const PROBE_EVERY: Duration = Duration::from_millis(2);
-/// Number of rounds, and of the keys that all rounds together load into another server.
 const ROUNDS: u64 = 5;
-const ROUNDS_KEYS: u64 = 10_000_000;
 /// Time that a new server gets for its files.
 const REST: Duration = Duration::from_secs(1);
 /// A disk is quiet if no sync was slow for some time. After the longest wait, the next server is measured anyway.
@@ -61,25 +58,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     if counts.is_empty() {
         counts = vec![200_000, 2_000_000, 20_000_000];
     }
-    println!(
-        "| server | keys | keys a second | write p50, ms | write p99, ms | longest write, ms | memory a key, B | restart, s | new member, s | first start, s | its files, MiB |"
-    );
-    println!("|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|");
     let mut rows = Vec::new();
     for count in counts {
         rows.extend(servers.iter().map(|server| (server, count, Vec::new())));
     }
-    for round in 0..ROUNDS {
+    for _ in 0..ROUNDS {
         for (server, count, rounds) in &mut rows {
-            if !is_redis(server) || round * *count < ROUNDS_KEYS {
-                await_quiet_disk()?;
-                rounds.push(measure(server, *count)?);
-            }
+            await_quiet_disk()?;
+            let figures = measure(server, *count)?;
+            eprintln!("{}, {count} keys: {figures:.2?}", name(server));
+            rounds.push(figures);
         }
     }
-    for (server, count, rounds) in rows {
-        print(server, count, &rounds);
-    }
+    print(&rows);
     Ok(())
 }
 
@@ -102,26 +93,63 @@ fn await_quiet_disk() -> io::Result<()> {
     Ok(())
 }
 
-/// The columns of the table behind the number of keys. Not a number if not measured.
-type Figures = [f64; 9];
+/// Columns of the table behind the number of keys, with their decimal places. Less is better in all but the first.
+const COLUMNS: [(&str, usize); 9] = [
+    ("keys a second", 0),
+    ("write p50, ms", 1),
+    ("write p99, ms", 1),
+    ("longest write, ms", 1),
+    ("memory a key, B", 0),
+    ("restart, s", 2),
+    ("new member, s", 2),
+    ("first start, s", 2),
+    ("its files, MiB", 0),
+];
 
-fn print(server: &str, count: u64, rounds: &[Figures]) {
-    let name = Path::new(server).file_name().unwrap_or_default();
-    let median = |column: usize| {
-        let mut figures: Vec<_> = rounds.iter().map(|figures| figures[column]).collect();
-        figures.sort_by(f64::total_cmp);
-        figures[figures.len() / 2]
-    };
-    print!("| {} | {count} |", name.display());
-    for (column, digits) in [0, 1, 1, 1, 0, 1, 1, 2, 0].into_iter().enumerate() {
-        let figure = median(column);
-        if figure.is_nan() {
-            print!(" - |");
-        } else {
-            print!(" {figure:.digits$} |");
+/// One figure for each column. Not a number if not measured.
+type Figures = [f64; COLUMNS.len()];
+
+fn medians(rounds: &[Figures]) -> Figures {
+    std::array::from_fn(|column| {
+        let middle = Middle::of(rounds.iter().map(|figures| figures[column]));
+        middle.map_or(f64::NAN, |middle| middle.median)
+    })
+}
+
+/// Prints the table, and where another server is better than the first.
+fn print(rows: &[(&String, u64, Vec<Figures>)]) {
+    println!(
+        "| server | keys | {} |",
+        COLUMNS.map(|(name, _)| name).join(" | ")
+    );
+    println!("|---|---:|{}", "---:|".repeat(COLUMNS.len()));
+    for (server, count, rounds) in rows {
+        print!("| {} | {count} |", name(server));
+        for (figure, (_, digits)) in medians(rounds).into_iter().zip(COLUMNS) {
+            if figure.is_nan() {
+                print!(" - |");
+            } else {
+                print!(" {figure:.digits$} |");
+            }
         }
+        println!();
     }
     println!();
+    for rows in rows.chunk_by(|one, next| one.1 == next.1) {
+        let ours = medians(&rows[0].2);
+        for (server, count, rounds) in &rows[1..] {
+            let theirs = medians(rounds);
+            let better = (0..COLUMNS.len()).filter(|column| match *column {
+                0 => theirs[0] > ours[0],
+                column => theirs[column] < ours[column],
+            });
+            let better: Vec<_> = better.map(|column| COLUMNS[column].0).collect();
+            if !better.is_empty() {
+                let (name, better) = (name(server), better.join("; "));
+                println!("With {count} keys, {name} is better in: {better}.");
+            }
+        }
+    }
 }
 
 fn measure(server: &str, count: u64) -> Result<Figures, Box<dyn Error>> {
@@ -188,10 +216,13 @@ fn start(server: &str, dir: &Path) -> Result<(Server, Duration), Box<dyn Error>>
     }
 }
 
+/// Returns the name of a program without its folders.
+fn name(server: &str) -> &str {
+    server.rsplit('/').next().unwrap_or(server)
+}
+
 fn is_redis(server: &str) -> bool {
-    // The folders above may have any name.
-    let name = Path::new(server).file_name().unwrap_or_default();
-    let name = name.to_string_lossy();
+    let name = name(server);
     name.contains("redis") || name.contains("valkey")
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_load::Middle;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Median and extremes of several rounds, in units per second.
@@ -16,13 +17,16 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Summarises at least one round.
-    pub fn of(mut rounds: Vec<f64>) -> Self {
-        rounds.sort_by(f64::total_cmp);
+    /// Summarises rounds.
+    ///
+    /// # Panics
+    /// If there are none.
+    pub fn of(rounds: Vec<f64>) -> Self {
+        let middle = Middle::of(rounds).expect("there is a round");
         Self {
-            median: rounds[rounds.len() / 2],
-            least: rounds[0],
-            most: rounds[rounds.len() - 1],
+            median: middle.median,
+            least: middle.least,
+            most: middle.most,
         }
     }
 

@@ -68,6 +68,7 @@ pub(crate) fn run(plan: &Plan) {
         "raft / best peer",
         "paxos / best peer",
     ]);
+    let mut faster = Vec::new();
     for payload in Shape::PAYLOADS {
         for batch in Shape::BATCHES {
             if plan.payload.is_none_or(|only| only == payload)
@@ -75,11 +76,11 @@ pub(crate) fn run(plan: &Plan) {
             {
                 let mut shape = Shape::new(payload, batch);
                 shape.turns = plan.turns.unwrap_or(shape.turns);
-                row(&mut table, plan, shape);
+                faster.extend(row(&mut table, plan, shape));
             }
         }
     }
-    println!("{table}");
+    println!("{table}\n\n{}", faster.join("\n"));
 }
 
 fn contenders(shape: Shape) -> Vec<Contender> {
@@ -118,7 +119,8 @@ fn contenders(shape: Shape) -> Vec<Contender> {
     all
 }
 
-fn row(table: &mut Table, plan: &Plan, shape: Shape) {
+/// Measures one row. Returns a sentence for each peer that is faster than one of our protocols.
+fn row(table: &mut Table, plan: &Plan, shape: Shape) -> Vec<String> {
     let mut contenders = contenders(shape);
     let time = Duration::from_millis(plan.millis);
     let rates = alternate(plan.rounds, &mut contenders, |contender| {
@@ -148,4 +150,16 @@ fn row(table: &mut Table, plan: &Plan, shape: Shape) {
     cells.extend(OURS.map(|name| format!("{:.2}", median(name) / peer)));
     eprintln!("{}", cells.join(" | "));
     table.add_row(cells);
+    let Shape { payload, batch, .. } = shape;
+    let faster = |peer| {
+        let slower = OURS.into_iter().filter(|ours| median(ours) < median(peer));
+        let slower = slower.collect::<Vec<_>>().join(" and ");
+        let text = format!("{payload} B, batches of {batch}: \"{peer}\" is faster than {slower}.");
+        (!slower.is_empty()).then_some(text)
+    };
+    PEERS
+        .into_iter()
+        .chain([WAITS])
+        .filter_map(faster)
+        .collect()
 }

@@ -1,10 +1,12 @@
 //! The tables of a comparison, on the terminal and on the page.
 
+use quorate_load::Middle;
+
 use super::contender::Contender;
 use super::faults::words;
 use super::parts::Printed;
 use super::results::{Load, Results, Trial};
-use super::summary::{Cell, Middle, cells, limits, over_trials, trials};
+use super::summary::{Cell, cells, limits, over_trials, trials};
 use crate::report::console::{Console, Tone};
 use crate::report::numbers::{digits, time};
 use crate::report::table::{Columns, Table};
@@ -166,6 +168,33 @@ pub(crate) fn alone(results: &Results, cells: &[Cell], limit: f64) -> Table {
         .add("p99, ms", latency(0.99))
         .add("p50 / limit", |cell| cell.latency.at(0.5).map(ratio).unwrap_or_default())
         .table(cells.iter().filter(alone))
+}
+
+/// Returns the measurements in which another server beats the first policy, with both figures.
+#[rustfmt::skip] // One figure a line.
+pub(crate) fn better_peers(results: &Results, cells: &[Cell]) -> Table {
+    // Less is better in all but the rate, which an open loop prescribes.
+    let figures = |cell: &Cell| [
+        ("writes a second", matches!(cell.load, Load::Closed(_)).then_some(-cell.rate.median)),
+        ("p50, µs", cell.latency.at(0.5).map(|us| us as f64)),
+        ("p99, µs", cell.latency.at(0.99).map(|us| us as f64)),
+        ("CPU, µs", Some(cell.cost.cpu_us)),
+        ("sent, B", cell.cost.sent_bytes),
+        ("to disks, B", cell.cost.disk_bytes),
+    ];
+    let (who, key) = (&results.contenders, |cell: &Cell| (cell.members, cell.payload, cell.load));
+    let mut table = Table::new(["peer", "load", "better in", "the peer", &who[0].name()]);
+    for peer in cells.iter().filter(|cell| who[cell.contender].policy().is_none()) {
+        let own = cells.iter().filter(|own| own.contender == 0 && key(own) == key(peer));
+        for ((what, ours), (_, theirs)) in own.flat_map(figures).zip(figures(peer)) {
+            if let (Some(theirs), Some(ours)) = (theirs, ours) && theirs.round() < ours.round() {
+                let [theirs, ours] = [theirs, ours].map(|figure| format!("{:.0}", figure.abs()));
+                let load = format!("{}, {} B", peer.load.words(), peer.payload);
+                table.row([who[peer.contender].name(), load, what.to_owned(), theirs, ours]);
+            }
+        }
+    }
+    table
 }
 
 /// Returns all cells.

@@ -1,9 +1,9 @@
 //! Figures of bars, one beside each name, with whiskers from the least to the most.
 
 use maud::{Markup, html};
+use quorate_load::Middle;
 
 use super::look::Look;
-use crate::commands::compare::summary::Middle;
 use crate::report::page::place;
 use crate::report::page::scale::Scale;
 

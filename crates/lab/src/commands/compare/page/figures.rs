@@ -1,14 +1,14 @@
 //! The figures of the page.
 
 use maud::{Markup, html};
-use quorate_load::Latency;
+use quorate_load::{Latency, Middle};
 
 use super::bars::{self, Bar};
 use super::lines::{self, Axis, Line, Point};
 use super::look::Look;
 use crate::commands::compare::plan::COST_CLIENTS;
 use crate::commands::compare::results::{Load, Results};
-use crate::commands::compare::summary::{Cell, Middle};
+use crate::commands::compare::summary::Cell;
 use crate::commands::compare::tables::is_usual;
 use crate::report::numbers::{count, digits, time};
 use crate::report::page::scale::Scale;

@@ -7,13 +7,14 @@ mod look;
 mod parts;
 
 use maud::{Markup, html};
+use quorate_load::Middle;
 use quorate_load::raw::Limits;
 
 use self::figures::{Source, figure};
 use self::look::{Look, looks};
 use super::plan::COST_CLIENTS;
 use super::results::{Event, Load, Results, Trial};
-use super::summary::{self, Middle, cells, trials};
+use super::summary::{self, cells, trials};
 use super::tables;
 use super::trial::OPERATOR;
 use crate::commands::compare::faults::words;
@@ -32,6 +33,11 @@ pub(crate) fn draw(results: &Results) -> String {
     let body = html! {
         (head(results))
         (throughput(&source))
+        @if results.contenders.iter().any(|one| one.policy().is_none()) {
+            h2 { "Where a peer is better" }
+            p { "Every such figure is listed, however small the difference. Costs are those of one write. Parts name theirs below their tables." }
+            (tables::better_peers(results, &cells))
+        }
         (percentiles(&source))
         @if !results.trials.is_empty() { (faults(results, &looks)) }
         @if !source.loads(|load| *load == Load::Closed(COST_CLIENTS)).is_empty() {
@@ -260,6 +266,21 @@ mod tests {
         let usual = Load::Closed(COST_CLIENTS);
         results.steady.retain(|steady| steady.load != usual);
         assert!(!draw(&results).contains("<h2>Cost</h2>"));
+    }
+
+    #[test]
+    fn a_peer_is_listed_only_with_the_figures_in_which_it_is_better() {
+        let results = sample::results();
+        let mut cells = cells(&results);
+        cells.retain(|cell| cell.contender < 5 && cell.load != Load::Closed(64));
+        cells[0].cost.cpu_us = 130.0;
+        let table = tables::better_peers(&results, &cells).csv();
+        let expected = [
+            r#"etcd 3.4.23,"1 client, 256 B",writes a second,1300,900"#,
+            r#"etcd 3.4.23,"1 client, 256 B","CPU, µs",120,130"#,
+        ];
+        assert_eq!(table.lines().skip(1).collect::<Vec<_>>(), expected);
+        assert!(draw(&results).contains("<h2>Where a peer is better</h2>"));
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Tables that the programs of the benchmarks have printed.
 
 use maud::{Markup, html};
+use quorate_load::Middle;
 
 use super::bars::{self, Bar};
 use super::look::{Look, Mark};
 use crate::commands::compare::parts::{Part, Printed};
-use crate::commands::compare::summary::Middle;
 use crate::report::numbers::count;
 
 /// Returns everything, and draws the table of many keys as well.
