@@ -176,7 +176,7 @@ fn a_server_that_stands_still_keeps_all_waiting_that_were_meant_to_start_meanwhi
     let length = Duration::from_secs(2);
     let workload = workload(Keys::Spread(100), 20);
     let opened = run_open(resp(vec![server(whims)]), 4, length, &workload);
-    let waited = |end: &&quorate_load::End| end.latency() >= Duration::from_millis(300);
+    let waited = |end: &&End| end.latency() >= Duration::from_millis(300);
     let slow = opened.ends.iter().filter(waited).count();
     assert!(slow >= 140, "{slow}");
     let longest = opened.ends.iter().map(End::latency).max();
@@ -332,7 +332,7 @@ fn what_is_written_beside_a_value_stands_in_the_same_command() {
         Duration::from_millis(20),
         &workload(Keys::Fresh, 0),
     );
-    assert!(opened.ends.iter().all(quorate_load::End::served));
+    assert!(opened.ends.iter().all(End::served));
     in_this_thread(async {
         let mut session = target.connect(0).await.unwrap();
         for key in [&b"beside:0"[..], b"beside:2"] {
@@ -360,7 +360,7 @@ fn too_few_replicas_leave_a_write_unknown() {
             Duration::from_millis(200),
             &workload(Keys::Fresh, 0),
         );
-        let written = |end: &quorate_load::End| end.ending == Ending::Written;
+        let written = |end: &End| end.ending == Ending::Written;
         assert!(opened.ends.iter().all(|end| written(end) == expected));
     }
 }
