@@ -14,13 +14,14 @@ import urllib.request
 TIME_MAX = 40
 
 
-def free_ports(count):
-    """Returns addresses on loopback that are free at the moment."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    addresses = [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
-    for one in sockets:
-        one.close()
-    return addresses
+def reserved_address():
+    """Returns an address for a server. The socket stays open, so that its port is not given to anyone else."""
+    one = socket.socket()
+    one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    one.bind(("127.0.0.1", 0))
+    address = f"127.0.0.1:{one.getsockname()[1]}"
+    one.detach()
+    return address
 
 
 def queries():
@@ -53,7 +54,7 @@ def has_data(prometheus, query):
 
 
 def main(server, program, work, started):
-    clients, peers, metrics, (prometheus,) = (free_ports(count) for count in (3, 3, 3, 1))
+    clients, peers, metrics, (prometheus,) = ([reserved_address() for _ in range(count)] for count in (3, 3, 3, 1))
     members = ",".join(f"{number}={address}" for number, address in enumerate(peers, 1))
     log = open(f"{work}/log", "w")
 

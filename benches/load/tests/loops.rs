@@ -1,6 +1,9 @@
 //! Closed-loop and open-loop load against a test server.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "../../../crates/transport/tests/ports.rs"]
+mod ports;
+
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -240,10 +243,7 @@ fn what_was_refused_is_asked_again_and_what_is_unknown_is_not() {
 
 #[test]
 fn a_member_that_is_gone_is_left_for_another() {
-    let gone = {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().to_string()
-    };
+    let gone = ports::reserved_address();
     let there = server(Whims::default());
     let workload = workload(Keys::Fresh, 0);
     let target = resp(vec![there, gone]);

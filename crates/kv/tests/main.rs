@@ -14,6 +14,9 @@ mod membership;
 mod model;
 mod old_names;
 #[cfg(all(feature = "server", unix))]
+#[path = "../../transport/tests/ports.rs"]
+mod ports;
+#[cfg(all(feature = "server", unix))]
 mod process;
 mod replay;
 #[cfg(feature = "server")]

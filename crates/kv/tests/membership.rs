@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +12,14 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::ports::reserved_address;
+
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Processes of one cluster; killed when the test ends.
 struct Cluster {
     dir: TempDir,
-    ports: BTreeMap<u64, u16>,
+    addresses: BTreeMap<u64, String>,
     running: BTreeMap<u64, (Child, String)>,
 }
 
@@ -31,17 +33,9 @@ impl Cluster {
     fn start_with(more: &[&str]) -> Self {
         let mut this = Self {
             dir: tempfile::tempdir().unwrap(),
-            ports: BTreeMap::new(),
+            addresses: (1..=6).map(|id| (id, reserved_address())).collect(),
             running: BTreeMap::new(),
         };
-        for id in 1..=6 {
-            // Free a moment ago; nobody else on this machine asks for it now.
-            let port = TcpListener::bind("127.0.0.1:0")
-                .unwrap()
-                .local_addr()
-                .unwrap();
-            this.ports.insert(id, port.port());
-        }
         let founders = this.peers(&[1, 2, 3]);
         for id in 1..=3 {
             this.run(id, &[&["--peers", &founders], more].concat());
@@ -50,7 +44,7 @@ impl Cluster {
     }
 
     fn peer(&self, id: u64) -> String {
-        format!("127.0.0.1:{}", self.ports[&id])
+        self.addresses[&id].clone()
     }
 
     fn peers(&self, ids: &[u64]) -> String {

@@ -153,9 +153,10 @@ mod tests {
             queued.push(stream);
             assert!(queued.len() < 100, "it takes them all");
         }
-        let refusing = TcpListener::bind(local).await.expect("a free port");
+        // It does not listen, and keeps its port from other tests.
+        let refusing = TcpSocket::new_v4().expect("a socket");
+        refusing.bind(local).expect("a free port");
         let refused = refusing.local_addr().expect("its address");
-        drop(refusing);
         let listener = TcpListener::bind(local).await.expect("a free port");
         let address = listener.local_addr().expect("its address");
 

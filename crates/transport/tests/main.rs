@@ -14,6 +14,7 @@ mod hostile;
 mod introductions;
 mod lanes;
 mod links;
+mod ports;
 mod restarts;
 mod strangers;
 #[cfg(feature = "tls")]

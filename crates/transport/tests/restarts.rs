@@ -1,21 +1,21 @@
 //! Members that crash, restart, overlap with their next run, move and leave.
 
 use crate::common::*;
+use crate::ports::reserved_address;
 use quorate_core::{Life, NodeId};
 use quorate_transport::{Lane, SendError, Transport, TransportConfig, TransportEvent};
 
 #[tokio::test]
 async fn a_killed_peer_comes_back_and_nothing_is_doubled_or_reordered() {
     let (a, _from_b) = Transport::bind(config(1)).await.unwrap();
-    let (mut sent, mut port) = (0, LOOPBACK.to_owned());
+    let (mut sent, address) = (0, reserved_address());
     for life in 1..=4 {
         let mut config = TransportConfig {
-            listen: port.clone(),
+            listen: address.clone(),
             ..lived(2, life)
         };
         config.peers.insert(NodeId(1), a.address().to_owned());
         let (b, mut from_a) = Transport::bind(config).await.unwrap();
-        port = b.address().to_owned();
         a.set_peer(NodeId(2), b.address());
         connected(&a, 2).await;
         let first = sent;

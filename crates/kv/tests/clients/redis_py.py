@@ -17,20 +17,20 @@ from redis.sentinel import Sentinel
 SERVER = sys.argv[1]
 
 
-def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+def reserved_port():
+    """Returns a port for a server. The socket stays open, so that the port is not given to anyone else."""
+    one = socket.socket()
+    one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    one.bind(("127.0.0.1", 0))
+    port = one.getsockname()[1]
+    one.detach()
+    return port
 
 
 @contextlib.contextmanager
 def cluster():
     """Starts three members in memory and yields the ports for clients."""
-    peers = ",".join(f"{id}=127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1))
+    peers = ",".join(f"{id}=127.0.0.1:{reserved_port()}" for id in (1, 2, 3))
     members, ports = [], []
     try:
         for id in (1, 2, 3):

@@ -6,6 +6,8 @@
 mod authority;
 mod backup;
 mod metrics;
+#[path = "../../../transport/tests/ports.rs"]
+mod ports;
 mod process;
 mod tls;
 mod upgrade;

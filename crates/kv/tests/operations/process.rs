@@ -1,10 +1,12 @@
 //! Members as processes, and the other commands of the binary.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
+
+use crate::ports::reserved_address;
 
 /// Time limit that only a failure reaches.
 const LONG: Duration = Duration::from_secs(60);
@@ -109,15 +111,9 @@ impl Drop for Member {
     }
 }
 
-/// Returns the list of three members on free ports, and their addresses.
+/// Returns the list of three members on reserved ports, and their addresses.
 pub(crate) fn peers() -> (String, Vec<String>) {
-    let listeners: Vec<_> = (0..3)
-        .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
-        .collect();
-    let addresses: Vec<_> = listeners
-        .iter()
-        .map(|listener| listener.local_addr().unwrap().to_string())
-        .collect();
+    let addresses: Vec<_> = (0..3).map(|_| reserved_address()).collect();
     let named = addresses.iter().zip(1..);
     let named: Vec<_> = named
         .map(|(address, id)| format!("{id}={address}"))
