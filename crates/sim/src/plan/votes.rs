@@ -10,14 +10,14 @@ use super::traps::{put, transfer};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind};
 use crate::Moment;
 
-/// Applies this to one in 24 runs with enough permanent members, in place of their other faults.
+/// Applies this to one in 12 runs with enough permanent members, in place of their other faults.
 pub(super) fn draw(dice: &mut Rng, extended: &mut ExtendedPlan, transfers: bool) {
     let ExtendedPlan { plan, extra } = extended;
     let timeout = plan.limits.election_timeout;
     let (at, lasts) = (Duration::from_secs(1) + timeout * 5, timeout * 3);
     let fits = Moment::START.after(at + lasts) < plan.heals;
     let usual = !plan.changes && !plan.unsafe_disks && !plan.is_far();
-    if plan.voters() < 3 || !usual || !transfers || !fits || !dice.one_in(24) {
+    if plan.voters() < 3 || !usual || !transfers || !fits || !dice.one_in(12) {
         return;
     }
     plan.faults.clear();
