@@ -11,7 +11,7 @@ use crate::format::{ALIGN, RECORD_HEADER, RecordHeader, record_bytes};
 /// Largest part that is copied, in bytes. Copying it is cheaper than another part of a vectored write.
 const COPY_MAX: usize = 1024;
 /// Capacity that the buffer may keep between two batches, in bytes.
-const KEEP_MAX: usize = 4 << 20;
+pub(crate) const KEEP_MAX: usize = 4 << 20;
 
 /// Record to be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct JournalRecord {
     pub mark: Mark,
     /// First part of the payload.
     pub head: Bytes,
-    /// Other parts of the payload. Large ones are written without a copy.
+    /// Other parts of the payload. Large ones are copied once, on their way to the disk.
     pub bodies: SmallVec<[Bytes; 2]>,
 }
 

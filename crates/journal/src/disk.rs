@@ -51,6 +51,15 @@ pub trait DiskFile {
     ///
     /// After a failed sync, the cache may hold data that never reached the medium.
     fn forget_cached(&self) -> io::Result<()>;
+
+    /// Asks that writes go to the device without a copy in the cache (`O_DIRECT`). Returns `true` if they do. They still need a
+    /// [`sync`](Self::sync).
+    ///
+    /// The caller then writes whole pages of 4096 bytes from memory that is aligned likewise. Any other access must still work, but may
+    /// use the cache again. The default returns `false`.
+    fn bypass_cache(&self) -> bool {
+        false
+    }
 }
 
 /// Reads from `offset` until `buffer` is full or the file ends. Returns the number of bytes read.

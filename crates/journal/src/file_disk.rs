@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, IFlags};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, IFlags, OFlags};
 use rustix::io::Errno;
 
 use crate::error::{At, JournalError};
@@ -130,6 +130,18 @@ fn write_in_place(file: &File) {
     }
 }
 
+/// Switches `O_DIRECT` on or off. Returns `true` if that has changed it.
+fn set_direct(file: &File, direct: bool) -> bool {
+    rustix::fs::fcntl_getfl(file).is_ok_and(|flags| {
+        flags.contains(OFlags::DIRECT) != direct
+            && rustix::fs::fcntl_setfl(file, flags ^ OFlags::DIRECT).is_ok()
+    })
+}
+
+fn is_direct(file: &File) -> bool {
+    rustix::fs::fcntl_getfl(file).is_ok_and(|flags| flags.contains(OFlags::DIRECT))
+}
+
 impl Disk for FileDisk {
     type File = File;
 
@@ -205,6 +217,8 @@ impl DiskFile for File {
         loop {
             match FileExt::read_at(self, buffer, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error)
+                    if error.kind() == io::ErrorKind::InvalidInput && set_direct(self, false) => {}
                 other => return other,
             }
         }
@@ -223,6 +237,8 @@ impl DiskFile for File {
                     IoSlice::advance_slices(&mut rest, count);
                 }
                 Err(Errno::INTR) => {}
+                // The access is not aligned as the device needs it.
+                Err(Errno::INVAL) if set_direct(self, false) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -240,11 +256,16 @@ impl DiskFile for File {
     fn forget_cached(&self) -> io::Result<()> {
         Ok(rustix::fs::fadvise(self, 0, None, Advice::DontNeed)?)
     }
+
+    fn bypass_cache(&self) -> bool {
+        set_direct(self, true) || is_direct(self)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pages::Aligned;
 
     #[test]
     fn a_second_handle_on_the_directory_is_refused_until_the_first_is_gone() {
@@ -275,6 +296,22 @@ mod tests {
         );
         assert_eq!(back[..7], [0; 7]);
         assert_eq!(back[7..], bytes);
+    }
+
+    #[test]
+    fn a_file_that_bypasses_the_cache_takes_any_access() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let disk = FileDisk::open(dir.path()).expect("open");
+        let file = disk.create("x", 8192).expect("create");
+        let direct = file.bypass_cache();
+        let page = Aligned([7; 4096]);
+        DiskFile::write_at(&file, 0, &[IoSlice::new(&page.0)]).expect("a page");
+        assert_eq!(is_direct(&file), direct, "a page needs no cache");
+        DiskFile::write_at(&file, 4095, &[IoSlice::new(b"ab")]).expect("two bytes");
+        assert_eq!(file.bypass_cache(), direct);
+        let mut back = [1; 4];
+        DiskFile::read_at(&file, 4094, &mut back).expect("four bytes");
+        assert_eq!(back, [7, b'a', b'b', 0]);
     }
 
     #[test]

@@ -239,8 +239,7 @@ impl<D: Disk> Journal<D> {
         // durability.
         self.sync_tail()?;
         let store = self.store.as_mut().expect("records are kept");
-        store.segments.advance(self.cursor);
-        Ok(())
+        store.segments.advance(self.cursor)
     }
 
     fn queue(&mut self, entry: &JournalRecord, bytes: u64) {
@@ -261,9 +260,7 @@ impl<D: Disk> Journal<D> {
             return Ok(());
         };
         if self.batch.bytes > 0 {
-            let tail = &mut store.segments.tail;
-            let name = || segment_name(tail.generation);
-            let written = tail.file.write_at(tail.offset, &self.batch.slices());
+            let written = store.segments.write(&self.batch);
             // A copy-on-write file system needs new space for every write. The part that was written lies behind the
             // last valid record, and the next attempt overwrites it.
             self.blocked = written.as_ref().is_err_and(is_full);
@@ -272,9 +269,8 @@ impl<D: Disk> Journal<D> {
                 return Err(JournalError::NoRoom { bytes });
             }
             if written.is_err() {
-                written.at("write", &name())?;
+                written.at("write", &segment_name(store.segments.tail.generation))?;
             }
-            tail.offset += self.batch.bytes;
             self.batch.clear();
         }
         Ok(())

@@ -52,6 +52,7 @@ mod head;
 mod inspect;
 mod journal;
 mod mem;
+mod pages;
 mod peer_disks;
 mod records;
 mod recover;

@@ -317,9 +317,14 @@ fn assemble<D: Disk>(
     disk: D,
     config: JournalConfig,
     head: HeadFile<D>,
-    store: Option<Store<D>>,
+    mut store: Option<Store<D>>,
     cursor: Cursor,
 ) -> Result<Journal<D>, JournalError> {
+    if let Some(store) = &mut store
+        && config.durability == Durability::Fsync
+    {
+        store.segments.bypass_cache()?;
+    }
     let mut journal = Journal {
         disk,
         config,

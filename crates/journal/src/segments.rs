@@ -7,8 +7,10 @@ use std::io::IoSlice;
 
 use quorate_core::Mark;
 
+use crate::batch::Batch;
 use crate::error::{At, is_exhausted};
 use crate::format::{Owner, PAGE, encode_segment, segment_name};
+use crate::pages::{Aligned, PageWriter};
 use crate::scan::Cursor;
 use crate::{Disk, DiskFile, JournalConfig, JournalError};
 
@@ -17,7 +19,7 @@ pub(crate) const SEGMENT_TEMP: &str = "segment.tmp";
 
 /// Number of zeros written and synced in one step towards a spare segment. A commit may have to wait for one step.
 const STEP_BYTES: u64 = 256 << 10;
-static ZEROS: [u8; STEP_BYTES as usize] = [0; STEP_BYTES as usize];
+static ZEROS: &[u8] = &Aligned([0; STEP_BYTES as usize]).0;
 
 /// Size of the first segment of a new log, in bytes. A member that stores little should start quickly and stay small.
 const FIRST_BYTES: u64 = 4 << 20;
@@ -95,6 +97,8 @@ pub(crate) struct Segments<D: Disk> {
     bytes: u64,
     /// Smallest size of the next segment, for a large record. Zero if any size will do.
     least: u64,
+    /// `None` if segments are written through the cache.
+    pages: Option<PageWriter>,
 }
 
 impl<D: Disk> Segments<D> {
@@ -108,7 +112,29 @@ impl<D: Disk> Segments<D> {
             owner,
             bytes,
             least: 0,
+            pages: None,
         }
+    }
+
+    /// Bypasses the cache from now on, if the disk can.
+    ///
+    /// Records that are synced at once gain nothing from the cache, and filling it costs processor time and memory.
+    pub(crate) fn bypass_cache(&mut self) -> Result<(), JournalError> {
+        let tail = &self.tail;
+        let pages = PageWriter::new(&tail.file, tail.offset);
+        self.pages = pages.at("read", &segment_name(tail.generation))?;
+        Ok(())
+    }
+
+    /// Writes encoded records behind those in the current segment.
+    pub(crate) fn write(&mut self, batch: &Batch) -> std::io::Result<()> {
+        let Open { file, offset, .. } = &mut self.tail;
+        match &mut self.pages {
+            Some(pages) => pages.append(file, *offset, &batch.slices())?,
+            None => file.write_at(*offset, &batch.slices())?,
+        }
+        *offset += batch.bytes;
+        Ok(())
     }
 
     /// Creates the first segment of a log.
@@ -182,6 +208,10 @@ impl<D: Disk> Segments<D> {
             Making::No | Making::Refused => {
                 let bytes = self.next_bytes();
                 let begun = begin(disk, &self.owner, generation, bytes);
+                if let (Ok(file), Some(_)) = (&begun, &self.pages) {
+                    // The zeros are never read.
+                    file.bypass_cache();
+                }
                 (bytes, begun.map(|file| (file, PAGE)))
             }
             Making::Zeroed {
@@ -232,7 +262,7 @@ impl<D: Disk> Segments<D> {
     }
 
     /// Continues in the spare segment, which must be ready. The current one must be synced.
-    pub(crate) fn advance(&mut self, after: Cursor) {
+    pub(crate) fn advance(&mut self, after: Cursor) -> Result<(), JournalError> {
         let next = self
             .ready
             .pop_front()
@@ -244,6 +274,10 @@ impl<D: Disk> Segments<D> {
             generation: full.generation,
             after,
         });
+        if self.pages.is_some() {
+            self.bypass_cache()?;
+        }
+        Ok(())
     }
 
     /// Removes the oldest segments that hold only records below `below` from the list, not from the disk.

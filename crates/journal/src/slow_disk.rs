@@ -114,6 +114,10 @@ impl<F: DiskFile> DiskFile for SlowFile<F> {
     fn forget_cached(&self) -> io::Result<()> {
         self.file.forget_cached()
     }
+
+    fn bypass_cache(&self) -> bool {
+        self.file.bypass_cache()
+    }
 }
 
 #[cfg(test)]

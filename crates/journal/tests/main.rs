@@ -10,6 +10,7 @@ mod continued;
 mod crash;
 mod damage;
 mod descriptors;
+mod direct;
 mod growth;
 mod inline_commit;
 mod inspect;

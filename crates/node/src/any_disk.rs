@@ -117,4 +117,8 @@ impl DiskFile for AnyFile {
     fn forget_cached(&self) -> io::Result<()> {
         self.0.forget_cached()
     }
+
+    fn bypass_cache(&self) -> bool {
+        self.0.bypass_cache()
+    }
 }

@@ -114,6 +114,11 @@ impl SimDisk {
         self.medium.borrow_mut().short_reads = short;
     }
 
+    /// Lets files bypass the cache, so that the journal writes its last page again and again. Writes still need a sync.
+    pub(crate) fn allow_direct(&self, direct: bool) {
+        self.medium.borrow_mut().direct = direct;
+    }
+
     /// Returns `true` if a [`CallFault::Crash`] or [`CallFault::Kill`] ended the host or the process.
     pub(crate) fn is_dead(&self) -> bool {
         self.medium.borrow().ended.is_some()
@@ -297,6 +302,10 @@ impl DiskFile for SimFile {
         fate.always()?;
         medium.forget_cached(self.inode);
         Ok(())
+    }
+
+    fn bypass_cache(&self) -> bool {
+        self.medium.borrow().direct
     }
 }
 

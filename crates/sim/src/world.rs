@@ -168,6 +168,7 @@ impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
         let mut host = |_| {
             let disk = SimDisk::new(rng.fork());
             disk.short_reads(plan.around.short_reads);
+            disk.allow_direct(plan.seed % 2 == 1);
             let boot = rng.below(1 << 50);
             Host::new(
                 disk,

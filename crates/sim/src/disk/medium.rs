@@ -38,6 +38,8 @@ pub(super) struct Medium {
     /// `true` if overwriting takes new space.
     pub(super) copies: bool,
     pub(super) short_reads: bool,
+    /// `true` if files can bypass the cache.
+    pub(super) direct: bool,
     /// Fault that ended the host or the process.
     pub(super) ended: Option<CallFault>,
     rng: Rng,
@@ -114,6 +116,7 @@ impl Medium {
             capacity: None,
             copies: false,
             short_reads: false,
+            direct: false,
             ended: None,
             rng,
         }
@@ -209,16 +212,20 @@ impl Medium {
             cached.resize(to, 0);
             changes.push(Change::Length(to));
         }
+        // Whole pages begin with records that were written before.
+        let old = cached[from..to].iter();
+        let pairs = old.zip(parts.iter().flat_map(|part| part.iter()));
+        let repeated = pairs.take_while(|(old, new)| self.direct && **old == **new);
+        let first_new = from + repeated.count();
         let mut at = from;
         for part in parts {
             let count = part.len().min(to - at);
             cached[at..at + count].copy_from_slice(&part[..count]);
             at += count;
         }
-        let change = Change::Bytes { from, to };
-        changes.push(change);
-        let inode = &mut self.inodes[inode];
-        if inode.is_record(change) {
+        changes.push(Change::Bytes { from, to });
+        let (inode, from) = (&mut self.inodes[inode], first_new);
+        if inode.is_record(Change::Bytes { from, to }) {
             inode.writes.retain(|earlier| *earlier < from);
             inode.writes.push(from);
         }

@@ -1,0 +1,70 @@
+//! Appends as whole pages, for a file that [bypasses the cache](DiskFile::bypass_cache).
+//!
+//! The page in which the records end is written again with its old bytes and the new ones, as the cache would write it. So a loss of
+//! power leaves the same sectors as with the cache.
+
+use std::io::{self, IoSlice};
+
+use crate::DiskFile;
+use crate::batch::KEEP_MAX;
+use crate::disk::read_full;
+
+const PAGE: usize = crate::format::PAGE as usize;
+
+/// Bytes at the address of a page.
+#[repr(align(4096))]
+pub(crate) struct Aligned<const BYTES: usize>(pub(crate) [u8; BYTES]);
+
+/// Writer that appends to a file of whole pages whose rest is zero.
+pub(crate) struct PageWriter {
+    /// Bytes of the last page, up to the end of the records.
+    last_page: Vec<u8>,
+    buffer: Vec<u8>,
+}
+
+impl PageWriter {
+    /// Returns a writer that continues at `end`, or `None` if the file cannot bypass the cache.
+    pub(crate) fn new(file: &impl DiskFile, end: u64) -> io::Result<Option<Self>> {
+        if !file.bypass_cache() {
+            return Ok(None);
+        }
+        let (mut page, used) = (Aligned([0; PAGE]), end as usize % PAGE);
+        if used > 0 && read_full(file, end - used as u64, &mut page.0)? < used {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(Some(Self {
+            last_page: page.0[..used].to_vec(),
+            buffer: Vec::new(),
+        }))
+    }
+
+    /// Writes `parts` at `end`, where the last successful write has ended.
+    pub(crate) fn append(
+        &mut self,
+        file: &impl DiskFile,
+        end: u64,
+        parts: &[IoSlice<'_>],
+    ) -> io::Result<()> {
+        let Self { last_page, buffer } = self;
+        debug_assert_eq!(last_page.len(), end as usize % PAGE);
+        let used = last_page.len() + parts.iter().map(|part| part.len()).sum::<usize>();
+        let padded = used.next_multiple_of(PAGE);
+        buffer.clear();
+        // The pages must begin at an aligned address, so the buffer must not move from here on.
+        buffer.reserve(PAGE + padded);
+        let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
+        buffer.resize(start, 0);
+        buffer.extend_from_slice(last_page);
+        for part in parts {
+            buffer.extend_from_slice(part);
+        }
+        buffer.resize(start + padded, 0);
+        let pages = &buffer[start..];
+        file.write_at(end - last_page.len() as u64, &[IoSlice::new(pages)])?;
+        last_page.clear();
+        last_page.extend_from_slice(&pages[used - used % PAGE..used]);
+        buffer.clear();
+        buffer.shrink_to(KEEP_MAX);
+        Ok(())
+    }
+}
