@@ -55,7 +55,7 @@ pub enum ExtraFaultKind {
         /// Member.
         member: usize,
     },
-    /// At the end, the host loses power, and the first records that the member has written since the start are corrupted.
+    /// At the end, the host restarts, and the first records that the member has written during the fault are corrupted.
     DamageRecords {
         /// Member.
         member: usize,

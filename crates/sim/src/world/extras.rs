@@ -42,7 +42,10 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
             ExtraFaultKind::OldDisk => self.put_back(index),
             ExtraFaultKind::CutFromVoters => self.network.end(self.plan.faults.len() + index),
-            ExtraFaultKind::DamageRecords { member } => self.decay(member, SimDisk::rot_watched),
+            ExtraFaultKind::DamageRecords { member } => {
+                self.decay(member, SimDisk::rot_watched);
+                self.agenda.put(self.now, Happening::Start { host: member });
+            }
             ExtraFaultKind::ReplaceVoters | ExtraFaultKind::DamageState { .. } => {}
         }
     }
