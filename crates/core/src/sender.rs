@@ -34,7 +34,7 @@ pub struct SenderInfo {
     pub met_former: bool,
     /// The latest version of the command format that its state machine can apply, if that is later than 1.
     pub commands: Option<u16>,
-    /// Last position up to which its disk holds everything.
+    /// Last position up to which its disk holds everything. After a start it may leave out a snapshot that was fetched since.
     pub durable: Option<Position>,
     /// Digest of its state.
     pub state: Option<StateDigest>,

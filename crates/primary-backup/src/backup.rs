@@ -175,6 +175,7 @@ impl PrimaryBackup {
     /// Appends entries after the last one, in memory and with one record.
     pub(crate) fn extend(&mut self, prev: Point, runs: SmallVec<[Run; 1]>, out: &mut Out) {
         debug_assert!(length(&runs) > 0, "there is something to append");
+        self.started_with = None;
         let mark = self.disk.next();
         for run in &runs {
             self.log.append(run.epoch, run.batch.clone(), mark);

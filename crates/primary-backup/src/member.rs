@@ -10,7 +10,7 @@ use quorate_core::{
     ReplicatedLog, RestoreError, RoleKind, SenderInfo, Status, SurvivingLog, WriteAck,
 };
 
-use crate::restore::State;
+use crate::restore::{State, on_disk};
 use crate::role::{Campaign, Handover, Offer, Role};
 use crate::{Message, Point, PrimaryBackupConfig, Record, Standing};
 
@@ -43,6 +43,8 @@ pub struct PrimaryBackup {
     pub(crate) put_off: bool,
     /// Primary that knows of entries which this member's disk had and has lost.
     pub(crate) disproved_by: Option<NodeId>,
+    /// Last durable position at the start, until entries are appended. A snapshot must not hide that the disk had lost some.
+    pub(crate) started_with: Option<Position>,
 }
 
 /// The highest epoch that this member has agreed to, and its records.
@@ -226,7 +228,7 @@ impl PrimaryBackup {
                 }
             }
             Message::Missing(missing) if from == missing.epoch.node => {
-                let last = self.log.last().position;
+                let last = self.started_with.unwrap_or(self.log.last().position);
                 self.disproved_by = (missing.prev > last).then_some(from).or(self.disproved_by);
             }
             Message::Missing(missing) => {
@@ -433,9 +435,7 @@ impl ReplicatedLog for PrimaryBackup {
     }
 
     fn describe(&self, info: &mut SenderInfo) {
-        // While a snapshot replaces the log, the disk still has the old log.
-        let durable = self.log.durable();
-        info.durable = (durable >= self.log.base().position).then_some(durable);
+        info.durable = self.started_with.or_else(|| on_disk(&self.log));
     }
 
     fn on_sender(&mut self, _: Instant, from: NodeId, info: &SenderInfo) {
@@ -453,6 +453,10 @@ impl ReplicatedLog for PrimaryBackup {
     /// they are too few to lead without it, it has to. It also resumes if it has taken back everything, and nobody has replaced it.
     fn participate(&mut self, now: Instant, participation: Participation) {
         self.participation = participation;
+        if participation == Participation::Excluded {
+            // The loss is known.
+            self.started_with = None;
+        }
         match participation {
             Participation::Excluded => self.put_off |= self.resume.take().is_some(),
             Participation::LastResort if self.put_off => self.resume = Some(now),

@@ -45,6 +45,7 @@ impl PrimaryBackup {
                 durable: standing.epoch,
                 ..Agreed::default()
             },
+            started_with: on_disk(&log),
             log,
             role: Role::Backup(Backup::new(now)),
             resume: ((first || standing.appointed) && state.lost_upto.is_none()).then_some(now),
@@ -61,6 +62,12 @@ impl PrimaryBackup {
             config,
         })
     }
+}
+
+/// Returns the last durable position. `None` while a snapshot replaces the log, because the disk still has the old log.
+pub(crate) fn on_disk(log: &ChainedLog) -> Option<Position> {
+    let durable = log.durable();
+    (durable >= log.base().position).then_some(durable)
 }
 
 /// Returns the first record of a log that begins behind `base`, in the first appointment of the configured primary.

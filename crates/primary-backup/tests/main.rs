@@ -8,6 +8,7 @@
 mod hostile;
 mod limits;
 mod network;
+mod old_disk;
 mod restore;
 mod scripts;
 
