@@ -227,7 +227,10 @@ impl Peer {
             floor,
             ..
         } = missing;
-        let Some(flight) = &self.flight else {
+        // A backup whose state has diverged gets entries and offers at the same time.
+        let offered = self.need.and_then(|need| need.offer);
+        let has_later = hint.position > prev && offered.is_some_and(|(at, _)| at.position == prev);
+        let Some(flight) = self.flight.as_ref().filter(|_| !has_later) else {
             return self.on_useless_offer(missing, log);
         };
         // The answer to a check that was given up as lost may still arrive on a slow link.
@@ -266,7 +269,8 @@ impl Peer {
             self.require(floor, false);
         } else if log.holds(hint) {
             // The backup has a later snapshot than the offered one, and its last entry is in this log.
-            self.need = None;
+            // If its state has diverged, the need ends only when it reports otherwise.
+            self.need.take_if(|_| self.flight.is_none());
             self.probe(hint.position.next());
         } else {
             self.require(floor.max(hint.position), false);
