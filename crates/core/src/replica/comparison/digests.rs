@@ -2,10 +2,12 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use crate::{NodeId, Position, Quorum};
+use crate::{Epoch, NodeId, Position, Quorum};
 
 /// Number of digests that are kept for each member. One that is further behind is compared once it has caught up.
 const KEPT: usize = 8;
+/// 2⁶⁴ divided by the golden ratio, for multiplicative hashing.
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Digest of a member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,13 @@ pub struct StateDigest {
 }
 
 impl StateDigest {
+    /// Combines the version of a state machine's digest with the epoch of its last entry.
+    pub(super) fn version_of(epoch: Option<Epoch>, version: u16) -> u64 {
+        // Two members can be promoted by force in the same round. The product spreads all bits of an id over the upper ones.
+        let history = |Epoch { round, node }| round ^ (node.0.wrapping_mul(SPREAD) >> 16);
+        epoch.map_or(0, history) << 16 | u64::from(version)
+    }
+
     /// Returns `true` if both digests belong to the same log index and could be equal.
     fn is_comparable(&self, other: &Self) -> bool {
         (self.at, self.version) == (other.at, other.version)
@@ -204,6 +213,16 @@ mod tests {
         leader.report(NodeId(3), digest(3, 1));
         count(&mut leader);
         assert_eq!(leader.disputed(), None);
+    }
+
+    #[test]
+    fn every_epoch_has_a_version_of_its_own() {
+        let nodes = [1, 2, 3, 1 << 16, 1 << 48, 1 << 63].map(NodeId);
+        let epochs = (1..=4).flat_map(|round| nodes.map(|node| Some(Epoch { round, node })));
+        let versions = epochs.map(|epoch| StateDigest::version_of(epoch, 7));
+        let versions: alloc::collections::BTreeSet<_> = versions.collect();
+        assert_eq!(versions.len(), 4 * nodes.len());
+        assert_eq!(StateDigest::version_of(None, 7), 7);
     }
 
     #[test]

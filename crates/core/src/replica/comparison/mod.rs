@@ -117,10 +117,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         // Without elections, entries can be lost and replaced by others at the same index.
-        let history = if L::ELECTS { 0 } else { self.state.epoch.round };
+        let history = (!L::ELECTS).then_some(self.state.epoch);
         let own = StateDigest {
             at,
-            version: history << 16 | u64::from(version),
+            version: StateDigest::version_of(history, version),
             digest: self.digest(),
         };
         self.comparison.due |= self.comparison.digests.take(own);
