@@ -132,6 +132,19 @@ fn after_all_were_down_log_time_goes_on_at_the_lower_median_of_the_clocks() {
 }
 
 #[test]
+fn a_first_leader_without_a_majority_begins_at_the_earliest_clock_that_it_knows() {
+    for (own, other) in [(HOUR, 9 * HOUR), (9 * HOUR, HOUR)] {
+        let mut bench = Bench::new();
+        let five = Configuration::founding(&[1, 2, 3, 4, 5].map(NodeId), &[]);
+        bench.clock.wall = Timestamp(own);
+        bench.order(Order::Members(five));
+        let message = ReplicaMessage::Log(Order::Doubt(false));
+        bench.hear(2, message, |info| info.wall = Some(Timestamp(other)));
+        assert_eq!(bench.order(Order::Lead(1)).stamp(), HOUR);
+    }
+}
+
+#[test]
 fn a_member_that_has_heard_a_leader_is_not_set_forward_by_clocks() {
     let mut bench = Bench::new();
     bench.clock.wall = Timestamp(9 * HOUR);

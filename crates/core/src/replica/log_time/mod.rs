@@ -49,8 +49,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let time = &mut self.time.log_time;
         time.raise(clock.now, loaded);
         if time.is_unknown() {
-            // Nothing can expire too early yet.
-            time.raise(clock.now, clock.wall);
+            // Too few clocks are known for a median. A start that is behind is corrected as soon as they are, one that is ahead only
+            // by steering.
+            let voters = self.log.configuration().voters();
+            let own = (self.config.id, clock.wall);
+            let shown = self.time.clocks.shown(clock.now, own, &voters);
+            time.raise(clock.now, shown.first().map_or(clock.wall, |known| known.0));
         }
     }
 
