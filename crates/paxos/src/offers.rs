@@ -19,6 +19,8 @@ pub(crate) struct Snapshots {
     /// Until it does, no record may state what is chosen, because slots before the end of the snapshot may hold votes for other
     /// values.
     pub(crate) unwritten: bool,
+    /// An answer since the start has told a leader which slots the disk has.
+    pub(crate) reported: bool,
 }
 
 impl Snapshots {
@@ -30,6 +32,7 @@ impl Snapshots {
             offered: Vec::new(),
             restored: true,
             unwritten,
+            reported: false,
         }
     }
 

@@ -100,6 +100,7 @@ impl Paxos {
 
     /// Sends an answer, as soon as the promise is durable.
     pub(crate) fn answer(&mut self, to: NodeId, answer: Owed, out: &mut Out) {
+        self.snapshots.reported |= answer == Owed::Accepted && !self.disk.is_reclaiming();
         if self.acceptor.is_promise_durable() {
             self.say(to, answer, out);
         } else {
@@ -211,7 +212,7 @@ impl Paxos {
             }
             Message::Snapshot { ballot, offer } => {
                 if self.follow(now, from, ballot, out) {
-                    self.on_offer(from, *offer, out);
+                    self.on_offer_of_leader(from, *offer, out);
                 }
             }
             Message::Gossip {

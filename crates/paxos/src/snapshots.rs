@@ -20,6 +20,18 @@ impl Paxos {
         self.deliver(now, out);
     }
 
+    /// Takes the offer of a leader, unless the snapshot could hide that this disk has lost confirmed slots.
+    ///
+    /// An offer from before a restart may arrive before the first answer. The leader repeats it if the disk is in order. A new member
+    /// has nothing to lose.
+    pub(crate) fn on_offer_of_leader(&mut self, from: NodeId, offer: Offer, out: &mut Out) {
+        if self.snapshots.reported || self.acceptor.durable() == Position::ZERO {
+            self.on_offer(from, offer, out);
+        } else {
+            self.answer(from, Owed::Accepted, out);
+        }
+    }
+
     /// Takes a snapshot offer that replaces deleted slots. A repeated offer is fetched again, because the first fetch may have
     /// failed.
     ///

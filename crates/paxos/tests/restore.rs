@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, CommandId, Epoch, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog,
-    RestoreError, SnapshotMeta,
+    Batch, CommandId, Epoch, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
+    Position, ReplicatedLog, RestoreError, SnapshotMeta,
 };
-use quorate_paxos::{Ballot, Paxos, PaxosConfig, Record, Value};
+use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Record, Value};
 
 fn ballot(round: u64) -> Ballot {
     Ballot {
@@ -119,4 +119,30 @@ fn votes_below_a_snapshot_stay_only_if_they_are_known_to_be_chosen() {
         restore(1, &votes, 2).unwrap().status().compacted,
         Position(2)
     );
+}
+
+#[test]
+fn a_snapshot_is_fetched_only_when_the_leader_was_told_what_the_disk_has() {
+    let mut paxos = restore(1, &[promise(1), accept(1, 1, 1, 0)], 0).unwrap();
+    let meta = SnapshotMeta {
+        position: Position(9),
+        epoch: ballot(1).epoch(),
+        bytes: 1,
+        checksum: 1,
+    };
+    let mut fetches = || {
+        let configuration = None;
+        let message = Message::Snapshot {
+            ballot: ballot(1),
+            offer: Box::new(Offer {
+                meta,
+                configuration,
+            }),
+        };
+        let (from, mut out) = (NodeId(2), Outbox::new());
+        paxos.step(Instant::ZERO, Input::Receive { from, message }, &mut out);
+        out.drain()
+            .any(|output| matches!(output, Output::Fetch { .. }))
+    };
+    assert_eq!([fetches(), fetches()], [false, true]);
 }
