@@ -157,6 +157,15 @@ fn a_member_that_has_heard_a_leader_is_not_set_forward_by_clocks() {
 }
 
 #[test]
+fn a_leader_that_steps_down_when_it_advances_log_time_keeps_no_deadline_for_it() {
+    let mut bench = with_an_end();
+    bench.order(Order::Resign).after(1_000).after(60_000);
+    assert_eq!(bench.replica.status().leader, None);
+    let deadline = bench.replica.deadline();
+    assert!(deadline.is_none_or(|deadline| deadline > bench.clock.now));
+}
+
+#[test]
 fn a_read_waits_until_what_should_have_ended_has() {
     let mut bench = with_an_end();
     assert!(bench.after(999).read(1).asked(), "nothing is due");

@@ -38,6 +38,8 @@ pub(crate) enum Order {
     Asked(u64),
     /// Has the log send this to a member.
     Say(u64, Said),
+    /// Has the leader step down at its next proposal.
+    Resign,
 }
 
 /// Information about the commit index in a message of the log.

@@ -23,6 +23,8 @@ pub(crate) struct Scripted {
     compacted: Option<Position>,
     /// `true` if committed entries may be lost.
     doubt: bool,
+    /// `true` if the leader steps down at its next proposal.
+    resigns: bool,
     /// Progress of member 3.
     matched: Option<(u64, Instant)>,
     /// Last record.
@@ -87,6 +89,10 @@ impl Scripted {
                     Err(why) => Report::Declined { ticket, why },
                 }));
             }
+            Input::Receive {
+                message: Order::Resign,
+                ..
+            } => self.resigns = true,
             Input::Transfer { ticket, to: next } => {
                 self.handing = ticket;
                 out.send(to, Order::Handed(ticket.0, next.map(NodeId::get)));
@@ -157,6 +163,7 @@ impl ReplicatedLog for Scripted {
             refuse: None,
             compacted: None,
             doubt: false,
+            resigns: false,
             matched: None,
             mark: memory.durable,
             handing: Ticket(0),
@@ -176,6 +183,9 @@ impl ReplicatedLog for Scripted {
 
     fn step(&mut self, now: Instant, input: Input<Order>, out: &mut Outbox<Self>) {
         let to = NodeId(99);
+        if self.resigns && matches!(input, Input::Propose { .. }) {
+            (self.status.role, self.status.leader) = (RoleKind::Follower, None);
+        }
         match input {
             Input::Receive {
                 message: Order::Lead(round),

@@ -112,7 +112,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Some(at) if due(at) => {
                 // A rejected no-op is repeated after the same time as an accepted one.
                 self.propose(clock, Batch::noop(time), out);
-                Some(clock.now + self.config.retry_interval)
+                // A leader may step down in any step, and nothing would end this wait then.
+                self.leads().then(|| clock.now + self.config.retry_interval)
             }
             Some(at) if at > time => {
                 let ahead = Duration::from_millis(at.0 - time.0);
