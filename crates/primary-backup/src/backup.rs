@@ -48,7 +48,8 @@ impl PrimaryBackup {
     /// that the log has already are still compared, and replaced where they differ. Otherwise they could never be known to
     /// be committed, applied, and compacted to make room.
     fn fitting(&self, prev: Position, runs: SmallVec<[Run; 1]>) -> SmallVec<[Run; 1]> {
-        if self.disk.room && (self.log.bytes() < self.config.log_bytes_max || self.is_primarys()) {
+        let fits = self.log.bytes() < self.config.log_bytes_max;
+        if self.disk.room && (fits || self.is_primarys() || self.before_spare() > 0) {
             return runs;
         }
         let held = self.log.last().position.get().saturating_sub(prev.get());

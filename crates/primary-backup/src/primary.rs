@@ -305,16 +305,16 @@ impl PrimaryBackup {
         };
         let last = view.log.last().position;
         let offers = primary.peers.iter_mut();
-        let Some(beyond) = offers.filter_map(|peer| peer.offer(&view, out)).max() else {
-            return;
-        };
-        let from = beyond.next();
-        out.push(Output::Snapshot { from });
-        let missing = from.get().saturating_sub(last.get());
+        let beyond = offers.filter_map(|peer| peer.offer(&view, out)).max();
+        let from = beyond.map(Position::next);
+        if let Some(from) = from {
+            out.push(Output::Snapshot { from });
+        }
+        let missing = from.map_or(0, |from| from.get().saturating_sub(last.get()));
         // At most half of the log, which the snapshot then frees. During a transfer the log must not grow.
         let room = (self.config.log_bytes_max / 2).saturating_sub(self.log.bytes());
         let fitting = room / Batch::noop(Timestamp::ZERO).weight();
-        let count = missing.min(fitting).min(PADDING);
+        let count = missing.min(fitting).max(self.before_spare()).min(PADDING);
         if count > 0 && self.disk.room && self.handover.is_none() {
             self.append_noops(now, count, out);
         }

@@ -234,6 +234,15 @@ impl PrimaryBackup {
         self.state.unwritten = false;
     }
 
+    /// Returns the number of entries by which the log ends before the spare snapshot.
+    ///
+    /// No snapshot can be stored until the log has these entries, so it cannot be compacted. Its limit does not apply to them.
+    pub(crate) fn before_spare(&self) -> u64 {
+        let spare = self.state.spare.as_ref();
+        let end = spare.map_or(Position::ZERO, |spare| spare.meta.position);
+        end.get().saturating_sub(self.log.last().position.get())
+    }
+
     fn configured_at(&self, point: Point) -> Option<Configured> {
         let configured = self.members.history().at(point.position);
         configured.cloned().map(Into::into)
