@@ -18,6 +18,7 @@ use quorate_journal::{FileDisk, SlowDisk, SyncDelay};
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig, Options, Settings};
 use quorate_kv::server::{Server, Users, raise_descriptor_limit};
+use quorate_kv::store::keep_spare_memory;
 use quorate_node::{Halted, Keep, Node, StartError, StopReason};
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
@@ -49,6 +50,9 @@ fn main() -> ExitCode {
         return done.map_or_else(End::tell, |()| ExitCode::SUCCESS);
     }
     prepare().map_or_else(End::tell, |(options, settings)| {
+        if let Err(error) = keep_spare_memory() {
+            tracing::warn!(%error, "no thread prepares memory: new keys take longer");
+        }
         let mut repairs = Repairs::new(&options);
         loop {
             match serve_once(&options, &settings) {

@@ -13,6 +13,7 @@ mod read_ahead;
 mod replay;
 mod reply;
 mod snapshot;
+mod spare_memory;
 mod table;
 mod transaction;
 #[cfg(feature = "server")]
@@ -39,6 +40,7 @@ use replay::{Batches, replay_sets};
 pub use reply::CommandError as Refusal;
 pub use reply::{CommandError, Reply};
 pub use snapshot::KvSnapshot;
+pub use spare_memory::keep_spare_memory;
 use table::Table;
 pub use transaction::{Outcome, Outcomes, Step, Transaction};
 #[cfg(feature = "server")]

@@ -9,6 +9,7 @@ use quorate_core::Timestamp;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::entry::{Entry, NEVER, digest_seed};
+use super::spare_memory::Growth;
 use super::trie::{Iter, Trie};
 
 /// Key in the index of expiries. Keys are ordered by their hash, and by their bytes if the hashes are equal.
@@ -44,6 +45,7 @@ pub(crate) struct Table {
     digest: u64,
     bytes: usize,
     appended: Option<Box<Appended>>,
+    growth: Growth,
 }
 
 /// Long value that was appended to last, so that the next append need not hash it again.
@@ -117,6 +119,7 @@ impl Table {
             digest: self.digest,
             bytes: self.bytes,
             appended: None,
+            growth: Growth::default(),
         }
     }
 
@@ -144,11 +147,12 @@ impl Table {
             entry,
         } = new;
         self.digest = self.digest.wrapping_add(digest);
-        self.bytes += entry.bytes();
-        let expiry = entry.expiry();
+        let (bytes, expiry) = (entry.bytes(), entry.expiry());
+        self.bytes += bytes;
         let expiring = (expiry != NEVER).then(|| entry.clone());
         let former = self.entries.insert(hash, entry);
         let Some(former) = former else {
+            self.growth.add(bytes);
             if let Some(entry) = expiring {
                 self.move_expiry((hash, entry.key()), NEVER, expiry);
             }
