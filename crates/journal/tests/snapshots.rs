@@ -53,6 +53,18 @@ pub(crate) fn snapshots(disk: &MemDisk) -> Vec<String> {
 }
 
 #[test]
+fn a_snapshot_can_be_verified_after_any_part() {
+    let (snapshots, _) = open(&MemDisk::new()).unwrap();
+    let mut writer = snapshots.write(Position(1), epoch(1)).unwrap();
+    let whole = stream(1, 5000);
+    for piece in whole.chunks(300) {
+        writer.write(piece).unwrap();
+        writer.verify().unwrap();
+    }
+    assert_eq!(read(&snapshots, &writer.finish().unwrap()).unwrap(), whole);
+}
+
+#[test]
 fn a_snapshot_is_read_back_as_it_was_written_whole_and_in_parts() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FileDisk::open(dir.path()).unwrap();

@@ -122,6 +122,7 @@ mod request;
 mod request_handling;
 mod session;
 mod snapshot_loading;
+mod snapshot_pace;
 mod snapshot_thread;
 mod stages;
 mod start;

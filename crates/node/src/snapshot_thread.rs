@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -22,6 +22,7 @@ use crate::error::StopReason;
 use crate::inputs::Notice;
 use crate::park;
 use crate::snapshot_loading::{ArrivingState, KEPT, Loader, load};
+use crate::snapshot_pace::Pace;
 
 /// Bytes in the queue above which no more tasks are accepted.
 const TASK_BYTES_MAX: usize = 64 << 20;
@@ -147,6 +148,7 @@ impl<P: SnapshotSource> SnapshotThread<P> {
                 backlog: counted,
                 stopping: stopped,
                 own: None,
+                pace: Pace::new(Instant::now()),
                 incoming: None,
                 arriving: None,
                 waker: park::waker(),
@@ -205,6 +207,7 @@ struct SnapshotWorker<D: Disk, M, S: StateMachine> {
     backlog: Arc<Backlog>,
     stopping: Arc<AtomicBool>,
     own: Option<Own<D, S::Snapshot>>,
+    pace: Pace,
     incoming: Option<SnapshotReceiver<D>>,
     /// State in the incoming snapshot, or in the last one.
     arriving: Option<ArrivingState<S>>,
@@ -321,6 +324,7 @@ where
             .write_after(image.follows().as_ref(), position, epoch);
         match begun {
             Ok(writer) => {
+                self.pace.begin(Instant::now());
                 self.own = Some(Own { writer, image });
                 Ok(None)
             }
@@ -335,7 +339,7 @@ where
             mut image,
         } = own;
         let outcome = match image.next_chunk(CHUNK_BYTES) {
-            Some(chunk) => writer.write(&chunk).map(|()| {
+            Some(chunk) => self.pace.write(&mut writer, &chunk).map(|()| {
                 self.own = Some(Own { writer, image });
                 None
             }),

@@ -215,7 +215,12 @@ impl<D: Disk> SnapshotWriter<D> {
     }
 
     /// Syncs the file, and reads the chunks that were written since the last time back from the medium.
-    fn verify(&mut self) -> Result<(), SnapshotError> {
+    ///
+    /// The writer does this by itself after every 2 MiB. Shorter steps delay other files on the disk less.
+    ///
+    /// # Errors
+    /// [`SnapshotError`]. Drop the writer then.
+    pub fn verify(&mut self) -> Result<(), SnapshotError> {
         let temp = &self.temp;
         self.file.sync().map_err(SnapshotError::io("sync", temp))?;
         self.synced = self.offset;
