@@ -263,8 +263,11 @@ pub(crate) async fn until<S: StateMachine>(
     member: &Node<S>,
     what: impl FnMut(&NodeStatus) -> bool,
 ) {
-    let mut status = member.status();
-    within(status.wait_for(what)).await.unwrap();
+    let mut changes = member.status();
+    let Ok(reached) = timeout(PATIENCE, changes.wait_for(what)).await else {
+        panic!("it takes too long: {:?}", status(member));
+    };
+    reached.unwrap();
 }
 
 pub(crate) async fn increment(

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_core::{NodeId, ReadLevel, SnapshotMeta};
+use quorate_core::{NodeId, Position, ReadLevel, SnapshotMeta};
 use quorate_node::{Node, NodeConfig, StartError};
 use quorate_raft::{Raft, RaftConfig};
 
@@ -29,6 +29,18 @@ async fn fill(member: &Member, commands: usize) {
     }
 }
 
+/// Writes until the log begins behind `last`. No fixed number of commands is enough: a slow snapshot can outlast them, and the log is
+/// compacted only up to the snapshot before the newest.
+async fn fill_until_compacted(member: &Member, last: Position) {
+    fill(member, 500).await;
+    within(async {
+        while status(member).log.compacted <= last {
+            fill(member, 50).await;
+        }
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_away_for_long_fetches_a_snapshot() {
     let mut cluster = Cluster::start_tuned(3, often).await;
@@ -37,8 +49,7 @@ async fn a_follower_that_was_away_for_long_fetches_a_snapshot() {
     let last = status(&left).log.last;
     drop(left);
     let leader = cluster.member(cluster.leader().await).clone();
-    fill(&leader, 500).await;
-    until(&leader, |status| status.log.compacted > last).await;
+    fill_until_compacted(&leader, last).await;
     let back = cluster.start_member(follower).await.unwrap();
     cluster.agree().await;
     let status = status(&back);
@@ -70,8 +81,7 @@ async fn behind(cluster: &mut Cluster) -> (Member, NodeId) {
     let follower = cluster.follower().await;
     let last = status(&cluster.stop_member(follower).await).log.last;
     let leader = cluster.leader().await;
-    fill(cluster.member(leader), 500).await;
-    until(cluster.member(leader), |status| status.log.compacted > last).await;
+    fill_until_compacted(cluster.member(leader), last).await;
     (cluster.start_member(follower).await.unwrap(), leader)
 }
 
@@ -140,12 +150,11 @@ async fn a_member_fetches_from_another_that_does_not_lead() {
     within(lead).await;
     let last = status(&cluster.stop_member(NodeId(3)).await).log.last;
     let leader = cluster.member(NodeId(1)).clone();
-    fill(&leader, 500).await;
+    fill_until_compacted(&leader, last).await;
     // Behind the last command, the leader adds an entry for the comparison of states. Its snapshot must not reach further than that
     // of the second member because of it.
     let filled = increment_surely(&leader, "last").await.position;
     until(&leader, |status| status.log.committed > filled).await;
-    until(&leader, |status| status.log.compacted > last).await;
     let goal = status(&leader).log.committed;
     let second = cluster.member(NodeId(2));
     until(second, |status| status.applied >= goal).await;
