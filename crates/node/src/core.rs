@@ -14,7 +14,6 @@ use quorate_core::{
 };
 use quorate_handoff::Ended;
 use quorate_transport::Lane;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{oneshot, watch};
 use tokio::task::block_in_place;
 
@@ -27,6 +26,7 @@ use crate::disk_check::RunNote;
 use crate::effects::Outputs;
 use crate::error::StopReason;
 use crate::file_check::FileChecker;
+use crate::heartbeats::has_other_threads;
 use crate::inputs::{Accepting, Inputs, Notice};
 use crate::peer_inbox::Arrival;
 use crate::request::Request;
@@ -112,11 +112,6 @@ impl<L: ReplicatedLog, S: StateMachine> Scratch<L, S> {
             backups: Vec::new(),
         }
     }
-}
-
-/// Returns `true` if tokio can run tasks on another thread while this one is busy.
-fn has_other_threads() -> bool {
-    Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {

@@ -29,8 +29,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     /// Checks the disk ids of other members. Dropping it releases the directory.
     pub(crate) disk_check: CloseOnDrop,
     pub(crate) waiting: PendingRequests<Waiter<S>>,
-    /// Frames of the current iteration.
-    /// Frames to send, each with the only connection that may take it.
+    /// Frames of the current iteration, each with the only connection that may take it.
     pub(crate) frames: Vec<(NodeId, ConnectionId, Frame)>,
     pub(crate) lost: Lost,
     /// Number of changes of replication mode since the start.

@@ -1,15 +1,20 @@
 //! Heartbeats while a slow command is applied.
 //!
 //! The event loop applies commands itself. During a slow one it sends nothing, and the others would replace a leader that works.
-//! So a task repeats the last heartbeats meanwhile. Every protocol accepts messages that arrive twice, so they need not know.
+//! So a thread repeats the last heartbeats meanwhile. Every protocol accepts messages that arrive twice, so they need not know.
+//!
+//! A task could not do this. While one worker of tokio is busy, the others may sleep without watching timers and sockets, and no
+//! other worker takes the task that the busy one woke last.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 use quorate_transport::{ConnectionId, Frame, Transport};
-use tokio::time::sleep;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::clock::Clocks;
 
@@ -20,14 +25,18 @@ const OLD: Duration = Duration::from_secs(2);
 /// Time after which a command counts as stuck. Heartbeats then end, and another member can lead.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// Last heartbeats of this member, and the task that repeats them. The task ends when this is dropped.
-pub(crate) struct Heartbeats(Arc<Shared>);
+/// Last heartbeats of this member, and the thread that repeats them. The thread ends when this is dropped.
+pub(crate) struct Heartbeats {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+}
 
 #[derive(Default)]
 struct Shared {
     /// Time since which commands are applied, in nanoseconds. Zero if none are.
     applying: AtomicU64,
     sent: Mutex<Vec<Heartbeat>>,
+    stopping: AtomicBool,
 }
 
 /// Last heartbeat of a kind to a member.
@@ -39,11 +48,21 @@ struct Heartbeat {
     frame: Frame,
 }
 
+/// Returns `true` if tokio can run tasks on another thread while this one is busy.
+pub(crate) fn has_other_threads() -> bool {
+    Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread
+}
+
 impl Heartbeats {
-    pub(crate) fn start(transport: Transport, clocks: Clocks) -> Self {
+    /// Starts the thread, unless the runtime has only one. The clock and the sockets of such a runtime may be simulated.
+    pub(crate) fn start(transport: Transport, clocks: Clocks) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
-        tokio::spawn(repeat(Arc::downgrade(&shared), transport, clocks));
-        Self(shared)
+        let (theirs, runtime) = (Arc::clone(&shared), Handle::current());
+        let run = move || repeat(&theirs, &transport, clocks, &runtime);
+        let builder = thread::Builder::new().name("quorate-heartbeats".to_owned());
+        let thread = has_other_threads().then(|| builder.spawn(run));
+        let thread = thread.transpose()?;
+        Ok(Self { shared, thread })
     }
 
     /// Records a heartbeat. It replaces the last one of this kind.
@@ -60,7 +79,7 @@ impl Heartbeats {
             connection,
             frame: frame.clone(),
         };
-        let mut sent = self.0.sent();
+        let mut sent = self.shared.sent();
         let mut known = sent.iter_mut();
         if let Some(last) = known.find(|one| (one.to, one.kind) == (to, kind)) {
             *last = heartbeat;
@@ -73,12 +92,28 @@ impl Heartbeats {
 
     /// Records that commands are applied from now on.
     pub(crate) fn begin(&self, now: Instant) {
-        self.0.applying.store(now.as_nanos(), Ordering::Relaxed);
+        self.shared
+            .applying
+            .store(now.as_nanos(), Ordering::Relaxed);
     }
 
     /// Records that the event loop goes on.
     pub(crate) fn end(&self) {
-        self.0.applying.store(0, Ordering::Relaxed);
+        self.shared.applying.store(0, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Heartbeats {
+    fn drop(&mut self) {
+        let Some(thread) = self.thread.take() else {
+            return;
+        };
+        self.shared.stopping.store(true, Ordering::Release);
+        thread.thread().unpark();
+        // The thread waits for nothing else, so this is short.
+        if thread.join().is_err() {
+            tracing::error!("the thread that repeats heartbeats panicked");
+        }
     }
 }
 
@@ -101,15 +136,19 @@ impl Shared {
     }
 }
 
-async fn repeat(shared: Weak<Shared>, transport: Transport, clocks: Clocks) {
-    loop {
-        sleep(EVERY).await;
-        let Some(shared) = shared.upgrade() else {
-            return;
-        };
-        for (to, connection, frame) in shared.due(clocks.now()) {
+fn repeat(shared: &Shared, transport: &Transport, clocks: Clocks, runtime: &Handle) {
+    while !shared.stopping.load(Ordering::Acquire) {
+        let due = shared.due(clocks.now());
+        if !due.is_empty() {
+            // This wakes a worker, which then watches the sockets, so that the answers are there when the event loop goes on.
+            runtime.spawn(async {});
+        }
+        for (to, connection, frame) in due {
+            let lane = frame.lane;
             // A member that has disconnected cannot be told anything.
             let _ = transport.send_over(connection, to, frame);
+            transport.flush(to, lane);
         }
+        thread::park_timeout(EVERY);
     }
 }

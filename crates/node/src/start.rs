@@ -246,7 +246,7 @@ where
     let (file_checker, file_check) =
         FileChecker::start(recovered.disk, ends.notifier.clone()).map_err(StartError::Thread)?;
     let (writer, durable) = writer(recovered.journal, ends.notifier)?;
-    let heartbeats = Heartbeats::start(transport.clone(), clocks);
+    let heartbeats = Heartbeats::start(transport.clone(), clocks).map_err(StartError::Thread)?;
     let outputs = Outputs::new(
         recovered.identity,
         journal_queue(writer, recovered.durable, config),

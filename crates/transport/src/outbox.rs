@@ -4,7 +4,7 @@
 //! `queue` only while it encodes a frame, and merely tries to lock `pipe`. So it never waits for a write.
 //!
 //! `idle` in the queue is set while no task writes. A task that clears it must write the queue or wake the link task.
-//! So no frame is left behind, and none is written twice.
+//! So no frame is left behind. Only the holder of `pipe` takes frames from the queue, so none is written twice.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -177,6 +177,15 @@ impl Outbox {
             link.wake();
         }
         Ok(())
+    }
+
+    /// Writes the queue on the caller's thread, even if the link task was woken for it.
+    pub(crate) fn flush(&self) {
+        self.pump_here();
+        // The task continues if the socket is full, and it ends if the queue has stopped.
+        if let Some(link) = &lock(&self.queue).link {
+            link.wake_by_ref();
+        }
     }
 
     /// Delivers `frame` directly to the receiver. Returns `false` if that is not possible at the moment.

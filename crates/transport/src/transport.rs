@@ -143,6 +143,15 @@ impl Transport {
         self.send_by(to, frame, Some(connection))
     }
 
+    /// Writes the frames that wait in this lane on the caller's thread, as far as the connection takes them. Never waits.
+    ///
+    /// The lane's task does this by itself. This call is for a thread that has to send while that task cannot run.
+    pub fn flush(&self, to: NodeId, lane: Lane) {
+        if let Some(peer) = self.shared.peer(to) {
+            peer.lane(lane).outbox.flush();
+        }
+    }
+
     fn send_by(
         &self,
         to: NodeId,

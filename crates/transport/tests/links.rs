@@ -184,6 +184,25 @@ async fn an_outbox_is_bounded_in_frames_too() {
     }
 }
 
+#[tokio::test]
+async fn a_flush_writes_waiting_frames_without_the_task_of_the_link() {
+    let mut narrow = config(1);
+    narrow.control.outbox_frames_max = 10;
+    narrow.timing.direct_gap = LONG;
+    let [(a, _from_b), (_b, mut from_a)] = pair_of(narrow, config(2)).await;
+    // Nothing else runs on this thread between the calls, so only a flush makes room.
+    for count in 0..30 {
+        a.send(NodeId(2), control(count)).unwrap();
+        if count % 5 == 0 {
+            a.flush(NodeId(2), Lane::Control);
+        }
+    }
+    a.flush(NodeId(9), Lane::Control);
+    for expected in 0..30 {
+        assert_eq!(number(&next(&mut from_a).await), expected);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn beats_keep_an_idle_link_up() {
     let [(a, _from_b), (b, _from_a)] = memory_pair().await;

@@ -6,6 +6,7 @@ use quorate_core::{ClusterId, Durability, Incarnation, NodeId, ReplicatedLog};
 use quorate_journal::{FileDisk, RunRecord};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_raft::{Raft, RaftConfig};
+use tokio::runtime::Handle;
 
 use crate::harness::{increment_surely, status};
 use crate::slow_commands::{VOTERS, start};
@@ -25,7 +26,7 @@ where
 {
     for lost in [3, 2] {
         let dir = tempfile::tempdir().unwrap();
-        let members = start::<L>(dir.path(), Durability::Buffered, configure).await;
+        let members = start::<L>(dir.path(), configure, |_| Handle::current()).await;
         increment_surely(&members[0], "a").await;
         let disks: Vec<_> = members
             .iter()
@@ -38,7 +39,7 @@ where
         for (id, disk) in VOTERS.into_iter().zip(disks).take(lost) {
             lose_power(&dir.path().join(id.to_string()), id, disk);
         }
-        let members = start::<L>(dir.path(), Durability::Buffered, configure).await;
+        let members = start::<L>(dir.path(), configure, |_| Handle::current()).await;
         let applied = increment_surely(&members[0], "a").await;
         assert_eq!(applied.reply, 2, "{lost} of 3");
     }
