@@ -15,7 +15,7 @@ const PAGE: usize = crate::format::PAGE as usize;
 #[repr(align(4096))]
 pub(crate) struct Aligned<const BYTES: usize>(pub(crate) [u8; BYTES]);
 
-/// Writer that appends to a file of whole pages whose rest is zero.
+/// Writer that appends to a file in whole pages.
 pub(crate) struct PageWriter {
     /// Bytes of the last page, up to the end of the records.
     last_page: Vec<u8>,
@@ -38,33 +38,83 @@ impl PageWriter {
         }))
     }
 
-    /// Writes `parts` at `end`, where the last successful write has ended.
+    /// Writes `parts` at `end`, where the last successful write has ended, and fills the last page with zeros.
     pub(crate) fn append(
         &mut self,
         file: &impl DiskFile,
         end: u64,
         parts: &[IoSlice<'_>],
     ) -> io::Result<()> {
+        self.write(file, end, parts, |used| used.next_multiple_of(PAGE))
+    }
+
+    /// Writes the pages that `parts` complete, and holds back the rest. So the file does not grow beyond its content.
+    pub(crate) fn append_full_pages(
+        &mut self,
+        file: &impl DiskFile,
+        end: u64,
+        parts: &[IoSlice<'_>],
+    ) -> io::Result<()> {
+        self.write(file, end, parts, |used| used - used % PAGE)
+    }
+
+    /// Returns the bytes behind the last full page.
+    pub(crate) fn last_page(&self) -> &[u8] {
+        &self.last_page
+    }
+
+    /// Reads `length` bytes at `offset` from the whole pages around them. Returns fewer at the end of the file.
+    pub(crate) fn read(
+        &mut self,
+        file: &impl DiskFile,
+        offset: u64,
+        length: usize,
+    ) -> io::Result<&[u8]> {
+        let before = offset as usize % PAGE;
+        let padded = (before + length).next_multiple_of(PAGE);
+        let start = align(&mut self.buffer, padded);
+        self.buffer.resize(start + padded, 0);
+        let pages = &mut self.buffer[start..];
+        let count = read_full(file, offset - before as u64, pages)?;
+        Ok(&pages[before.min(count)..(before + length).min(count)])
+    }
+
+    /// Joins the last page and `parts`. `written` says how many of these bytes, with zeros behind them, go to the file.
+    fn write(
+        &mut self,
+        file: &impl DiskFile,
+        end: u64,
+        parts: &[IoSlice<'_>],
+        written: fn(usize) -> usize,
+    ) -> io::Result<()> {
         let Self { last_page, buffer } = self;
         debug_assert_eq!(last_page.len(), end as usize % PAGE);
         let used = last_page.len() + parts.iter().map(|part| part.len()).sum::<usize>();
         let padded = used.next_multiple_of(PAGE);
-        buffer.clear();
-        // The pages must begin at an aligned address, so the buffer must not move from here on.
-        buffer.reserve(PAGE + padded);
-        let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
-        buffer.resize(start, 0);
+        let start = align(buffer, padded);
         buffer.extend_from_slice(last_page);
         for part in parts {
             buffer.extend_from_slice(part);
         }
         buffer.resize(start + padded, 0);
         let pages = &buffer[start..];
-        file.write_at(end - last_page.len() as u64, &[IoSlice::new(pages)])?;
+        if written(used) > 0 {
+            let part = IoSlice::new(&pages[..written(used)]);
+            file.write_at(end - last_page.len() as u64, &[part])?;
+        }
         last_page.clear();
         last_page.extend_from_slice(&pages[used - used % PAGE..used]);
         buffer.clear();
         buffer.shrink_to(KEEP_MAX);
         Ok(())
     }
+}
+
+/// Fills `buffer` up to an aligned address, behind which `bytes` fit without moving it. Returns its length.
+fn align(buffer: &mut Vec<u8>, bytes: usize) -> usize {
+    buffer.clear();
+    buffer.reserve(PAGE + bytes);
+    let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
+    buffer.resize(start, 0);
+    start
 }

@@ -224,13 +224,24 @@ pub(super) fn read_chunk(
 ) -> Result<Bytes, SnapshotError> {
     let mut bytes = vec![0; CHUNK_HEADER + length];
     read(file, name, offset, &mut bytes)?;
-    let mut data = Bytes::from(bytes);
-    let head = data.split_to(CHUNK_HEADER);
-    if head[..] != chunk_header(seed, index, &data) {
-        let why = format!("the checksum of chunk {index} is wrong");
-        return Err(SnapshotError::corrupt(name, offset, why));
+    check_chunk(&bytes, name, seed, (offset, index))?;
+    Ok(Bytes::from(bytes).split_off(CHUNK_HEADER))
+}
+
+/// Returns the data of a chunk that is given with its header, if they match.
+pub(super) fn check_chunk<'a>(
+    bytes: &'a [u8],
+    name: &str,
+    seed: u32,
+    (offset, index): (u64, u32),
+) -> Result<&'a [u8], SnapshotError> {
+    match bytes.split_at_checked(CHUNK_HEADER) {
+        Some((head, data)) if head == chunk_header(seed, index, data) => Ok(data),
+        _ => {
+            let why = format!("the checksum of chunk {index} is wrong");
+            Err(SnapshotError::corrupt(name, offset, why))
+        }
     }
-    Ok(data)
 }
 
 fn read(

@@ -5,11 +5,12 @@ use std::io::IoSlice;
 use quorate_core::{Epoch, Position, SnapshotMeta};
 
 use super::file::{
-    CHUNK_HEADER, HEADER, Header, SnapshotFile, chunk_header, footer, read_chunk, seed,
+    CHUNK_HEADER, HEADER, Header, SnapshotFile, check_chunk, chunk_header, footer, read_chunk, seed,
 };
 use super::index::{Kept, Link};
 use super::{ENDING, PART_ENDING, SnapshotError, SnapshotStore};
 use crate::disk::read_full;
+use crate::pages::PageWriter;
 use crate::{Disk, DiskFile};
 
 /// Bytes after which a snapshot is synced and read back while it is written. More would keep the disk busy, and the journal would
@@ -37,6 +38,8 @@ pub struct SnapshotWriter<D: Disk> {
     /// Number of chunks that were read back from the medium, and their checksum.
     verified: (u32, u32),
     pending: Vec<u8>,
+    /// Set if the file bypasses the cache. Its last page is then written only when it is full, or at the end.
+    pages: Option<PageWriter>,
     /// Set if the file remains when this is dropped, so that the next run can continue.
     stays: bool,
 }
@@ -49,7 +52,12 @@ impl<D: Disk> SnapshotWriter<D> {
         after: Option<Link>,
     ) -> Result<Self, SnapshotError> {
         let temp = store.temp();
-        Self::begin_as(store, named, after, temp, |disk, temp| disk.create(temp, 0))
+        Self::begin_as(store, named, after, temp, |disk, temp| {
+            let file = disk.create(temp, 0)?;
+            // The cache would be filled twice and dropped at once. Filling it takes a processor from the commits.
+            let pages = PageWriter::new(&file, 0)?;
+            Ok((file, pages))
+        })
     }
 
     /// Continues the file `part`, or creates it. It remains when this is dropped.
@@ -60,11 +68,14 @@ impl<D: Disk> SnapshotWriter<D> {
         there: bool,
     ) -> Result<Self, SnapshotError> {
         let named = (meta.position, meta.epoch);
-        let mut this = if there {
-            Self::begin_as(store, named, None, part, D::open)?
-        } else {
-            Self::begin_as(store, named, None, part, |disk, part| disk.create(part, 0))?
-        };
+        let mut this = Self::begin_as(store, named, None, part, |disk, part| {
+            let file = if there {
+                disk.open(part)
+            } else {
+                disk.create(part, 0)
+            };
+            Ok((file?, None))
+        })?;
         this.stays = true;
         this.sync_bytes = RECEIVED_SYNC_BYTES;
         if there {
@@ -101,7 +112,7 @@ impl<D: Disk> SnapshotWriter<D> {
         (position, epoch): (Position, Epoch),
         after: Option<Link>,
         temp: String,
-        open: impl FnOnce(&D, &str) -> std::io::Result<D::File>,
+        open: impl FnOnce(&D, &str) -> std::io::Result<(D::File, Option<PageWriter>)>,
     ) -> Result<Self, SnapshotError> {
         if let Some(newest) = store.newest()
             && newest.position > position
@@ -120,7 +131,7 @@ impl<D: Disk> SnapshotWriter<D> {
         };
         let header = header.encode();
         let opened = open(&store.disk, &temp);
-        let file = opened.map_err(SnapshotError::io("create", &temp))?;
+        let (file, pages) = opened.map_err(SnapshotError::io("create", &temp))?;
         let mut this = Self {
             file,
             temp,
@@ -138,6 +149,7 @@ impl<D: Disk> SnapshotWriter<D> {
             sync_bytes: SYNC_BYTES,
             verified: (0, 0),
             pending: Vec::with_capacity(store.chunk as usize),
+            pages,
             stays: false,
             store,
         };
@@ -174,6 +186,10 @@ impl<D: Disk> SnapshotWriter<D> {
         self.flush()?;
         let foot = footer(self.seed, self.meta.bytes, self.meta.checksum);
         self.put(&[IoSlice::new(&foot)])?;
+        if let Some(pages) = self.pages.take() {
+            self.offset -= pages.last_page().len() as u64;
+            self.put(&[IoSlice::new(pages.last_page())])?;
+        }
         self.verify()?;
         let temp = self.temp.clone();
         let disk = &self.store.disk;
@@ -233,15 +249,29 @@ impl<D: Disk> SnapshotWriter<D> {
             let offset = HEADER as u64 + before * (chunk + CHUNK_HEADER as u64);
             let length = chunk.min(self.meta.bytes - before * chunk) as usize;
             let place = (offset, *verified);
-            let data = read_chunk(&self.file, temp, self.seed, place, length)?;
-            *checksum = crc32c::crc32c_append(*checksum, &data);
+            *checksum = if let Some(pages) = &mut self.pages {
+                let length = CHUNK_HEADER + length;
+                if offset + length as u64 > self.offset - pages.last_page().len() as u64 {
+                    // The end of this chunk is held back, so it is checked the next time.
+                    break;
+                }
+                let bytes = pages.read(&self.file, offset, length);
+                let bytes = bytes.map_err(SnapshotError::io("read", temp))?;
+                crc32c::crc32c_append(*checksum, check_chunk(bytes, temp, self.seed, place)?)
+            } else {
+                let data = read_chunk(&self.file, temp, self.seed, place, length)?;
+                crc32c::crc32c_append(*checksum, &data)
+            };
             *verified += 1;
         }
         Ok(())
     }
 
     fn put(&mut self, parts: &[IoSlice<'_>]) -> Result<(), SnapshotError> {
-        let written = self.file.write_at(self.offset, parts);
+        let written = match &mut self.pages {
+            Some(pages) => pages.append_full_pages(&self.file, self.offset, parts),
+            None => self.file.write_at(self.offset, parts),
+        };
         written.map_err(SnapshotError::io("write", &self.temp))?;
         self.offset += parts.iter().map(|part| part.len() as u64).sum::<u64>();
         Ok(())
