@@ -94,11 +94,15 @@ impl Process {
 
     /// Waits until a process that this command started ends on its own.
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
-        while self.state().is_some() {
+        let child = self.child.as_mut();
+        let child = child.context("it was started by another command")?;
+        // Its state is no guide: that says "ended" after the first thread, but the status comes only after the last.
+        loop {
+            if let Some(status) = child.try_wait()? {
+                return Ok(status);
+            }
             sleep(POLL).await;
         }
-        self.exit_status()
-            .context("it was started by another command")
     }
 
     /// Sends a signal to the process and to all it started.
