@@ -17,7 +17,7 @@ pub(crate) struct Aligned<const BYTES: usize>(pub(crate) [u8; BYTES]);
 
 /// Writer that appends to a file in whole pages.
 pub(crate) struct PageWriter {
-    /// Bytes of the last page, up to the end of the records.
+    /// Bytes of the last page, up to the end of what was appended.
     last_page: Vec<u8>,
     buffer: Vec<u8>,
 }

@@ -54,7 +54,7 @@ pub(crate) fn has_other_threads() -> bool {
 }
 
 impl Heartbeats {
-    /// Starts the thread, unless the runtime has only one. The clock and the sockets of such a runtime may be simulated.
+    /// Starts the thread. A current-thread runtime gets none, because its clock and its sockets may be simulated.
     pub(crate) fn start(transport: Transport, clocks: Clocks) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
         let (theirs, runtime) = (Arc::clone(&shared), Handle::current());

@@ -233,6 +233,7 @@ impl<D: Disk> SnapshotWriter<D> {
     /// Syncs the file, and reads the chunks that were written since the last time back from the medium.
     ///
     /// The writer does this by itself after every 2 MiB. Shorter steps delay other files on the disk less.
+    /// If the file bypasses the cache, chunks that end in its last, incomplete page wait for a later call or for [`finish`](Self::finish).
     ///
     /// # Errors
     /// [`SnapshotError`]. Drop the writer then.

@@ -96,7 +96,7 @@ impl Process {
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
         let child = self.child.as_mut();
         let child = child.context("it was started by another command")?;
-        // Its state is no guide: that says "ended" after the first thread, but the status comes only after the last.
+        // `state` reports the end of the main thread. The exit status comes later, when all threads have ended.
         loop {
             if let Some(status) = child.try_wait()? {
                 return Ok(status);
