@@ -67,11 +67,8 @@ impl Process {
     /// Returns `running` or `paused`, or `None` if it has ended.
     pub(crate) fn state(&self) -> Option<&'static str> {
         match stat(self.pid)? {
-            // A zombie has ended, though nobody has waited for it yet.
-            (_, started) if started != self.started => None,
-            ('Z' | 'X', _) => None,
-            ('T', _) => Some("paused"),
-            _ => Some("running"),
+            (state, started) if started == self.started => state,
+            _ => None,
         }
     }
 
@@ -96,7 +93,6 @@ impl Process {
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
         let child = self.child.as_mut();
         let child = child.context("it was started by another command")?;
-        // `state` reports the end of the main thread. The exit status comes later, when all threads have ended.
         loop {
             if let Some(status) = child.try_wait()? {
                 return Ok(status);
@@ -152,14 +148,25 @@ impl Drop for Process {
     }
 }
 
-/// Returns the state of a process and its start time (proc(5), fields 3 and 22).
-fn stat(pid: u32) -> Option<(char, u64)> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+/// Returns the state of a process, as [`Process::state`] names it, and its start time.
+fn stat(pid: u32) -> Option<(Option<&'static str>, u64)> {
+    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Reads the state, the number of threads and the start time (proc(5), fields 3, 20 and 22).
+fn parse_stat(text: &str) -> Option<(Option<&'static str>, u64)> {
     // The name in parentheses may hold anything, also spaces and parentheses.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
-    let state = fields.next()?.chars().next()?;
-    let started = fields.nth(18)?.parse().ok()?;
+    let main_thread = fields.next()?;
+    let threads: u32 = fields.nth(16)?.parse().ok()?;
+    let started = fields.nth(1)?.parse().ok()?;
+    let state = match main_thread {
+        // Until the other threads have ended too, they hold the files and ports, and there is no exit status.
+        "Z" | "X" if threads <= 1 => None,
+        "T" => Some("paused"),
+        _ => Some("running"),
+    };
     Some((state, started))
 }
 
@@ -306,6 +313,18 @@ mod tests {
         assert_eq!(process.state(), None);
         assert!(process.signal(Signal::TERM).is_err());
         process.started -= 1;
+    }
+
+    #[test]
+    fn a_process_ends_with_its_last_thread() {
+        let parse = |state: &str, threads: u32| {
+            let fields = "1 7 7 0 -1 4227084 90 0 0 0 5 6 0 0 20 0";
+            parse_stat(&format!("7 (a) b) {state} {fields} {threads} 0 4711 0 0"))
+        };
+        assert_eq!(parse("S", 1), Some((Some("running"), 4711)));
+        assert_eq!(parse("T", 3), Some((Some("paused"), 4711)));
+        assert_eq!(parse("Z", 2), Some((Some("running"), 4711)));
+        assert_eq!(parse("Z", 1), Some((None, 4711)));
     }
 
     #[test]
