@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -18,6 +18,7 @@ use super::Check;
 use super::ledger::{Action, Outcome, found};
 use super::lost_writes::Reader;
 use crate::load::client::{Addresses, Client, together};
+use crate::lock;
 
 /// Time for which a key is used.
 const WINDOW: Duration = Duration::from_secs(2);
@@ -206,11 +207,6 @@ async fn add_up(total: Total, members: &[(u16, String)]) -> Check {
 async fn read_total(address: &str) -> Result<u64> {
     let values = Reader::new(address).values(&[TOTAL]).await?;
     number(&values[0]).context("the value is not a number")
-}
-
-fn lock(total: &Mutex<Total>) -> std::sync::MutexGuard<'_, Total> {
-    // Every change is a single count, so a panic elsewhere spoils nothing.
-    total.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn record(shared: Arc<Shared>, mut client: Client, mut rng: fastrand::Rng) -> Vec<Record> {

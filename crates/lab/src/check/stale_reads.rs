@@ -1,8 +1,9 @@
 //! Finds stale reads: a read through one member must not miss a write that was acknowledged through another before.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use super::judge::Finding;
+use crate::lock;
 
 /// The public register of each client, with the values that a read may answer.
 pub(crate) struct Board {
@@ -46,18 +47,18 @@ impl Board {
 
     /// Records that `owner` is about to write `number`.
     pub(crate) fn issue(&self, owner: usize, number: u64) {
-        self.entry(owner).issued = number;
+        lock(&self.entries[owner]).issued = number;
     }
 
     /// Records that the write of `number` by `owner` was acknowledged.
     pub(crate) fn acknowledge(&self, owner: usize, number: u64) {
-        let mut entry = self.entry(owner);
+        let mut entry = lock(&self.entries[owner]);
         entry.floor = entry.floor.max(number);
     }
 
     /// Records that `owner` goes on with another register.
     pub(crate) fn renew(&self, owner: usize, key: &str) {
-        *self.entry(owner) = Entry {
+        *lock(&self.entries[owner]) = Entry {
             key: key.to_owned(),
             floor: 0,
             issued: 0,
@@ -66,7 +67,7 @@ impl Board {
 
     /// Returns the least value that a read of `owner`'s register may answer if it begins now.
     pub(crate) fn bound(&self, owner: usize) -> Bound {
-        let entry = self.entry(owner);
+        let entry = lock(&self.entries[owner]);
         Bound {
             owner,
             key: entry.key.clone(),
@@ -82,7 +83,7 @@ impl Board {
                 format!("holds {found:?}, which nobody wrote"),
             ));
         };
-        let mut entry = self.entry(bound.owner);
+        let mut entry = lock(&self.entries[bound.owner]);
         let current = entry.key == bound.key;
         if number < bound.floor {
             let text = format!(
@@ -101,13 +102,6 @@ impl Board {
             entry.floor = entry.floor.max(number);
         }
         None
-    }
-
-    fn entry(&self, owner: usize) -> MutexGuard<'_, Entry> {
-        // An entry is whole after every line above, so a panic elsewhere spoils nothing.
-        self.entries[owner]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -91,14 +91,10 @@ impl Process {
 
     /// Waits until a process that this command started ends on its own.
     pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
-        let child = self.child.as_mut();
-        let child = child.context("it was started by another command")?;
-        loop {
-            if let Some(status) = child.try_wait()? {
-                return Ok(status);
-            }
+        while self.state().is_some() {
             sleep(POLL).await;
         }
+        self.exit_status().context("another command started it")
     }
 
     /// Sends a signal to the process and to all it started.

@@ -5,7 +5,7 @@ pub(crate) mod client;
 pub(crate) mod open_loop;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_load::timeline::{Recorder, Tally};
@@ -16,6 +16,7 @@ use self::client::{Addresses, Client, together};
 use crate::check::judge::Finding;
 use crate::check::ledger::{Action, Ledger, Operation, Outcome, found};
 use crate::check::stale_reads::Board;
+use crate::lock;
 
 /// The number of findings that are kept word for word. All are counted.
 const FINDINGS: usize = 20;
@@ -89,8 +90,7 @@ impl Load {
     }
 
     pub(crate) fn findings(&self) -> Findings {
-        let findings = self.shared.findings.lock();
-        findings.unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.shared.findings).clone()
     }
 
     /// Lets every client finish its command, and returns the ledgers of all.
@@ -179,8 +179,7 @@ impl LoadClient {
     }
 
     fn report(&self, finding: &Finding) {
-        let findings = self.shared.findings.lock();
-        let mut findings = findings.unwrap_or_else(PoisonError::into_inner);
+        let mut findings = lock(&self.shared.findings);
         findings.count += 1;
         if findings.first.len() < FINDINGS {
             let text = format!("through {}: {}", self.client.place(), finding.text);

@@ -19,6 +19,11 @@ pub(crate) fn time(us: f64) -> String {
     }
 }
 
+/// Returns a time in milliseconds.
+pub(crate) fn millis(time: std::time::Duration) -> f64 {
+    time.as_secs_f64() * 1e3
+}
+
 /// Returns a figure with at most three digits, without zeros at the end.
 pub(crate) fn digits(figure: f64) -> String {
     let places = match figure.abs() {

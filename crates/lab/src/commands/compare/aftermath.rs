@@ -9,6 +9,7 @@ use super::faults::Script;
 use super::results::{Event, Trial};
 use super::trial::{InjectedFault, Promise};
 use crate::check::lost_requests::Audit;
+use crate::report::numbers::millis;
 
 /// Sums up a run.
 pub(crate) fn judge(
@@ -102,10 +103,6 @@ fn event(
         recovered_ms: recovered(fine, injected.from, next).map(millis),
         stale_ms: millis(stale),
     }
-}
-
-fn millis(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e3
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::page;
 use super::watch::Probe;
 use crate::check::Check;
 use crate::check::lost_requests::Audit;
+use crate::report::numbers::millis;
 
 /// Limit of the latency (p99) of admitted requests.
 ///
@@ -294,10 +295,6 @@ fn hears(during: &Phase) -> Check {
             ),
         ],
     )
-}
-
-fn millis(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e3
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Takes snapshots and samples memory and disk while the load runs.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use quorate_load::raw::{disk, memory};
@@ -10,6 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::churn::Voter;
 use super::usage::Sample;
 use crate::cluster::operator::take_snapshot;
+use crate::lock;
 
 /// Interval between two samples.
 const LOOK: Duration = Duration::from_secs(2);
@@ -68,11 +69,6 @@ impl Watch {
         self.tasks.abort_all();
         self.seen()
     }
-}
-
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Whole after every line here, so a panic elsewhere spoils nothing.
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {
