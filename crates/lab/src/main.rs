@@ -18,10 +18,10 @@ mod commands;
 mod fault;
 mod load;
 mod report;
+mod sync;
 mod workspace;
 
 use std::process::ExitCode;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -101,9 +101,4 @@ async fn until_interrupted(work: impl Future<Output = Result<ExitCode>>) -> Resu
     Ok(ExitCode::from(
         128 + u8::try_from(number).expect("these three are small"),
     ))
-}
-
-/// Locks `mutex`. Every value behind one here is whole after each statement, so a panic elsewhere spoils nothing.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -18,7 +18,7 @@ use super::Check;
 use super::ledger::{Action, Outcome, found};
 use super::lost_writes::Reader;
 use crate::load::client::{Addresses, Client, together};
-use crate::lock;
+use crate::sync::lock;
 
 /// Time for which a key is used.
 const WINDOW: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::judge::Finding;
-use crate::lock;
+use crate::sync::lock;
 
 /// The public register of each client, with the values that a read may answer.
 pub(crate) struct Board {

@@ -16,7 +16,7 @@ use self::client::{Addresses, Client, together};
 use crate::check::judge::Finding;
 use crate::check::ledger::{Action, Ledger, Operation, Outcome, found};
 use crate::check::stale_reads::Board;
-use crate::lock;
+use crate::sync::lock;
 
 /// The number of findings that are kept word for word. All are counted.
 const FINDINGS: usize = 20;

@@ -109,17 +109,17 @@ impl Report {
                 kind: fault.kind.name(),
                 member: fault.member,
                 leader: fault.led,
-                from_ms: millis(fault.from),
-                to_ms: millis(fault.to),
-                without_service_ms: outage.map_or(0, millis),
-                restart_ms: fault.restart.map(millis),
+                from_ms: fault.from.as_millis(),
+                to_ms: fault.to.as_millis(),
+                without_service_ms: outage.map_or(0, |time| time.as_millis()),
+                restart_ms: fault.restart.map(|time| time.as_millis()),
             });
         let json = Json {
             nodes: self.layout.nodes,
             policy: self.layout.policy,
             clients: self.clients,
-            length_ms: millis(self.timeline.length),
-            slot_ms: millis(self.timeline.slot),
+            length_ms: self.timeline.length.as_millis(),
+            slot_ms: self.timeline.slot.as_millis(),
             totals: self.timeline.whole().totals,
             slots: self.timeline.slots.iter().map(JsonSlot::new).collect(),
             faults: faults.collect(),
@@ -136,8 +136,8 @@ struct Json<'a> {
     nodes: u16,
     policy: Policy,
     clients: usize,
-    length_ms: u64,
-    slot_ms: u64,
+    length_ms: u128,
+    slot_ms: u128,
     totals: Totals,
     slots: Vec<JsonSlot>,
     faults: Vec<JsonFault>,
@@ -168,10 +168,10 @@ struct JsonFault {
     kind: &'static str,
     member: u16,
     leader: bool,
-    from_ms: u64,
-    to_ms: u64,
-    without_service_ms: u64,
-    restart_ms: Option<u64>,
+    from_ms: u128,
+    to_ms: u128,
+    without_service_ms: u128,
+    restart_ms: Option<u128>,
 }
 
 fn quantiles(slot: &Slot) -> String {
@@ -183,8 +183,4 @@ fn quantiles(slot: &Slot) -> String {
         })
         .collect::<Vec<_>>()
         .join(", ")
-}
-
-fn millis(time: Duration) -> u64 {
-    time.as_millis() as u64
 }

@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::churn::Voter;
 use super::usage::Sample;
 use crate::cluster::operator::take_snapshot;
-use crate::lock;
+use crate::sync::lock;
 
 /// Interval between two samples.
 const LOOK: Duration = Duration::from_secs(2);
