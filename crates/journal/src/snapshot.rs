@@ -96,7 +96,7 @@ impl<D: Disk> SnapshotStore<D> {
     }
 
     /// Opens the store as [`open`](Self::open) does, but checks the newest snapshot with `load`, which reads all its
-    /// [`parts`](Self::parts). So a member that needs the state reads it only once.
+    /// [parts](Self::read_parts). So a member that needs the state reads it only once.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -273,6 +273,8 @@ impl<D: Disk> SnapshotStore<D> {
     }
 
     /// Returns `newest` and the snapshots that it continues, oldest first. Together they hold its state.
+    ///
+    /// Read them with [`read_parts`](Self::read_parts).
     pub fn parts(&self, newest: &SnapshotMeta) -> Vec<SnapshotMeta> {
         let index = self.lock();
         let parts = index.parts(newest).into_iter();
@@ -311,6 +313,21 @@ impl<D: Disk> SnapshotStore<D> {
         let name = self.lock().find(meta).map(|kept| kept.name.clone());
         let name = name.ok_or(SnapshotError::Gone(*meta))?;
         Ok(SnapshotChunks::new(self.reopen(meta, &name)?))
+    }
+
+    /// Returns each of the [`parts`](Self::parts) of `newest` with its chunks. Opens a file only when its turn comes.
+    ///
+    /// A description does not identify a file: a received snapshot may hold in one file what this member has stored in several.
+    /// So [`read`](Self::read) could mix the files of both.
+    pub fn read_parts(
+        &self,
+        newest: &SnapshotMeta,
+    ) -> impl Iterator<Item = Result<(SnapshotMeta, SnapshotChunks<D>), SnapshotError>> {
+        let parts: Vec<Kept> = self.lock().parts(newest).into_iter().cloned().collect();
+        parts.into_iter().map(|part| {
+            let file = self.reopen(&part.meta, &part.name)?;
+            Ok((part.meta, SnapshotChunks::new(file)))
+        })
     }
 
     /// Returns up to `len` bytes of a snapshot from `offset` on, for another member. Checks the chunks that hold them.

@@ -65,6 +65,33 @@ fn a_snapshot_at_the_same_position_does_not_replace_one_that_is_continued() {
     assert_eq!(positions(&again.list()), [5, 4]);
 }
 
+/// Members that take snapshots at the same indexes describe them alike, but the received one is a single file.
+#[test]
+fn own_parts_are_not_mixed_with_a_received_snapshot_of_the_same_description() {
+    let read = |store: &SnapshotStore<MemDisk>| -> Vec<Vec<u8>> {
+        let newest = store.newest().unwrap();
+        let parts = store.read_parts(&newest).map(|part| part.unwrap().1);
+        let bytes = parts.map(|chunks| chunks.flat_map(Result::unwrap).collect());
+        bytes.collect()
+    };
+    let (leader, _) = open(&MemDisk::new()).unwrap();
+    store(&leader, 1, 600).unwrap();
+    let offered = store_after(&leader, 2).unwrap();
+    let whole = leader.read_chunk(&offered, 0, 9999).unwrap();
+    let disk = MemDisk::new();
+    let (kept, _) = open(&disk).unwrap();
+    store(&kept, 1, 600).unwrap();
+    let mut receiver = kept.receive(offered).unwrap();
+    assert_eq!(store_after(&kept, 2).unwrap(), offered);
+    store_after(&kept, 3).unwrap();
+    receiver.write(0, &whole).unwrap();
+    receiver.finish().unwrap();
+    assert_eq!(positions(&kept.list()), [3, 2, 2, 1]);
+    let own = [1, 2, 3].map(|position| stream(position, 600));
+    assert_eq!(read(&kept), own);
+    assert_eq!(read(&open(&disk).unwrap().0), own);
+}
+
 /// Other members get a snapshot as one stream, in pieces that begin and end anywhere.
 #[test]
 fn a_snapshot_is_sent_with_what_it_continues() {

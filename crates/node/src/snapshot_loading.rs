@@ -96,8 +96,8 @@ where
     S: StateMachine,
 {
     let mut state = None;
-    for part in store.parts(&snapshot) {
-        let chunks = store.read(&part)?;
+    for part in store.read_parts(&snapshot) {
+        let (part, chunks) = part?;
         let restored = read_ahead(chunks, |chunks| match state.take() {
             None => Restored::read_with(part, chunks, restore),
             Some(state) => Restored::extend(state, part, chunks),

@@ -143,9 +143,9 @@ pub(crate) fn load<S: StateMachine>(
     limits: SessionLimits,
 ) -> Result<Restored<TappedMachine<S>>, Exit> {
     let mut state = None::<Restored<TappedMachine<S>>>;
-    for part in snapshots.parts(&snapshot) {
+    for part in snapshots.read_parts(&snapshot) {
+        let (part, chunks) = part?;
         let mut failed = None;
-        let chunks = snapshots.read(&part)?;
         let mut chunks = chunks.map_while(|chunk| chunk.map_err(|error| failed = Some(error)).ok());
         let restored = match state.take() {
             None => Restored::read_within(limits, part, &mut chunks, &StateMachine::restore),
