@@ -1,4 +1,4 @@
-# Three members. Pod quorate-N is member N + 1 as long as it keeps its volume.
+# Three members. Pod quorate-N is member N + 1. After a lost volume, --repair gets its data back from the others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,6 +51,7 @@ spec:
       securityContext: {fsGroup: 65532}
       containers:
         - name: quorate
+          # Build it with deploy/Dockerfile, and put the name that it has in your registry here.
           image: quorate-kv
           command: [sh, -c]
           args:
