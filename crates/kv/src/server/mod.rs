@@ -43,55 +43,15 @@
 //! ```
 
 mod admin;
-mod admission;
-mod answer;
-mod attend;
-mod backup;
-mod budget;
-mod change;
-mod clients;
+mod commands;
 mod config;
 mod connection;
-mod decimal;
-mod descriptors;
-#[cfg(feature = "tls")]
-mod encryption;
 mod events;
-mod fault;
-mod info;
-mod input;
-mod known_version;
-mod lcs;
-mod leaderless;
-mod level;
-mod member;
-mod members;
-mod mixed;
-mod multi;
-mod node;
-mod order;
-mod output;
-mod overview;
-mod part;
-mod permissions;
-mod read;
-mod request;
-mod round;
 mod script;
-mod sentinel;
-mod session;
-mod set;
+mod shard;
 mod shared;
-mod stream;
-mod subscribe;
-mod subscription;
 #[cfg(test)]
 mod tests;
-mod users;
-mod verb;
-mod version;
-mod wire;
-mod words;
 
 use std::io;
 use std::net::SocketAddr;
@@ -106,19 +66,19 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::KvStore;
-use admission::AdmissionQueue;
-use budget::Budget;
-use clients::Clients;
+pub use admin::users::{InvalidUsers, Right, Users, hash_password};
 pub use config::{Limits, ServerConfig};
-use connection::Connection;
-pub use descriptors::raise_descriptor_limit;
-use encryption::ServerTls;
+use connection::admission::AdmissionQueue;
+use connection::budget::Budget;
+use connection::clients::Clients;
+pub use connection::descriptors::raise_descriptor_limit;
+use connection::encryption::ServerTls;
+use connection::stream::Stream;
+use connection::{Connection, descriptors, encryption};
 use events::Events;
-use known_version::KnownVersion;
-use member::Member;
+use shard::Member;
+use shard::version::KnownVersion;
 use shared::{Shared, closed};
-use stream::Stream;
-pub use users::{InvalidUsers, Right, Users, hash_password};
 
 /// A server that listens for clients.
 #[derive(Debug)]
@@ -204,7 +164,7 @@ impl Server {
     /// in progress, within [`CLOSE_GRACE`].
     pub async fn serve(self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         let leadership = node.leadership();
-        let backing = node::Backing::new(node, &self.config, self.disk.clone());
+        let backing = shard::node::Backing::new(node, &self.config, self.disk.clone());
         let following = backing.leaderless.clone().follow(leadership);
         tokio::select! {
             () = following => {}
@@ -281,24 +241,6 @@ async fn take_all<M: Member>(
     let finished = async { while connections.join_next().await.is_some() {} };
     // Dropping the set ends those that have not finished.
     let _ = tokio::time::timeout(CLOSE_GRACE, finished).await;
-}
-
-/// Stands in for encrypted connections in a build without the feature `tls`.
-#[cfg(not(feature = "tls"))]
-mod encryption {
-    use std::future::Ready;
-    use std::io;
-
-    use tokio::net::TcpStream;
-
-    use super::stream::Stream;
-
-    #[derive(Clone, Debug)]
-    pub(super) enum ServerTls {}
-
-    pub(super) fn accept(_: TcpStream, tls: &ServerTls) -> Ready<io::Result<Stream>> {
-        match *tls {}
-    }
 }
 
 /// Time that a closing server gives its connections to finish.

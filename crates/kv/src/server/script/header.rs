@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::server::answer::Answer;
+use crate::server::commands::answer::Answer;
 
 /// Flags that Redis knows. All but the last concern states that this server does not have.
 const FLAGS: [&[u8]; 5] = [

@@ -10,7 +10,7 @@ use mlua::{
 };
 
 use super::{Bounds, Call, Script, carry_out, sha1};
-use crate::server::answer::Answer;
+use crate::server::commands::answer::Answer;
 use crate::store::Trial;
 
 /// Memory limit of a script, in bytes.

@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::answer::Answer;
-use super::multi::write;
-use super::read::{Found, ask};
-use super::request::{Alone, Request, Write, parse};
-use super::verb::find;
-use super::words::{Sizes, integer, is_one_of, wrong_number};
+use crate::server::commands::answer::Answer;
+use crate::server::commands::arguments::{Sizes, integer, is_one_of, wrong_number};
+use crate::server::commands::multi::write;
+use crate::server::commands::read::{Found, ask};
+use crate::server::commands::table::find;
+use crate::server::commands::{Alone, Request, Write, parse};
 use crate::store::Trial;
 
 /// Maximum number of scripts that run at the same time. Each has a thread.

@@ -23,11 +23,11 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-use super::member::{FaultOrder, Member};
-use super::members::{MemberOrder, Ordered};
-use super::order::{DirectOrder, PromoteOrder};
 use super::{Limits, Server, ServerConfig};
 use crate::KvStore;
+use crate::server::admin::members::{MemberOrder, Ordered};
+use crate::server::admin::order::{DirectOrder, PromoteOrder};
+use crate::server::shard::{FaultOrder, Member};
 use crate::store::{KvSnapshot, Reply};
 
 /// Member that applies every write at once, but answers only when the test allows it.

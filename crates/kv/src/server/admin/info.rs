@@ -1,0 +1,117 @@
+//! `INFO`, `ROLE` and `WAIT`, which clients and tools of Redis use to learn the state of a server.
+
+use std::fmt::Write;
+
+use bytes::Bytes;
+use quorate_core::{Policy, WriteAck};
+
+use crate::server::commands::answer::Answer;
+
+/// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
+const REDIS_VERSION: &str = "7.4.0";
+
+type Fields = [(&'static str, String)];
+
+/// Returns the requested sections of `INFO`.
+pub(crate) fn info(sections: &[Bytes], fields: &Fields, clients: usize) -> Answer {
+    let field = |name: &str| {
+        let found = fields.iter().find(|(field, _)| *field == name);
+        found.map_or("", |(_, value)| value)
+    };
+    let role = if field("role") == "leader" {
+        "master"
+    } else {
+        "slave"
+    };
+    let keys = match field("keys") {
+        "" | "none" | "0" => String::new(),
+        keys => {
+            let expires = field("keys_expiring");
+            format!("db0:keys={keys},expires={expires},avg_ttl=0\r\n")
+        }
+    };
+    let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
+    for (name, value) in fields {
+        write!(own, "{name}:{value}\r\n").expect("a string takes all");
+    }
+    // The section of this server comes first. Clients that read names without sections use the last one, which must be
+    // that of Redis.
+    let all = [
+        ("Quorate", own),
+        (
+            "Server",
+            format!(
+                "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nprocess_id:{}\r\n",
+                std::process::id()
+            ),
+        ),
+        ("Clients", format!("connected_clients:{clients}\r\n")),
+        ("Memory", format!("used_memory:{}\r\n", used_memory())),
+        ("Persistence", "loading:0\r\n".to_owned()),
+        (
+            "Replication",
+            format!("role:{role}\r\nmaster_repl_offset:{}\r\n", field("commit")),
+        ),
+        ("Keyspace", keys),
+    ];
+    let everything = ["default", "all", "everything"];
+    let wanted = |name: &str| {
+        let mut sections = sections.iter();
+        let is = |section: &Bytes, word: &str| section.eq_ignore_ascii_case(word.as_bytes());
+        sections.len() == 0
+            || sections
+                .any(|section| is(section, name) || everything.iter().any(|word| is(section, word)))
+    };
+    let shown = all.iter().filter(|(name, _)| wanted(name));
+    let shown = shown.map(|(name, lines)| format!("# {name}\r\n{lines}"));
+    Answer::text(shown.collect::<Vec<_>>().join("\r\n"))
+}
+
+/// Returns the memory of this process in bytes; 0 where the system does not say.
+fn used_memory() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kibibytes = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
+    kibibytes.unwrap_or(0) * 1024
+}
+
+/// Answers `ROLE`. The leader is the master, although every member takes writes.
+pub(crate) fn role(fields: &Fields) -> Answer {
+    let field = |name: &str| {
+        let found = fields.iter().find(|(field, _)| *field == name);
+        found.map_or("", |(_, value)| value)
+    };
+    let offset = Answer::count(field("commit").parse().unwrap_or(0));
+    if field("role") == "leader" {
+        return Answer::Array(vec![
+            Answer::text("master"),
+            offset,
+            Answer::Array(Vec::new()),
+        ]);
+    }
+    let state = if field("leader") == "none" {
+        "connect"
+    } else {
+        "connected"
+    };
+    Answer::Array(vec![
+        Answer::text("slave"),
+        // Members do not know where others listen for clients.
+        Answer::text(""),
+        Answer::Integer(0),
+        Answer::text(state),
+        offset,
+    ])
+}
+
+/// Answers `WAIT` with the number of members besides the leader that have each acknowledged write. No write is
+/// acknowledged earlier.
+pub(crate) fn acknowledged(policy: Policy, fields: &Fields) -> Answer {
+    let members = fields.iter().find(|(field, _)| *field == "members");
+    let members = members.map_or(1, |(_, ids)| ids.split(',').count());
+    Answer::count(match policy.write_ack {
+        WriteAck::Quorum => members / 2,
+        WriteAck::All => members - 1,
+        _ => 0,
+    } as u64)
+}

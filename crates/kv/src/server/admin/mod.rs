@@ -1,0 +1,245 @@
+//! Commands about the server and the connection.
+
+pub(crate) mod backup;
+pub(crate) mod fault;
+pub(crate) mod info;
+pub(crate) mod members;
+pub(crate) mod order;
+pub(crate) mod overview;
+pub(crate) mod sentinel;
+pub(crate) mod users;
+
+use bytes::Bytes;
+use quorate_core::Durability;
+
+use self::users::Right;
+use crate::server::commands::answer::{Answer, Protocol};
+use crate::server::commands::arguments::{is_one_of, syntax_error};
+use crate::server::commands::table::{VERBS, find, summary};
+use crate::server::config::{Limits, ServerConfig};
+use crate::server::connection::clients::Clients;
+
+/// Name and protocol version of a connection.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) name: Bytes,
+    pub(crate) protocol: Protocol,
+    /// `None` until the client has told its password.
+    pub(crate) right: Option<Right>,
+}
+
+impl Caller {
+    pub(crate) fn new(id: u64, address: String, right: Option<Right>) -> Self {
+        Self {
+            id,
+            address,
+            name: Bytes::new(),
+            protocol: Protocol::default(),
+            right,
+        }
+    }
+
+    /// Resets name, protocol version and rights.
+    pub(crate) fn reset(&mut self) {
+        (self.name, self.protocol) = (Bytes::new(), Protocol::default());
+    }
+
+    /// `HELLO [version [AUTH user password] [SETNAME name]]`
+    pub(crate) fn hello(&mut self, words: &[Bytes]) -> Answer {
+        let (mut protocol, mut name) = (self.protocol, None);
+        let mut words = words.iter();
+        if let Some(version) = words.next() {
+            protocol = match &version[..] {
+                b"2" => Protocol::Resp2,
+                b"3" => Protocol::Resp3,
+                _ => return Answer::Error("NOPROTO unsupported protocol version".into()),
+            };
+        }
+        while let Some(word) = words.next() {
+            if word.eq_ignore_ascii_case(b"auth") {
+                return Answer::err("AUTH is not understood: this server has no passwords");
+            }
+            match words.next() {
+                Some(value) if word.eq_ignore_ascii_case(b"setname") => name = Some(value),
+                _ => return syntax_error(),
+            }
+        }
+        if let Some(name) = name {
+            match self.set_name(name) {
+                Answer::Simple(_) => {}
+                refusal => return refusal,
+            }
+        }
+        self.protocol = protocol;
+        Answer::Map(vec![
+            (Answer::text("server"), Answer::text("quorate")),
+            (
+                Answer::text("version"),
+                Answer::text(env!("CARGO_PKG_VERSION")),
+            ),
+            (Answer::text("proto"), Answer::Integer(protocol.number())),
+            (Answer::text("id"), Answer::count(self.id)),
+            (Answer::text("mode"), Answer::text("standalone")),
+            // Drivers read this to learn if they may write. Every member takes writes.
+            (Answer::text("role"), Answer::text("master")),
+            (Answer::text("modules"), Answer::Array(Vec::new())),
+        ])
+    }
+
+    /// `CLIENT …`, as far as drivers need it.
+    pub(crate) fn client(&mut self, words: &[Bytes], clients: &Clients) -> Answer {
+        let verb = words[0].to_ascii_lowercase();
+        match (&verb[..], &words[1..]) {
+            (b"id", []) => Answer::count(self.id),
+            (b"getname", []) if self.name.is_empty() => Answer::Nil,
+            (b"getname", []) => Answer::Bulk(self.name.clone()),
+            (b"setname", [name]) => self.set_name(name),
+            (b"info", []) => clients.list(Some(self.id)),
+            (b"list", _) => clients.list(None),
+            (b"kill", words @ [_, ..]) => clients.kill(words, self.id),
+            // Accepted without effect: nothing is evicted or tracked by name here.
+            (b"setinfo", [_, _]) => Answer::OK,
+            (b"no-evict" | b"no-touch", [mode]) if is_one_of(mode, &["on", "off"]) => Answer::OK,
+            _ => Answer::err(format_args!(
+                "unknown subcommand or wrong number of arguments for 'client {}'",
+                verb[..verb.len().min(64)].escape_ascii()
+            )),
+        }
+    }
+
+    fn set_name(&mut self, name: &Bytes) -> Answer {
+        if name.len() > 256 || name.iter().any(|byte| !(b'!'..=b'~').contains(byte)) {
+            return Answer::err(
+                "Client names cannot contain spaces, newlines or special characters.",
+            );
+        }
+        self.name = Bytes::copy_from_slice(name);
+        Answer::OK
+    }
+}
+
+/// `COMMAND [COUNT | LIST | DOCS | INFO [name…]]`
+pub(crate) fn command(words: &[Bytes]) -> Answer {
+    let infos =
+        |names: &mut dyn Iterator<Item = &[u8]>| Answer::Array(names.map(command_info).collect());
+    let Some(verb) = words.first() else {
+        return infos(&mut VERBS.iter().map(|verb| verb.0.as_bytes()));
+    };
+    match &verb.to_ascii_lowercase()[..] {
+        b"count" => Answer::count(VERBS.len() as u64),
+        b"list" => Answer::Array(VERBS.iter().map(|verb| Answer::text(verb.0)).collect()),
+        b"docs" if words.len() == 1 => Answer::Map(
+            VERBS
+                .iter()
+                .filter_map(|verb| docs(verb.0.as_bytes()))
+                .collect(),
+        ),
+        b"docs" => Answer::Map(words[1..].iter().filter_map(|name| docs(name)).collect()),
+        b"info" if words.len() == 1 => infos(&mut VERBS.iter().map(|verb| verb.0.as_bytes())),
+        b"info" => infos(&mut words[1..].iter().map(|name| &name[..])),
+        _ => Answer::err("unknown subcommand of 'command'"),
+    }
+}
+
+/// Returns the name and the description of a command.
+fn docs(name: &[u8]) -> Option<(Answer, Answer)> {
+    let (name, ..) = find(name)?;
+    let (group, summary) = summary(name)?;
+    let fields = [("summary", summary), ("group", group)];
+    let fields = fields.map(|(name, text)| (Answer::text(name), Answer::text(text)));
+    Some((Answer::text(name), Answer::Map(fields.into())))
+}
+
+/// Returns the name, arity, flags and key positions of a command. As in Redis, the arity includes the name and is
+/// negative for "at least".
+fn command_info(name: &[u8]) -> Answer {
+    let Some((name, verb, least, most)) = find(name) else {
+        return Answer::Nil;
+    };
+    let least = i64::try_from(least).unwrap_or(i64::MAX) + 1;
+    let exact = usize::try_from(least).is_ok_and(|least| least == most.saturating_add(1));
+    let arity = if exact { least } else { -least };
+    let none = || Answer::Array(Vec::new());
+    let (flag, [from, to, step]) = verb.keys();
+    Answer::Array(vec![
+        Answer::text(name),
+        Answer::Integer(arity),
+        Answer::Array(flag.map(Answer::Simple).into_iter().collect()),
+        Answer::Integer(from),
+        Answer::Integer(to),
+        Answer::Integer(step),
+        none(),
+        none(),
+        none(),
+        none(),
+    ])
+}
+
+/// Answers `TIME` with the clock of this member.
+pub(crate) fn time() -> Answer {
+    let now = std::time::SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default();
+    Answer::Array(vec![
+        Answer::text(now.as_secs().to_string()),
+        Answer::text(now.subsec_micros().to_string()),
+    ])
+}
+
+/// Answers `CONFIG GET pattern…` with the settings that tools read. Nothing can be set, and events for all keys are
+/// always on.
+pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
+    if let [set, name, _] = words
+        && set.eq_ignore_ascii_case(b"set")
+        && name.eq_ignore_ascii_case(b"notify-keyspace-events")
+    {
+        return Answer::OK;
+    }
+    if !words[0].eq_ignore_ascii_case(b"get") || words.len() < 2 {
+        return Answer::err("only CONFIG GET is understood: the config is given at the start");
+    }
+    let Limits {
+        value_bytes_max,
+        connections_max,
+        ..
+    } = config.limits;
+    let parameters = [
+        (
+            "appendonly",
+            if config.policy.durability == Durability::Fsync {
+                "yes"
+            } else {
+                "no"
+            }
+            .into(),
+        ),
+        ("databases", "1".into()),
+        ("maxclients", connections_max.to_string()),
+        ("notify-keyspace-events", "AKE".into()),
+        ("proto-max-bulk-len", value_bytes_max.to_string()),
+        ("save", String::new()),
+        ("timeout", "0".into()),
+    ];
+    let wanted = |name: &str| {
+        let mut patterns = words[1..].iter().map(|word| word.to_ascii_lowercase());
+        patterns.any(|pattern| crate::store::matches(&pattern, name.as_bytes()))
+    };
+    let shown = parameters.into_iter().filter(|(name, _)| wanted(name));
+    Answer::Map(
+        shown
+            .map(|(name, value)| (Answer::text(name), Answer::text(value)))
+            .collect(),
+    )
+}
+
+/// Returns the answer to `QUORATE STATUS`.
+pub(crate) fn status(fields: Vec<(&'static str, String)>) -> Answer {
+    let fields = fields.into_iter();
+    Answer::Map(
+        fields
+            .map(|(name, value)| (Answer::text(name), Answer::text(value)))
+            .collect(),
+    )
+}

@@ -1,0 +1,62 @@
+//! Limit for the file descriptors of clients.
+//!
+//! Without descriptors, a member can open no file for its log and no connection to another member. So clients get only
+//! what the member does not need itself.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Descriptors for the journal, snapshots, links to other members with their handshakes, and the runtime.
+const RESERVED: u64 = 256;
+/// Default of `fs.nr_open`, the largest limit that Linux allows a process.
+const USUAL_MAX: u64 = 1 << 20;
+
+/// Raises the soft limit for open files to the hard one. Call it at the start of a server process.
+pub fn raise_descriptor_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let most = limit.maximum.unwrap_or(USUAL_MAX);
+    if limit.current.is_none_or(|current| current >= most) {
+        return;
+    }
+    let raised = Rlimit {
+        current: Some(most),
+        maximum: limit.maximum,
+    };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+}
+
+/// Returns how many of `wanted` clients fit beside what the member needs.
+pub(crate) fn clients_max(wanted: usize) -> usize {
+    let Some(limit) = getrlimit(Resource::Nofile).current else {
+        return wanted;
+    };
+    let fitting = fitting(limit, wanted);
+    if fitting < wanted {
+        tracing::warn!(
+            clients = fitting,
+            wanted,
+            limit,
+            "fewer clients than configured: the limit of open files is too low (ulimit -Hn, LimitNOFILE=)"
+        );
+    }
+    fitting
+}
+
+fn fitting(limit: u64, wanted: usize) -> usize {
+    let reserved = RESERVED.min(limit / 2);
+    usize::try_from(limit - reserved).map_or(wanted, |left| left.min(wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fitting;
+
+    #[test]
+    fn clients_leave_descriptors_to_the_member() {
+        assert_eq!(fitting(1024, 10_000), 768);
+        assert_eq!(fitting(100, 10_000), 50);
+        assert_eq!(fitting(20_000, 10_000), 10_000);
+        assert_eq!(fitting(u64::MAX, 5), 5);
+    }
+}

@@ -1,0 +1,201 @@
+//! Input of a connection: received bytes, and the requests in them.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::RequestError;
+use tokio::time::{Instant, sleep};
+
+use super::admission::AdmissionResult;
+use super::wire::{Frame, ProtocolError, Scanner};
+use crate::server::commands::answer::failure;
+use crate::server::commands::arguments::Sizes;
+use crate::server::commands::table::asks_for_data;
+use crate::server::commands::{Request, Write, parse};
+use crate::server::config::Limits;
+use crate::server::shared::Shared;
+
+/// Maximum number of requests in a round.
+const ROUND_REQUESTS_MAX: usize = 1024;
+/// Size of requests and their possible answers at which a round ends, in bytes.
+pub(crate) const ROUND_WEIGHT_MAX: usize = 8 << 20;
+/// Largest size that counts for the answer to a write, in bytes. The value in such an answer was part of the state
+/// before.
+const ANSWER_WEIGHT_MAX: usize = 1 << 20;
+/// Smallest read from the socket, in bytes.
+const READ_BYTES: usize = 16 << 10;
+/// Time limit for a large request to wait until others are completed.
+const BUDGET_WAIT: Duration = Duration::from_secs(1);
+/// Size of the input that a connection may hold without taking it from the budget, in bytes.
+const FREE_INPUT_BYTES: usize = 64 << 10;
+
+/// Input of a connection.
+pub(crate) struct Input {
+    pub(crate) buffer: BytesMut,
+    scanner: Scanner,
+    sizes: Sizes,
+    /// Bytes that this connection holds of the budget for large requests.
+    charged: usize,
+    /// Result of the last admission.
+    pub(crate) admitted: AdmissionResult,
+    /// `true` if the client has ever sent a command on data.
+    pub(crate) asks_for_data: bool,
+}
+
+impl Input {
+    pub(crate) fn new(limits: &Limits) -> Self {
+        Self {
+            buffer: BytesMut::new(),
+            scanner: Scanner::new(limits.request_bytes_max),
+            sizes: Sizes::new(limits),
+            charged: 0,
+            admitted: AdmissionResult::Served,
+            asks_for_data: false,
+        }
+    }
+
+    /// Removes and returns the complete requests, up to the limits of a round, and the error after them, if any.
+    pub(crate) fn take_round(&mut self) -> (Vec<Request>, Option<ProtocolError>) {
+        let (mut requests, mut weight) = (Vec::new(), 0);
+        while requests.len() < ROUND_REQUESTS_MAX && weight < ROUND_WEIGHT_MAX {
+            match self.scanner.next(&mut self.buffer) {
+                Ok(Some(frame)) => {
+                    let (request, bytes) = self.request(frame);
+                    self.asks_for_data |= !matches!(request, Request::Alone(_));
+                    requests.push(request);
+                    weight += bytes;
+                }
+                Ok(None) => return (requests, None),
+                Err(error) => return (requests, Some(error)),
+            }
+        }
+        (requests, None)
+    }
+
+    /// Returns the request in a frame, and the largest size of it and its answer. A rejected connection's request is not
+    /// parsed.
+    fn request(&self, frame: Frame) -> (Request, usize) {
+        let refused = match self.admitted {
+            AdmissionResult::Served => None,
+            AdmissionResult::Refused { retry_after } => {
+                Some(RequestError::Overloaded { retry_after })
+            }
+        };
+        if let Some(refused) = refused
+            && asks_for_data(frame.name())
+        {
+            // As part of a transaction, it is not queued.
+            return (Request::Unfit(failure(refused)), 0);
+        }
+        let arguments = frame.arguments();
+        let request = match (parse(&arguments, &self.sizes), refused) {
+            // `QUORATE READ …` and the like.
+            (Request::Write(_) | Request::Read(..), Some(refused)) => {
+                Request::Ready(failure(refused))
+            }
+            (request, _) => request,
+        };
+        let weight = arguments.iter().map(Bytes::len).sum::<usize>();
+        let answer = match request {
+            Request::Write(Write {
+                answers_value: true,
+                ..
+            }) => self.sizes.value_bytes_max.min(ANSWER_WEIGHT_MAX),
+            _ => 0,
+        };
+        (request, weight + answer)
+    }
+
+    /// Frees the buffer, so that an idle client uses no memory for it.
+    pub(crate) fn rest(&mut self, shared: &Shared) {
+        self.buffer = BytesMut::new();
+        shared.large_requests.give(self.charged);
+        self.charged = 0;
+    }
+
+    /// Reserves space for the next read. For a large request, reserves the whole rest, so that the buffer does not grow beyond
+    /// it.
+    pub(crate) fn reserve(&mut self) {
+        let had = self.buffer.len();
+        let missing = match self.scanner.announced.checked_sub(had) {
+            // A length alone costs its client nothing, so it has to send a part first.
+            Some(missing) if had >= FREE_INPUT_BYTES => missing,
+            _ => 0,
+        };
+        self.buffer.reserve(missing.max(READ_BYTES));
+    }
+
+    /// Waits until the budget for large requests covers the buffer. Returns `false` if that takes too long.
+    pub(crate) async fn charge(&mut self, shared: &Shared) -> bool {
+        let until = Instant::now() + BUDGET_WAIT;
+        while !self.try_charge(shared) {
+            if Instant::now() >= until {
+                return false;
+            }
+            sleep(BUDGET_WAIT / 100).await;
+        }
+        true
+    }
+
+    fn try_charge(&mut self, shared: &Shared) -> bool {
+        let needed = self.buffer.capacity().saturating_sub(FREE_INPUT_BYTES);
+        let more = needed.saturating_sub(self.charged);
+        if more > 0 && !shared.large_requests.take(more) {
+            return false;
+        }
+        self.charged += more;
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn who_is_refused_is_still_answered_what_costs_the_member_nothing() {
+        let mut input = Input::new(&Limits::default());
+        let asked = b"PING\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\nGET k\nQUORATE READ LOCAL GET k\nQUORATE STATUS\nSET";
+        let mut take = |admitted| {
+            input.buffer.extend_from_slice(asked);
+            input.admitted = admitted;
+            let (requests, error) = input.take_round();
+            assert_eq!(error, None);
+            let kinds = requests.iter().map(|request| match request {
+                Request::Write(_) => "write",
+                Request::Read(..) => "read",
+                Request::Unfit(_)
+                | Request::Ready(crate::server::commands::answer::Answer::Error(_)) => "refused",
+                Request::Ready(_) => "answered",
+                Request::Alone(_) => "alone",
+            });
+            let kinds = kinds.collect::<Vec<_>>().join(" ");
+            input.buffer.clear();
+            kinds
+        };
+        let retry_after = Duration::from_secs(1);
+        let refused = take(AdmissionResult::Refused { retry_after });
+        assert_eq!(refused, "answered refused refused refused alone");
+        assert_eq!(
+            take(AdmissionResult::Served),
+            "answered write read read alone"
+        );
+    }
+
+    #[test]
+    fn an_operator_is_told_from_a_client_by_what_it_asks() {
+        let mut input = Input::new(&Limits::default());
+        for (asked, asks_for_data) in [
+            ("HELLO 3\nCLIENT SETINFO LIB-NAME x\n", false),
+            ("QUORATE STATUS\n", false),
+            ("PING\n", true),
+            ("QUORATE STATUS\n", true),
+        ] {
+            input.buffer.extend_from_slice(asked.as_bytes());
+            assert!(!input.take_round().0.is_empty());
+            assert_eq!(input.asks_for_data, asks_for_data, "{asked}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Authentication of clients, and checks of their rights.
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::Connection;
+use crate::server::admin::users::Right;
+use crate::server::commands::answer::Answer;
+use crate::server::commands::arguments::syntax_error;
+use crate::server::commands::{Alone, Request};
+use crate::server::shard::Member;
+
+impl<M: Member> Connection<M> {
+    /// Replaces a request that this client may not make by a rejected one.
+    pub(crate) fn permitted(&self, request: Request) -> Request {
+        if self.shared.users.is_none() {
+            return request;
+        }
+        let why = match (needed(&request), self.caller.right) {
+            (Some(_), None) => "NOAUTH Authentication required.",
+            (Some(needed), Some(right)) if needed > right => {
+                "NOPERM this user has no right to run this command"
+            }
+            _ => return request,
+        };
+        Request::Unfit(Answer::Error(why.into()))
+    }
+
+    /// `AUTH [user] password`
+    pub(crate) async fn authenticate(&mut self, words: &[Bytes]) -> Answer {
+        let (name, password) = match words {
+            [password] => (&b"default"[..], password),
+            [name, password] => (&name[..], password),
+            _ => return syntax_error(),
+        };
+        let Some(users) = self.shared.users.clone() else {
+            return Answer::err("AUTH is not understood: this server has no passwords");
+        };
+        let begun = Instant::now();
+        let checked = users.check(name, password).await;
+        // Later requests get their full time.
+        self.deadline += begun.elapsed();
+        let Some(right) = checked else {
+            let why = "WRONGPASS invalid username-password pair or user is disabled.";
+            return Answer::Error(why.into());
+        };
+        self.caller.right = Some(right);
+        Answer::OK
+    }
+
+    /// `HELLO`, with `AUTH user password` or without.
+    pub(crate) async fn hello(&mut self, mut words: Vec<Bytes>) -> Answer {
+        let auth = words
+            .iter()
+            .position(|word| word.eq_ignore_ascii_case(b"auth"));
+        if let Some(at) = auth.filter(|at| *at > 0 && at + 2 < words.len()) {
+            let words: Vec<_> = words.drain(at..at + 3).collect();
+            let refusal = self.authenticate(&words[1..]).await;
+            if refusal != Answer::OK {
+                return refusal;
+            }
+        }
+        if self.shared.users.is_some() && self.caller.right.is_none() {
+            return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
+        }
+        self.caller.hello(&words)
+    }
+}
+
+/// Returns the right that a request needs. `None`: it is allowed before a client has told its password.
+pub(crate) fn needed(request: &Request) -> Option<Right> {
+    let Request::Alone(alone) = request else {
+        return Some(match request {
+            Request::Write(_) => Right::Write,
+            _ => Right::Read,
+        });
+    };
+    let first = |words: &[Bytes]| words[0].to_ascii_lowercase();
+    match alone {
+        Alone::Hello(_) | Alone::Auth(_) | Alone::Quit | Alone::Reset | Alone::Http => None,
+        Alone::Change(_) | Alone::Call(_) | Alone::Script(_) => Some(Right::Write),
+        Alone::Client(words) if first(words) == *b"kill" => Some(Right::Admin),
+        Alone::Quorate(words) => Some(match (&first(words)[..], words.len()) {
+            (b"status" | b"members" | b"policy" | b"index" | b"help", 1) => Right::Read,
+            (b"session", _) => Right::Write,
+            _ => Right::Admin,
+        }),
+        _ => Some(Right::Read),
+    }
+}

@@ -1,0 +1,303 @@
+//! Connection of one client.
+
+pub(crate) mod admission;
+pub(crate) mod budget;
+pub(crate) mod clients;
+pub(crate) mod descriptors;
+pub(crate) mod dispatch;
+#[cfg_attr(not(feature = "tls"), path = "no_encryption.rs")]
+pub(crate) mod encryption;
+pub(crate) mod input;
+pub(crate) mod login;
+pub(crate) mod mixed;
+pub(crate) mod output;
+pub(crate) mod pipeline;
+pub(crate) mod stream;
+pub(crate) mod subscribe;
+pub(crate) mod version;
+pub(crate) mod wire;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::Position;
+use quorate_node::Backup;
+use tokio::sync::{Notify, watch};
+use tokio::task::coop::consume_budget;
+use tokio::time::Instant;
+
+use self::input::Input;
+use self::output::Output;
+use self::stream::Stream;
+use self::wire::ProtocolError;
+use crate::server::admin::Caller;
+use crate::server::commands::answer::Answer;
+use crate::server::commands::multi::Multi;
+use crate::server::events::{Listener, woken};
+use crate::server::shard::Member;
+use crate::server::shared::{Shared, closed};
+use crate::store::KvSnapshot;
+
+/// Bytes of discarded input that are read at once.
+const READ_BYTES: usize = 16 << 10;
+/// Bytes that a client may still send while the last answers are written to it.
+const DISCARDED_BYTES_MAX: usize = 1 << 30;
+/// Answer to a client that keeps sending and reads no answers.
+const UNREAD: &str = "OVERLOADED answers are not read: this request and all behind it were not carried out. \
+                      Read answers while sending, or send less at once";
+
+/// Connection of one client.
+pub(crate) struct Connection<M> {
+    pub(crate) stream: Stream,
+    pub(crate) member: M,
+    pub(crate) shared: Arc<Shared>,
+    closing: watch::Receiver<bool>,
+    /// Notified when another client ends this connection.
+    killed: Arc<Notify>,
+    pub(crate) caller: Caller,
+    /// Last log index that this connection's writes and reads have included.
+    pub(crate) seen: Position,
+    pub(crate) multi: Multi,
+    /// Events for the client, if it listens.
+    pub(crate) listener: Option<Arc<Listener>>,
+    /// Copy of the state that the client is fetching.
+    pub(crate) backup: Option<Backup<KvSnapshot>>,
+    /// Latest time for the answers of this round.
+    pub(crate) deadline: Instant,
+    input: Input,
+    pub(crate) output: Output,
+}
+
+/// Reason for which a connection ends, except socket errors.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Asked,
+    /// This member has no leader, and others may have one.
+    Leaderless,
+    Protocol(ProtocolError),
+    /// Too many answers wait, and the client reads none.
+    Unread,
+}
+
+impl<M: Member> Connection<M> {
+    pub(crate) fn new(
+        stream: Stream,
+        id: u64,
+        address: SocketAddr,
+        member: M,
+        shared: Arc<Shared>,
+    ) -> Self {
+        let input = Input::new(&shared.config.limits);
+        let address = address.to_string();
+        let killed = shared.clients.join(id, &address);
+        Self {
+            stream,
+            member,
+            closing: shared.closing.clone(),
+            caller: Caller::new(id, address, shared.right_at_first()),
+            shared,
+            killed,
+            seen: Position::ZERO,
+            multi: Multi::default(),
+            listener: None,
+            backup: None,
+            deadline: Instant::now(),
+            input,
+            output: Output::default(),
+        }
+    }
+
+    /// Serves the client until it leaves, breaks the protocol, or the server closes.
+    pub(crate) async fn run(mut self) {
+        if let Err(error) = self.rounds().await {
+            tracing::debug!(client = self.caller.id, %error, "connection lost");
+        }
+        self.stream.end();
+        self.input.rest(&self.shared);
+        self.output.end(&self.shared.large_requests);
+        self.multi.end(&self.shared.large_requests);
+        self.unsubscribe();
+        self.shared.clients.leave(self.caller.id);
+    }
+
+    async fn rounds(&mut self) -> io::Result<()> {
+        self.stream.set_nodelay()?;
+        loop {
+            let (requests, malformed) = self.input.take_round();
+            if requests.is_empty() && malformed.is_none() {
+                if !self.fill().await? {
+                    return self.finish().await;
+                }
+                continue;
+            }
+            self.deadline = Instant::now() + self.shared.answer_max;
+            let mut end = if self.make_way().await? {
+                self.execute(requests).await?
+            } else {
+                Some(End::Unread)
+            };
+            if let (None, Some(error)) = (&end, malformed) {
+                tracing::debug!(client = self.caller.id, %error, "malformed request");
+                self.say(Answer::err(&error))?;
+                end = Some(End::Protocol(error));
+            }
+            if end == Some(End::Unread) {
+                tracing::warn!(client = self.caller.id, "a client sends and does not read");
+                self.say(Answer::Error(UNREAD.into()))?;
+            }
+            self.output.send(&mut self.stream)?;
+            match end {
+                None => {}
+                Some(End::Asked) => return self.finish().await,
+                // Only a client that has sent all of its request reads the reason.
+                Some(
+                    End::Protocol(ProtocolError::TooLarge(_) | ProtocolError::TooMany)
+                    | End::Unread,
+                ) => {
+                    self.finish().await?;
+                    return self.discard().await;
+                }
+                Some(End::Protocol(_) | End::Leaderless) => {
+                    self.finish().await?;
+                    return self.linger().await;
+                }
+            }
+        }
+    }
+
+    /// Waits until there is room for further answers. Returns `false` if the client reads none.
+    pub(crate) async fn make_way(&mut self) -> io::Result<bool> {
+        while !self.output.charge(&self.shared.large_requests) {
+            let begun = Instant::now();
+            let writable = self.output.writable(&self.stream);
+            match tokio::time::timeout(self.shared.unread_max, writable).await {
+                Ok(writable) => writable?,
+                Err(_) => return Ok(false),
+            }
+            self.output.send(&mut self.stream)?;
+            // The time that the client takes does not count.
+            self.deadline += begun.elapsed();
+        }
+        Ok(true)
+    }
+
+    /// Waits for more input. Returns `false` if the client has left, or the server closes.
+    async fn fill(&mut self) -> io::Result<bool> {
+        loop {
+            if self.input.buffer.is_empty() {
+                self.input.rest(&self.shared);
+            }
+            if !self.say_events()? {
+                return Ok(false);
+            }
+            tokio::select! {
+                biased;
+                () = closed(&mut self.closing) => return Ok(false),
+                () = self.killed.notified() => return Ok(false),
+                ready = self.stream.readable() => ready?,
+                writable = self.output.writable(&self.stream), if !self.output.is_empty() => {
+                    writable?;
+                    self.output.send(&mut self.stream)?;
+                    continue;
+                }
+                () = woken(self.listener.as_deref()) => continue,
+            }
+            self.input.admitted = self.shared.admission.pass(self.input.asks_for_data).await;
+            self.input.reserve();
+            if !self.input.charge(&self.shared).await {
+                self.say(Answer::Error(
+                    "OVERLOADED retry after 100 ms: too many large requests".into(),
+                ))?;
+                self.finish().await?;
+                self.discard().await?;
+                return Ok(false);
+            }
+            if let Some(read) = self.stream.read_now(&mut self.input.buffer).await {
+                self.output.excuse();
+                return Ok(read? > 0);
+            }
+        }
+    }
+
+    /// Queues an answer.
+    pub(crate) fn say(&mut self, answer: Answer) -> io::Result<()> {
+        answer.encode(self.caller.protocol, &mut self.output.gathering);
+        self.output.on_answer(&mut self.stream)
+    }
+
+    /// Writes all answers. Discards what the client still sends, because many read nothing before all is sent.
+    async fn finish(&mut self) -> io::Result<()> {
+        self.output.send(&mut self.stream)?;
+        let (mut scrap, mut discarded) = (Vec::new(), 0);
+        while !self.output.is_empty() {
+            tokio::select! {
+                writable = self.output.writable(&self.stream) => {
+                    writable?;
+                    self.output.send(&mut self.stream)?;
+                }
+                ready = self.stream.readable(), if discarded < DISCARDED_BYTES_MAX => {
+                    ready?;
+                    scrap.resize(READ_BYTES, 0);
+                    match self.stream.try_read(&mut scrap) {
+                        // It sends no more.
+                        Ok(0) => discarded = DISCARDED_BYTES_MAX,
+                        Ok(count) => {
+                            discarded += count;
+                            self.output.excuse();
+                        }
+                        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Discards what the client still sends until it has read the last answer and closes, or is silent. Only a client that has
+    /// sent all reads that answer.
+    async fn discard(&mut self) -> io::Result<()> {
+        self.input.rest(&self.shared);
+        self.stream.shutdown().await?;
+        let (mut scrap, mut left) = (vec![0; READ_BYTES], DISCARDED_BYTES_MAX);
+        while left > 0 {
+            // Other connections must be served as well, however much this client sends.
+            consume_budget().await;
+            let readable = self.stream.readable();
+            match tokio::time::timeout(self.shared.unread_max, readable).await {
+                Err(_) => return Ok(()),
+                Ok(readable) => readable?,
+            }
+            match self.stream.try_read(&mut scrap) {
+                Ok(0) => return Ok(()),
+                Ok(count) => left = left.saturating_sub(count),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the connection so that the last answer arrives. If a socket is closed with unread input, the peer may lose
+    /// the answer. A client that keeps sending is cut off.
+    async fn linger(&mut self) -> io::Result<()> {
+        self.stream.shutdown().await?;
+        let drain = async {
+            let mut scrap = [0; 4096];
+            for _ in 0..1024 {
+                self.stream.readable().await?;
+                match self.stream.try_read(&mut scrap) {
+                    Ok(0) => break,
+                    Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                    Ok(_) | Err(_) => {}
+                }
+            }
+            Ok(())
+        };
+        tokio::time::timeout(Duration::from_millis(500), drain)
+            .await
+            .unwrap_or(Ok(()))
+    }
+}
