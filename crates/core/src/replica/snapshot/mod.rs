@@ -169,7 +169,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Replaces the state by the one that [`Effect::Load`] requested.
-    pub fn loaded(&mut self, restored: Restored<S>, out: &mut Effects<L, S>) {
+    pub fn loaded(&mut self, mut restored: Restored<S>, out: &mut Effects<L, S>) {
         if self.state.loading != restored.snapshot {
             return;
         }
@@ -177,6 +177,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         let (lacks_state, sizes) = (restored.lacks_state, restored.sizes);
+        restored.machine.on_replace(&mut self.state.machine);
         self.state = State::of(restored);
         let configured = self.state.configured();
         self.snapshots.on_loaded(configured, lacks_state, sizes);
