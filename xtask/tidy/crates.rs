@@ -1,6 +1,6 @@
 //! Rules for crates: the others that they may use, their root files, and their licences.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::workspace::{Package, Workspace};
 
@@ -97,6 +97,27 @@ fn shows_code(front: &str) -> bool {
     languages.any(|language| matches!(language.trim(), "" | "rust" | "no_run" | "rust,no_run"))
         // Pages in a file of their own are included.
         || front.contains("#![doc = include_str!")
+}
+
+/// Returns every package, ours or not, that needs a later Rust than the README promises.
+pub(crate) fn check_rust_versions(workspace: &Workspace) -> Result<Vec<String>> {
+    let readme = workspace.read("README.md")?;
+    let promised = readme.split("Rust ").find_map(minor_of_rust_1);
+    let promised = promised.context("README.md names no version of Rust")?;
+    let packages = workspace.members.iter().chain(&workspace.foreign);
+    let late = packages.filter_map(|package| {
+        let needed = package.rust_version.as_deref()?;
+        (minor_of_rust_1(needed)? > promised).then(|| format!("{} needs {needed}", package.name))
+    });
+    Ok(late.collect())
+}
+
+/// Returns 88 for a text that begins with `1.88`.
+fn minor_of_rust_1(text: &str) -> Option<u32> {
+    let mut digits = text
+        .strip_prefix("1.")?
+        .split(|c: char| !c.is_ascii_digit());
+    digits.next()?.parse().ok()
 }
 
 /// Returns every dependency without a licence that `deny.toml` allows, and every exception there that nothing needs.

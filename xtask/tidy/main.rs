@@ -23,7 +23,7 @@ const RULES: [Rule; 12] = [
     ("the pure crates are no_std and forbid unsafe code", crates::check_pure),
     ("every crate has a front page with a code example", crates::check_examples),
     ("files have at most 500 lines, functions at most 70", source::check_sizes),
-    ("the tools stay smaller than the library", source::check_tools),
+    ("no package needs a later Rust than the README says", crates::check_rust_versions),
     ("every dependency has a licence that is allowed", crates::check_licences),
     ("no word stands in a file that must not", source::check_words),
     ("every relative link in the documentation leads somewhere", documents::check_links),

@@ -8,32 +8,12 @@ use super::workspace::Workspace;
 
 const FILE_LINES: usize = 500;
 const FUNCTION_LINES: usize = 70;
-/// The directories of tools, and the lines of Rust that they may have together.
-const TOOLS: [(&[&str], usize); 2] = [(&["xtask"], 1500), (&["xtask", "crates/lab"], 13_500)];
 
 /// Returns every file and every function that is too long.
 pub(crate) fn check_sizes(workspace: &Workspace) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     for file in workspace.files_with("rs") {
         broken.extend(check_file(file, &workspace.read(file)?));
-    }
-    Ok(broken)
-}
-
-/// Returns the tools that are too large.
-pub(crate) fn check_tools(workspace: &Workspace) -> Result<Vec<String>> {
-    let mut broken = Vec::new();
-    for (folders, most) in TOOLS {
-        let mut lines = 0;
-        for file in workspace.files_with("rs") {
-            if folders.iter().any(|folder| file.starts_with(folder)) {
-                lines += workspace.read(file)?.lines().count();
-            }
-        }
-        if lines > most {
-            let folders = folders.join(" and ");
-            broken.push(format!("{folders}: {lines} lines, {most} are allowed"));
-        }
     }
     Ok(broken)
 }

@@ -28,6 +28,8 @@ pub(crate) struct Package {
     pub(crate) version: String,
     /// Its licence, as an SPDX expression.
     pub(crate) license: Option<String>,
+    /// The oldest Rust that builds it, if it says so.
+    pub(crate) rust_version: Option<String>,
     /// The packages that it asks for.
     pub(crate) dependencies: Vec<Dependency>,
     manifest_path: PathBuf,
