@@ -34,7 +34,7 @@ const REST: Duration = Duration::from_secs(1);
 /// A disk is quiet if no sync was slow for some time. After the longest wait, the next server is measured anyway.
 const SLOW_SYNC: Duration = Duration::from_millis(30);
 const QUIET: Duration = Duration::from_secs(3);
-const QUIET_WAIT_MAX: Duration = Duration::from_mins(1);
+const QUIET_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Server process. It is killed when this is dropped.
 struct Server(Child);

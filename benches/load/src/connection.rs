@@ -142,7 +142,7 @@ mod tests {
             "X" => "*3\r\n$1\r\na\r\n:7\r\n*1\r\n$-1\r\n".to_owned(),
             _ => "-ERR no\r\n".to_owned(),
         };
-        let mut connection = open(&serve(answer).await, Duration::from_mins(1)).await;
+        let mut connection = open(&serve(answer).await, Duration::from_secs(60)).await;
         let nested = Answer::Array(vec![
             Answer::Value("a".into()),
             Answer::Number(7),

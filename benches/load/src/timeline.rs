@@ -96,7 +96,7 @@ impl Recorder {
     /// Creates a recorder for a load that begins now and takes about `expected`. It may take half as long again plus a
     /// minute.
     pub fn new(expected: Duration) -> Self {
-        let limit = expected * 3 / 2 + Duration::from_mins(1);
+        let limit = expected * 3 / 2 + Duration::from_secs(60);
         let slot = FINEST.max(expected / SLOTS);
         let count = limit.as_nanos().div_ceil(slot.as_nanos()) as usize;
         Self {

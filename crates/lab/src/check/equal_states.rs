@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::cluster::status::Status;
 
 /// Time limit for all members to apply the same position.
-const CONVERGED: Duration = Duration::from_mins(1);
+const CONVERGED: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Waits until all members have applied the same position, and compares their digests there.

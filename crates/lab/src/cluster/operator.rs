@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::status::{Refusal, Status, ask_within};
 
 /// Time limit for an order that is refused again and again, and for a member that has to catch up.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Time limit for a member to carry out one order.
 pub(crate) const ORDER: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);

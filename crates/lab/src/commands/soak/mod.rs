@@ -84,7 +84,7 @@ pub(crate) struct Args {
 
 impl Args {
     fn length(&self) -> Duration {
-        Duration::from_mins(self.minutes)
+        Duration::from_secs(self.minutes * 60)
     }
 
     fn period(&self) -> Duration {

@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_run_of_ten_minutes_has_ten_of_each_and_thirty_transfers() {
-        let plan = plan(Duration::from_mins(10), Duration::from_mins(1));
+        let plan = plan(Duration::from_secs(600), Duration::from_secs(60));
         let count = |wanted| plan.iter().filter(|(_, step)| *step == wanted).count();
         assert_eq!(count(SoakStep::Transfer), 30);
         assert_eq!(count(SoakStep::Wipe), 10);

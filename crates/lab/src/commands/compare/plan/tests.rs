@@ -21,7 +21,7 @@ fn a_first_look_takes_less_than_ten_minutes() {
     let quick = plan("--quick").unwrap();
     assert_eq!((quick.policies.len(), quick.peers.len()), (9, 2));
     assert!(
-        quick.takes() < Duration::from_mins(9),
+        quick.takes() < Duration::from_secs(9 * 60),
         "{:?}",
         quick.takes()
     );
