@@ -1,19 +1,18 @@
 #!/bin/bash
 # deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the manifests against their schema, the settings, and
-# the queries of the dashboard.
+# the queries of the dashboard. Needs systemd-analyze, prometheus, and python3 with venv.
 set -eu
 server=$(realpath "$1")
 cd "$(dirname "$0")"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-command -v systemd-analyze >/dev/null || { apt-get -qq update && apt-get -qq install -y systemd; } >/dev/null
 # The program need not be installed for that.
 sed "s|/usr/local/bin/quorate-kv|$server|" quorate.service >"$work/quorate.service"
 said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
 
 python3 -m venv "$work/python"
-"$work/python/bin/pip" -q install --no-compile kubernetes-validate
+"$work/python/bin/pip" -q install --no-compile kubernetes-validate==1.37.0
 "$work/python/bin/kubernetes-validate" --strict kubernetes.yaml
 
 # The settings are taken, but this member is alone and on loopback: it must not dial the hosts that the example names.
@@ -22,9 +21,5 @@ grep -q '^peers = "1=127.0.0.1:1"$' "$work/member.toml"
 timeout -s TERM 2 "$server" --config "$work/member.toml" --metrics-addr off >"$work/said" 2>"$work/log" || true
 grep -q '^ready id=1 ' "$work/said" || { cat "$work/log"; exit 1; }
 
-# Debian's Prometheus, without its service.
-get() { (cd "$work" && apt-get -qq -o APT::Sandbox::User=root download prometheus) >/dev/null; }
-get 2>/dev/null || { apt-get -qq update && get; }
-dpkg-deb -x "$work"/prometheus_*.deb "$work/prometheus"
-python3 dashboard.py "$server" "$work/prometheus/usr/bin/prometheus"
+python3 dashboard.py "$server" prometheus
 echo "deployment files: all are valid"

@@ -1,16 +1,18 @@
 //! `cargo xtask ci`: everything that must pass, step by step; the first failure ends it.
 //!
-//! The simulator is built and run beside the other steps, at the lowest priority: it uses the time in which tests wait.
+//! The simulator is built and run beside the other steps, at the lowest priority: it uses the time
+//! in which tests wait. A step whose program is missing is skipped, unless `CI` is `true`.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::thread::{self, JoinHandle};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 
+use crate::needs::{self, Need};
 use crate::process;
 use crate::workspace::{cargo, root, target};
 
@@ -19,7 +21,8 @@ struct Step {
     name: String,
     program: Program,
     arguments: Vec<String>,
-    environment: &'static [(&'static str, &'static str)],
+    environment: Vec<(&'static str, String)>,
+    needs: &'static [Need],
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +40,8 @@ fn step(name: &str, line: &str) -> Step {
         name: name.to_owned(),
         program: Program::Cargo,
         arguments: line.split_whitespace().map(str::to_owned).collect(),
-        environment: &[],
+        environment: Vec::new(),
+        needs: &[],
     }
 }
 
@@ -74,35 +78,35 @@ const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
 /// Checks of the code and all tests.
-fn checks() -> Vec<Step> {
+fn checks(seed: u32) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others.
     const EXAMPLES: &str = "build --workspace --example counter --example embed --example mutants";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
-    let runner = if has_nextest() { "nextest run" } else { "test" };
+    // `--all-targets` would leave out the benchmarks that run only by name.
+    const CLIPPY: &str =
+        "clippy --workspace --lib --bins --tests --examples --bench * -- -D warnings";
+    let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
-        step("format", "fmt --all --check"),
+        step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
         step("tidy", "xtask tidy"),
-        step("clippy", "clippy --workspace --all-targets -- -D warnings"),
-        step("tests", &tests),
+        step("clippy", CLIPPY).needs(&[needs::CLIPPY]),
+        step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("doctests", "test --workspace --doc"),
         script("packages", "crates/quorate/tests/packages.sh"),
         step("examples", EXAMPLES),
         built("example counter", "examples/counter", ""),
         built("example embed", "examples/embed", ""),
-        built("mutants apply", MUTANTS, "--check --scratch target"),
-        Step {
-            environment: &[("RUSTDOCFLAGS", "-D warnings")],
-            ..step("documentation", DOCS)
-        },
+        built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
+        step("documentation", DOCS).env("RUSTDOCFLAGS", "-D warnings"),
     ]
 }
 
 /// Runs of the simulator, and loom, which uses no less of the processors.
-fn simulations() -> Vec<Step> {
-    let steps = SIMULATED.iter().flat_map(|one| simulation(*one));
+fn simulations(seed: u32) -> Vec<Step> {
+    let steps = SIMULATED.iter().flat_map(|one| simulation(*one, seed));
     let all = SIMULATED.map(|(log, ..)| log).join(",");
     let modes = format!("xtask sim --log {MODES} --seeds 40");
     let damaged = format!("xtask sim --log {all},{MODES} --seeds 40 --unsafe-disks");
@@ -120,15 +124,13 @@ fn simulations() -> Vec<Step> {
         .collect()
 }
 
-/// The simulator on seeds that stay, and on some that are new each time; the line that is shown runs those again.
-fn simulation((log, seeds, fresh_seeds): (&str, u64, u64)) -> [Step; 2] {
+/// The simulator on seeds that stay, and on some from `from` on, which are new with each commit.
+fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 2] {
     let fixed = format!("xtask sim --log {log} --seeds {seeds} --coverage");
-    let from = SystemTime::now().duration_since(UNIX_EPOCH);
-    let from = from.map_or(0, |since| since.as_secs());
     let fresh = format!("xtask sim --log {log} --from {from} --seeds {fresh_seeds}");
     [
         step(&format!("simulation of {log}"), &fixed),
-        step(&format!("simulation of {log}, fresh"), &fresh),
+        step(&format!("simulation of {log}, fresh"), &fresh).needs(&[needs::COMMIT]),
     ]
 }
 
@@ -138,8 +140,16 @@ fn clusters() -> Result<[Step; 4]> {
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
     let mut steps = [
         built("demo", "quorate-lab", demo),
-        script("Redis clients", "crates/kv/tests/clients/run.sh"),
-        script("deployment files", "deploy/check.sh"),
+        script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
+            needs::VENV,
+            needs::NODE,
+            needs::NPM,
+        ]),
+        script("deployment files", "deploy/check.sh").needs(&[
+            needs::VENV,
+            needs::SYSTEMD,
+            needs::PROMETHEUS,
+        ]),
         built("soak", "quorate-lab", "soak --minutes 1 --server"),
     ];
     for step in &mut steps {
@@ -161,9 +171,25 @@ pub(crate) fn run() -> Result<()> {
 fn run_all() -> Result<()> {
     let began = Instant::now();
     let mut table = Table::new();
-    let mut beside = Some(Beside::start()?);
+    // Without a commit, the steps that need one are skipped, and property tests use this seed.
+    let seed = needs::COMMIT
+        .probe()
+        .and_then(|hash| seed_of(&hash))
+        .unwrap_or(0);
+    let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters()?).collect();
+    let mut simulations = simulations(seed);
+    let mut skipped = remove_unavailable(&mut steps);
+    skipped.extend(remove_unavailable(&mut simulations));
+    if !skipped.is_empty() && std::env::var_os("CI").is_some_and(|ci| ci == "true") {
+        bail!(
+            "with CI=true, no step may be skipped; .ci/run installs what they need:\n{}",
+            skipped.join("\n")
+        );
+    }
+    print_skipped(&skipped);
+    let mut beside = Some(Beside::start(simulations)?);
     let mut simulated = Table::new();
-    for step in checks().into_iter().chain(clusters()?) {
+    for step in steps {
         table.push(step.run()?);
         // A failure there is told as soon as possible.
         if let Some(done) = beside.take_if(|beside| beside.thread.is_finished()) {
@@ -173,12 +199,39 @@ fn run_all() -> Result<()> {
     if let Some(beside) = beside {
         simulated = beside.finish()?;
     }
-    println!("{}", heading("\nall steps passed"));
+    let which = if skipped.is_empty() { "" } else { " that ran" };
+    println!("{}", heading(&format!("\nall steps{which} passed")));
     print(&table);
     println!("beside them:");
     print(&simulated);
     println!("{:>7.1} s  in all", began.elapsed().as_secs_f64());
+    print_skipped(&skipped);
     Ok(())
+}
+
+/// Returns the first new seed of the commit with this hash.
+fn seed_of(hash: &str) -> Option<u32> {
+    u32::from_str_radix(hash.get(..8)?, 16).ok()
+}
+
+/// Removes the steps that need a missing program. Returns a line for each that says why.
+fn remove_unavailable(steps: &mut Vec<Step>) -> Vec<String> {
+    let mut lines = Vec::new();
+    steps.retain(|step| {
+        let missing = step.needs.iter().filter(|need| need.probe().is_none());
+        let missing: Vec<_> = missing.map(|need| need.name).collect();
+        if !missing.is_empty() {
+            lines.push(format!("{}: needs {}", step.name, missing.join(", ")));
+        }
+        missing.is_empty()
+    });
+    lines
+}
+
+fn print_skipped(lines: &[String]) {
+    for line in lines {
+        println!("skipped {line}");
+    }
 }
 
 fn print(table: &Table) {
@@ -194,10 +247,10 @@ struct Beside {
 }
 
 impl Beside {
-    fn start() -> Result<Self> {
+    fn start(steps: Vec<Step>) -> Result<Self> {
         let output = target()?.join("simulations.txt");
         let file = File::create(&output).with_context(|| output.display().to_string())?;
-        let thread = thread::spawn(move || simulate(&file));
+        let thread = thread::spawn(move || simulate(steps, &file));
         Ok(Self { thread, output })
     }
 
@@ -210,9 +263,9 @@ impl Beside {
     }
 }
 
-fn simulate(output: &File) -> Result<Table> {
+fn simulate(steps: Vec<Step>, output: &File) -> Result<Table> {
     let mut table = Table::new();
-    for step in simulations() {
+    for step in steps {
         table.push(step.run_beside(output)?);
     }
     let compared = Instant::now();
@@ -243,6 +296,15 @@ fn compare_traces(log: &str) -> Result<()> {
 }
 
 impl Step {
+    fn needs(self, needs: &'static [Need]) -> Self {
+        Self { needs, ..self }
+    }
+
+    fn env(mut self, name: &'static str, value: &str) -> Self {
+        self.environment.push((name, value.to_owned()));
+        self
+    }
+
     fn run(self) -> Result<(String, f64)> {
         println!("{}", heading(&format!("\n== {self}")));
         let began = Instant::now();
@@ -252,13 +314,8 @@ impl Step {
 
     fn run_beside(self, mut output: &File) -> Result<(String, f64)> {
         writeln!(output, "\n== {self}")?;
-        let mut command = Command::new("nice");
-        let this = self.command()?;
+        let mut command = self.command()?;
         command
-            .args(["-n", "19"])
-            .arg(this.get_program())
-            .args(this.get_args())
-            .current_dir(root())
             .stdout(output.try_clone()?)
             .stderr(output.try_clone()?);
         let began = Instant::now();
@@ -275,7 +332,7 @@ impl Step {
         command
             .current_dir(root())
             .args(&self.arguments)
-            .envs(self.environment.iter().copied());
+            .envs(self.environment.iter().cloned());
         Ok(command)
     }
 
@@ -295,7 +352,11 @@ impl std::fmt::Display for Step {
             Program::Cargo => "cargo",
             Program::Built(path) | Program::Script(path) => path,
         };
-        write!(f, "{}: {program} {}", self.name, self.arguments.join(" "))
+        write!(f, "{}: ", self.name)?;
+        for (name, value) in &self.environment {
+            write!(f, "{name}='{value}' ")?;
+        }
+        write!(f, "{program} {}", self.arguments.join(" "))
     }
 }
 
@@ -308,8 +369,30 @@ fn heading(text: &str) -> String {
     }
 }
 
-fn has_nextest() -> bool {
-    let mut command: Command = cargo();
-    command.args(["nextest", "--version"]);
-    command.output().is_ok_and(|output| output.status.success())
+#[test]
+fn a_step_is_skipped_with_the_names_of_its_missing_programs() {
+    const PRESENT: Need = Need::new("cargo", "cargo --version");
+    const ABSENT: Need = Need::new("absent", "./no-such-program");
+    const FAILING: Need = Need::new("failing", "cargo --no-such-flag");
+    let mut steps = vec![
+        step("plain", ""),
+        step("lacking", "").needs(&[ABSENT, PRESENT, FAILING]),
+        step("complete", "").needs(&[PRESENT]),
+    ];
+    let skipped = remove_unavailable(&mut steps);
+    assert_eq!(skipped, ["lacking: needs absent, failing"]);
+    assert!(
+        steps
+            .iter()
+            .map(|step| &step.name)
+            .eq(["plain", "complete"])
+    );
+}
+
+#[test]
+fn new_seeds_depend_on_the_commit_alone() {
+    let seed = seed_of("0000010af0e1\n").expect("a hash");
+    let [_, fresh] = simulation(("raft", 2000, 500), seed);
+    let line = fresh.arguments.join(" ");
+    assert_eq!(line, "xtask sim --log raft --from 266 --seeds 500");
 }

@@ -4,6 +4,7 @@
 
 mod ci;
 mod lab;
+mod needs;
 mod process;
 mod run;
 mod workspace;
@@ -24,7 +25,7 @@ Commands:
   soak      Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
   overload  Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
   cluster   Starts and stops a cluster that stays up, and does to its members what can happen to them
-  upgrade   Updates a cluster under load from the first version to today's, member by member, and back
+  upgrade   Updates a cluster under load from version 0.1.0 to this one, member by member, and back
   ci        Run everything that must pass before a change goes in, step by step
   tidy      Check the repository's own shape
   loom      Run loom's exhaustive checks of quorate-handoff
@@ -33,6 +34,8 @@ Commands:
   mutants   Put known bugs back and see the simulator find them: `cargo xtask mutants --help`
   help      Print this message or the help of the given subcommand(s)
 ";
+/// A copy of the lab's text, so that nobody waits for its build. A test of the lab compares the two.
+const DEMO_HELP: &str = include_str!("demo_help.txt");
 const UPGRADE: &str =
     "test --package quorate-kv --test operations upgrade -- --ignored --nocapture";
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
@@ -62,6 +65,10 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
     let succeeds = match &*verb {
         "help" | "--help" | "-h" => {
             println!("{HELP}{OPTIONS}");
+            true
+        }
+        "demo" if matches!(arguments, [flag] if flag == "--help" || flag == "-h") => {
+            print!("{DEMO_HELP}");
             true
         }
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,

@@ -21,11 +21,19 @@ pub(crate) fn run(command: Command) -> io::Result<ExitStatus> {
     run_as(&GROUPS[0], command)
 }
 
-/// Runs `command` as [`run`] does, on another thread than that.
+/// Runs `command` as [`run`] does, but at the lowest priority, and on another thread than that.
 ///
 /// # Errors
 /// If the program cannot be started.
-pub(crate) fn run_beside(command: Command) -> io::Result<ExitStatus> {
+pub(crate) fn run_beside(mut command: Command) -> io::Result<ExitStatus> {
+    // SAFETY: between fork and exec only `setpriority` is called, a plain system call.
+    unsafe {
+        command.pre_exec(|| {
+            // If this fails, the command only competes with the other one.
+            libc::setpriority(libc::PRIO_PROCESS, 0, 19);
+            Ok(())
+        })
+    };
     run_as(&GROUPS[1], command)
 }
 

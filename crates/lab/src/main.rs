@@ -102,3 +102,12 @@ async fn until_interrupted(work: impl Future<Output = Result<ExitCode>>) -> Resu
         128 + u8::try_from(number).expect("these three are small"),
     ))
 }
+
+/// `UPDATE_EXPECT=1` renews the copy.
+#[test]
+fn xtask_shows_the_same_help_for_the_demo() {
+    let help =
+        Cli::try_parse_from(["quorate-lab", "demo", "--help"]).expect_err("it is no command");
+    let copy = expect_test::expect_file![workspace::root().join("xtask/src/demo_help.txt")];
+    copy.assert_eq(&help.to_string());
+}

@@ -1,0 +1,41 @@
+//! Programs that some steps of `cargo xtask ci` need besides Rust and a C compiler.
+
+use std::process::Command;
+
+use crate::workspace::root;
+
+/// A program that may be missing.
+#[derive(Clone, Copy)]
+pub(crate) struct Need {
+    /// Its name for the user.
+    pub(crate) name: &'static str,
+    /// A command line that succeeds if the program works.
+    probe: &'static str,
+}
+
+pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
+pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
+pub(crate) const NEXTEST: Need = Need::new("nextest", "cargo nextest --version");
+pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
+pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
+// Debian's Python has the module `venv`, but makes no environment without `ensurepip`.
+pub(crate) const VENV: Need = Need::new("python3 with venv", "python3 -m ensurepip --version");
+pub(crate) const NODE: Need = Need::new("node", "node --version");
+pub(crate) const NPM: Need = Need::new("npm", "npm --version");
+pub(crate) const SYSTEMD: Need = Need::new("systemd-analyze", "systemd-analyze --version");
+pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --version");
+
+impl Need {
+    pub(crate) const fn new(name: &'static str, probe: &'static str) -> Self {
+        Self { name, probe }
+    }
+
+    /// Runs the probe and returns what it prints, or `None` if the program is missing.
+    pub(crate) fn probe(self) -> Option<String> {
+        let mut words = self.probe.split(' ');
+        let mut command = Command::new(words.next()?);
+        let output = command.args(words).current_dir(root()).output().ok()?;
+        let printed = || String::from_utf8_lossy(&output.stdout).into_owned();
+        output.status.success().then(printed)
+    }
+}
