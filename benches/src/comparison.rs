@@ -1,102 +1,88 @@
-//! Table of how many times faster one contender is than another.
+//! A table that compares contenders, and marks the differences that may be noise.
 
-use std::fmt::Write;
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::fmt;
 
-/// Measured samples of all contenders, in the order in which they came.
+use crate::rounds::Rate;
+
+/// Rates of several contenders in several settings.
 #[derive(Debug, Default)]
-pub struct Comparison(Mutex<Vec<Row>>);
-
-#[derive(Debug)]
-struct Row {
-    setting: String,
-    /// Commits per second in each sample, by contender.
-    samples: Vec<(&'static str, Vec<f64>)>,
-}
+pub struct Comparison(Vec<(String, Vec<(String, Rate)>)>);
 
 impl Comparison {
-    /// Creates an empty table.
-    pub const fn new() -> Self {
-        Self(Mutex::new(Vec::new()))
-    }
-
-    /// Adds a sample: `name` has committed this many commands in `time`.
-    pub fn add(&self, setting: &str, name: &'static str, commits: u64, time: Duration) {
-        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = rows.iter().position(|row| row.setting == setting);
-        let at = at.unwrap_or_else(|| {
-            let (setting, samples) = (setting.to_owned(), Vec::new());
-            rows.push(Row { setting, samples });
-            rows.len() - 1
-        });
-        let samples = &mut rows[at].samples;
-        let rate = commits as f64 / time.as_secs_f64().max(1e-9);
-        match samples.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, rates)) => rates.push(rate),
-            None => samples.push((name, vec![rate])),
+    /// Adds the commits a second of each contender in `setting`. The first is the baseline.
+    pub fn add(&mut self, setting: String, rates: Vec<(String, Rate)>) {
+        if !rates.is_empty() {
+            self.0.push((setting, rates));
         }
     }
+}
 
-    /// Returns the table: the median rate of the first contender, and how many times as fast the others are.
-    ///
-    /// Empty if nothing was compared.
-    pub fn table(&self) -> String {
-        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(names) = rows
-            .iter()
-            .map(|row| &row.samples)
-            .max_by_key(|row| row.len())
-        else {
-            return String::new();
-        };
-        let names: Vec<_> = names.iter().map(|(name, _)| *name).collect();
-        let Some((first, others)) = names.split_first().filter(|(_, others)| !others.is_empty())
-        else {
-            return String::new();
-        };
-        let mut table = format!("{:<44}{:>14}", "", format!("{first}, 1/s"));
-        for name in others {
-            let _ = write!(table, "{name:>16}");
+/// Returns `true` if the medians are closer than the fastest and the slowest round of either.
+fn within_spread(one: Rate, other: Rate) -> bool {
+    let range = (one.most - one.least).max(other.most - other.least);
+    (one.median - other.median).abs() < range
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return Ok(());
         }
-        for row in rows.iter_mut() {
-            let mut rate = |name: &str| {
-                let found = row.samples.iter_mut().find(|(known, _)| *known == name);
-                found.map(|(_, rates)| median(rates))
-            };
-            let Some(base) = rate(first) else { continue };
-            let rates: Vec<_> = others.iter().map(|name| rate(name)).collect();
-            let _ = write!(table, "\n{:<44}{base:>14.0}", row.setting);
-            for rate in rates {
-                let times = rate.map(|rate| format!("{:.2} times", rate / base));
-                let _ = write!(table, "{:>16}", times.unwrap_or_default());
+        writeln!(f, "{:>38}{:>9}{:>8}", "commits/s", "spread", "ratio")?;
+        for (setting, rates) in &self.0 {
+            writeln!(f, "{setting}")?;
+            let baseline = rates[0].1;
+            for (row, (name, rate)) in rates.iter().enumerate() {
+                let (median, spread) = (rate.median, rate.spread() * 100.0);
+                let ratio = median / baseline.median;
+                let noise = row > 0 && within_spread(*rate, baseline);
+                let mark = if noise { " ~" } else { "" };
+                writeln!(
+                    f,
+                    "  {name:<24}{median:>12.0}{spread:>7.0} %{ratio:>8.2}{mark}"
+                )?;
             }
         }
-        table
+        f.write_str(LEGEND)
     }
 }
 
-fn median(rates: &mut [f64]) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
-}
+const LEGEND: &str = "
+commits/s  median of rounds in which the contenders take turns
+spread     fastest minus slowest round, as a share of the median
+ratio      compared with the first row of the group
+~          the difference is smaller than the spread of one of the two, so it may be noise
+";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_table_says_how_many_times_faster_a_contender_is() {
-        let comparison = Comparison::new();
-        assert_eq!(comparison.table(), "");
-        for (name, commits) in [("raft", 100), ("paxos", 50), ("paxos", 60), ("paxos", 1)] {
-            comparison.add("16 B", name, commits, Duration::from_secs(1));
-        }
-        let table = comparison.table();
-        let words: Vec<_> = table.split_whitespace().collect();
-        assert_eq!(
-            words,
-            ["raft,", "1/s", "paxos", "16", "B", "100", "0.50", "times"]
-        );
+    fn only_a_difference_below_the_spread_is_marked() {
+        let mut comparison = Comparison::default();
+        comparison.add("nothing measured".to_owned(), Vec::new());
+        assert_eq!(comparison.to_string(), "");
+        let rates = [
+            ("baseline", [95.0, 100.0, 105.0]),
+            ("slower", [49.0, 50.0, 51.0]),
+            ("close", [104.0, 105.0, 106.0]),
+            ("noisy", [90.0, 150.0, 180.0]),
+        ];
+        let rates = rates.map(|(name, rounds)| (name.to_owned(), Rate::of(rounds.to_vec())));
+        comparison.add("16 B".to_owned(), rates.to_vec());
+        let table = comparison.to_string();
+        let rows = table.lines().skip(1).take(5);
+        let rows: Vec<_> = rows
+            .map(|row| row.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect();
+        let expected = [
+            "16 B",
+            "baseline 100 10 % 1.00",
+            "slower 50 4 % 0.50",
+            "close 105 2 % 1.05 ~",
+            "noisy 150 60 % 1.50 ~",
+        ];
+        assert_eq!(rows, expected);
     }
 }

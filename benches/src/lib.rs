@@ -4,7 +4,8 @@
 //!   [`ReplicatedLog`](quorate_core::ReplicatedLog) through [`Members`](cores::Members), or another library through its own
 //!   implementation.
 //! - [`cluster`]: closed-loop clients for any [`Service`](cluster::Service).
-//! - [`comparison`]: a table of how many times faster one contender is than another.
+//! - [`workloads`]: each protocol in each replication mode, as cores or as clusters.
+//! - [`comparison`]: a table of their rates, with ratios and spreads.
 //! - [`rounds`]: alternating rounds of several contenders, with medians and spreads.
 //!
 //! `docs/performance.md` explains how to run them, and the results.
@@ -16,5 +17,6 @@ pub mod cores;
 pub mod journal;
 pub mod pair;
 pub mod rounds;
+pub mod workloads;
 
 pub use quorate_load::raw;

@@ -4,10 +4,11 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, NodeId, RoleKind};
+use quorate_core::{ClusterId, Life, NodeId, ReplicatedLog, ReplicationMode, RoleKind};
 use quorate_journal::Durability;
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
+use quorate_replication::{Linked, LinkedConfig};
 use quorate_transport::{MemoryNetwork, Network};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -55,6 +56,40 @@ impl Nodes {
         L: Contender + Send + 'static,
         L::Config: Send + 'static,
     {
+        let log = |id, voters: &[NodeId], _| L::config(id, voters);
+        let this = Self::with::<L>(size, durability, links, dir, log).await;
+        if durability != Durability::Memory {
+            calm(dir.path()).await;
+        }
+        this
+    }
+
+    /// Starts members as [`start`](Self::start) does, in one replication mode, but does not wait
+    /// until their files are allocated.
+    pub async fn linked<L>(
+        size: u64,
+        durability: Durability,
+        links: Links,
+        dir: &TempDir,
+        mode: ReplicationMode,
+    ) -> Self
+    where
+        L: Contender + 'static,
+        Linked<L>: Send,
+    {
+        let log = move |id, voters: &[NodeId], life| {
+            LinkedConfig::new(L::config(id, voters), id, life, voters, mode)
+        };
+        Self::with::<Linked<L>>(size, durability, links, dir, log).await
+    }
+
+    async fn with<L: ReplicatedLog + Send + 'static>(
+        size: u64,
+        durability: Durability,
+        links: Links,
+        dir: &TempDir,
+        log: impl Fn(NodeId, &[NodeId], Life) -> L::Config + Copy + Send + 'static,
+    ) -> Self {
         let voters: Vec<_> = (1..=size).map(NodeId).collect();
         let memory = match links {
             Links::Sockets => None,
@@ -76,8 +111,9 @@ impl Nodes {
             let before = voters.iter().zip(&members);
             let peers = before.map(|(peer, member)| (*peer, member.address().to_owned()));
             config.peers.extend(peers);
-            let log = L::config(*id, &voters);
-            let member = Node::start::<L>(config, log, Tally::default).await;
+            let (own, all) = (*id, voters.clone());
+            let log = move |life| log(own, &all, life);
+            let member = Node::start_with::<L>(config, log, Tally::default).await;
             let member = member.expect("a member starts");
             for other in &members {
                 other.set_peer(*id, member.address());
@@ -85,9 +121,6 @@ impl Nodes {
             members.push(member);
         }
         let leader = leader(&members).await;
-        if durability != Durability::Memory {
-            calm(dir.path()).await;
-        }
         Self { members, leader }
     }
 
