@@ -77,6 +77,13 @@ const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-
 /// The logs whose traces are compared between builds.
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
+/// The version of clippy under which the code has no warning.
+const LINTED_WITH: &str = "clippy 0.1.95 ";
+
+fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|ci| ci == "true")
+}
+
 /// Checks of the code and all tests.
 fn checks(seed: u32) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others.
@@ -85,22 +92,26 @@ fn checks(seed: u32) -> Vec<Step> {
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
-    const CLIPPY: &str =
-        "clippy --workspace --lib --bins --tests --examples --bench * -- -D warnings";
+    const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * --";
+    // Each version of Rust has lints of its own. A user with another one only sees them.
+    let linted = needs::CLIPPY
+        .probe()
+        .is_some_and(|version| version.starts_with(LINTED_WITH));
+    let deny = if linted || is_ci() { "-D warnings" } else { "" };
     let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
         step("tidy", "xtask tidy"),
-        step("clippy", CLIPPY).needs(&[needs::CLIPPY]),
+        step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("doctests", "test --workspace --doc"),
-        script("packages", "crates/quorate/tests/packages.sh"),
+        script("packages", "crates/quorate/tests/packages.sh").needs(&[needs::PACKAGING]),
         step("examples", EXAMPLES),
         built("example counter", "examples/counter", ""),
         built("example embed", "examples/embed", ""),
         built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
-        step("documentation", DOCS).env("RUSTDOCFLAGS", "-D warnings"),
+        step("documentation", DOCS).env("RUSTDOCFLAGS", deny),
     ]
 }
 
@@ -180,7 +191,7 @@ fn run_all() -> Result<()> {
     let mut simulations = simulations(seed);
     let mut skipped = remove_unavailable(&mut steps);
     skipped.extend(remove_unavailable(&mut simulations));
-    if !skipped.is_empty() && std::env::var_os("CI").is_some_and(|ci| ci == "true") {
+    if !skipped.is_empty() && is_ci() {
         bail!(
             "with CI=true, no step may be skipped; .ci/run installs what they need:\n{}",
             skipped.join("\n")

@@ -11,11 +11,18 @@ pub(crate) struct Need {
     pub(crate) name: &'static str,
     /// A command line that succeeds if the program works.
     probe: &'static str,
+    /// Beginnings of the probe's output in versions that are too old.
+    too_old: &'static [&'static str],
 }
 
 pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
 pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
 pub(crate) const NEXTEST: Need = Need::new("nextest", "cargo nextest --version");
+// Before, cargo looked in the registry for the workspace's own packages.
+pub(crate) const PACKAGING: Need = Need {
+    too_old: &["cargo 1.88.", "cargo 1.89."],
+    ..Need::new("cargo 1.90 or later", "cargo --version")
+};
 pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
 pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
 // Debian's Python has the module `venv`, but makes no environment without `ensurepip`.
@@ -27,15 +34,20 @@ pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --versio
 
 impl Need {
     pub(crate) const fn new(name: &'static str, probe: &'static str) -> Self {
-        Self { name, probe }
+        Self {
+            name,
+            probe,
+            too_old: &[],
+        }
     }
 
-    /// Runs the probe and returns what it prints, or `None` if the program is missing.
+    /// Runs the probe and returns what it prints, or `None` if the program is missing or too old.
     pub(crate) fn probe(self) -> Option<String> {
         let mut words = self.probe.split(' ');
         let mut command = Command::new(words.next()?);
         let output = command.args(words).current_dir(root()).output().ok()?;
-        let printed = || String::from_utf8_lossy(&output.stdout).into_owned();
-        output.status.success().then(printed)
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let too_old = self.too_old.iter().any(|old| printed.starts_with(old));
+        (output.status.success() && !too_old).then_some(printed)
     }
 }
