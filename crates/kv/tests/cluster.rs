@@ -288,6 +288,84 @@ async fn a_read_of_any_level_sees_on_any_member_the_index_it_comes_after(members
     );
 }
 
+async fn raft() -> Vec<Member> {
+    cluster::<Raft>("raft", RaftConfig::new).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn evaluated_commands_on_a_busy_key_succeed_on_every_member() {
+    let members = std::sync::Arc::new(raft().await);
+    let leader = members.iter().position(Member::leads).unwrap();
+    let (done, is_done) = watch::channel(false);
+    // Plain writes at the leader overtake every result that does not claim the key.
+    let plain = (0..4).map(|_| {
+        let (members, is_done) = (members.clone(), is_done.clone());
+        tokio::spawn(async move {
+            let mut count = 0;
+            while !*is_done.borrow() {
+                assert!(members[leader].ask("INCR n").await.starts_with(':'));
+                count += 1;
+            }
+            count
+        })
+    });
+    let plain: Vec<_> = plain.collect();
+    let mut evaluated = tokio::task::JoinSet::new();
+    for client in 0..30 {
+        let members = members.clone();
+        evaluated.spawn(async move {
+            for _ in 0..10 {
+                let said = members[client % 3].ask("INCRBYFLOAT n 1").await;
+                assert!(said.starts_with('$'), "{said}");
+            }
+        });
+    }
+    evaluated.join_all().await;
+    done.send_replace(true);
+    let mut count = 300;
+    for writer in plain {
+        count += writer.await.unwrap();
+    }
+    assert_eq!(members[0].ask("INCRBY n 0").await, format!(":{count}\r\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_member_names_the_leader_and_announces_the_next_one() {
+    let members = raft().await;
+    let leader = members.iter().position(Member::leads).unwrap();
+    let [old, new, third] = [0, 1, 2].map(|offset| &members[(leader + offset) % 3]);
+    for member in &members {
+        let said = member
+            .ask("SENTINEL get-master-addr-by-name mymaster")
+            .await;
+        assert!(
+            said.ends_with(&format!("127.0.0.1\r\n$5\r\n{}\r\n", old.address.port())),
+            "{said}"
+        );
+    }
+    let mut listener = TcpStream::connect(third.address).await.unwrap();
+    listener
+        .write_all(b"SUBSCRIBE +switch-master\n")
+        .await
+        .unwrap();
+    let mut said = Vec::new();
+    let mut hear = async |end: String| {
+        while !said.ends_with(end.as_bytes()) {
+            let read = timeout(Duration::from_secs(20), listener.read_buf(&mut said)).await;
+            assert!(
+                read.is_ok_and(|read| read.unwrap() > 0),
+                "{}",
+                said.escape_ascii()
+            );
+        }
+    };
+    hear(":1\r\n".into()).await;
+    let id = new.node.status().borrow().id;
+    old.ask(&format!("QUORATE TRANSFER {id}")).await;
+    let [old, new] = [old, new].map(|member| member.address.port());
+    hear(format!("mymaster 127.0.0.1 {old} 127.0.0.1 {new}\r\n")).await;
+}
+
 macro_rules! on_every_log {
     ($($log:ident: $kind:ty = $configure:expr;)*) => {$(
         mod $log {

@@ -4,7 +4,7 @@ use quorate_core::{
     ApplyContext, Batch, BatchBuilder, CommandId, Committed, Epoch, Life, NodeId, Position,
     Restored, Rng, StateMachine, Timestamp,
 };
-use quorate_kv::store::{Expiry, Raw, SetCondition};
+use quorate_kv::store::{Expiry, Raw, SetCondition, Update};
 use quorate_kv::{Command, KvStore};
 
 /// Returns the next command. Most only set a key, but in some parts of the log every tenth does more.
@@ -15,6 +15,9 @@ fn draw(rng: &mut Rng, number: u64) -> Vec<u8> {
     let is_mixed = number / 10_000 % 3 == 1;
     let other = is_mixed && rng.below(10) == 0;
     let command = match rng.below(4) {
+        0 if other && number.is_multiple_of(2) => {
+            return Update::watch(vec![Raw(key)]).encode().into();
+        }
         0 if other => Command::add(key, 1),
         1 if other => Command::delete(key),
         2 if other => Command::Set {
@@ -76,9 +79,9 @@ fn many_commands_at_once_have_the_effect_of_one_after_the_other() {
             if label.sequence >= known {
                 known = label.sequence + run.batch.len();
                 expected.advance(label.time);
-                for (_, command) in run.batch.commands() {
+                for (offset, (_, command)) in (0..).zip(run.batch.commands()) {
                     let at = ApplyContext {
-                        position,
+                        position: run.first.plus(offset),
                         time: label.time,
                     };
                     expected.apply(at, command);

@@ -1,17 +1,23 @@
 //! Transactions in the simulator: a history of `WATCH`, `MULTI` and `EXEC` over several keys is strictly serializable under all
 //! faults.
+//!
+//! A client watches, reads and executes in three steps. Watched keys only hold 0 or 1, or are absent, so their values recur.
+//! Beside each stands a key that nobody watches, with the number of the last write, by which the history is judged.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use quorate_core::{ApplyContext, Position, Rng, StateMachine, Timestamp};
-use quorate_kv::store::{Command, KvStore, Outcome, Outcomes, Raw, Reply, Step, Transaction};
+use quorate_kv::store::{
+    Command, KvStore, Outcome, Outcomes, Raw, Reply, Step, Transaction, Update,
+};
 use quorate_sim::linearizability::{Model, Operation, Verdict, check};
 use quorate_sim::protocols::RaftProtocol;
 use quorate_sim::{Ended, ExtendedPlan, Options, Report, Workload};
 
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
+const WATCHED: [&[u8]; 4] = [b"A", b"B", b"C", b"D"];
 
 /// The numbers in all keys. 0: absent. Each transaction writes a number of its own, so no state comes twice.
 type State = [u64; KEYS.len()];
@@ -19,13 +25,15 @@ type State = [u64; KEYS.len()];
 /// A request of a client.
 #[derive(Clone, Debug)]
 enum Request {
-    /// `WATCH` and `MGET` of all keys. Has a number of its own.
+    /// `WATCH` of all keys. Has a number of its own.
+    Watch(u64),
+    /// `MGET` of all keys after the watch with this number.
     Look(u64),
     /// `MULTI`, `MGET` of all keys, `SET` of some to `number`, and `EXEC`.
     Exec {
         number: u64,
-        /// The watched keys, by their place, and what they held.
-        watched: BTreeMap<usize, u64>,
+        /// The watched keys, by their place: what they held when they were read, and their tokens.
+        watched: BTreeMap<usize, (u64, u64)>,
         written: Vec<usize>,
     },
 }
@@ -42,17 +50,18 @@ enum Seen {
 /// Clients that read all keys, and then change some on the condition that others are what they were.
 #[derive(Default)]
 struct Transactions {
+    tokens: RefCell<HashMap<u64, Vec<u64>>>,
     /// The keys as each [`Request::Look`] has found them.
     looks: RefCell<HashMap<u64, State>>,
     /// Transactions with watched keys that were applied, and those that were not.
     outcomes: Cell<(u32, u32)>,
-    /// The store does not look at watched keys.
-    careless: bool,
+    /// Watched keys are compared by their values, as in version 2 of the stored commands.
+    by_value: bool,
 }
 
 impl Transactions {
     /// Draws a transaction that watches some of the keys as they were in `looked`.
-    fn exec(rng: &mut Rng, number: u64, looked: Option<State>) -> Request {
+    fn exec(rng: &mut Rng, number: u64, looked: Option<(State, &[u64])>) -> Request {
         let mut some = || {
             let places = (0..KEYS.len()).filter(|_| rng.one_in(2));
             places.collect::<Vec<_>>()
@@ -62,7 +71,11 @@ impl Transactions {
             written.push(0);
         }
         let watched = watched.into_iter();
-        let watched = looked.map(|state| watched.map(|place| (place, state[place])).collect());
+        let watched = looked.map(|(state, tokens)| {
+            watched
+                .map(|place| (place, (state[place], tokens[place])))
+                .collect()
+        });
         Request::Exec {
             number,
             watched: watched.unwrap_or_default(),
@@ -71,16 +84,23 @@ impl Transactions {
     }
 }
 
-/// Returns what the store finds in a key that holds `number`.
+/// Returns the command by which write `number` changes a watched key.
+fn recurring(key: &[u8], number: u64) -> Command<'_> {
+    match number % 3 {
+        0 => Command::delete(key),
+        1 => Command::set(key, b"0"),
+        _ => Command::set(key, b"1"),
+    }
+}
+
+/// Returns what the store finds in a watched key after write `number`.
 fn fingerprint(key: &[u8], number: u64) -> Option<u64> {
     let mut store = KvStore::new();
     let at = ApplyContext {
         position: Position(1),
         time: Timestamp(1),
     };
-    if number > 0 {
-        store.apply(at, &Command::set(key, &number.to_le_bytes()).encode());
-    }
+    store.apply(at, &recurring(key, number).encode());
     store.fingerprint(key)
 }
 
@@ -101,7 +121,7 @@ impl Workload for Transactions {
         if rng.one_in(8) {
             return Self::exec(rng, number, None);
         }
-        Request::Look(number)
+        Request::Watch(number)
     }
 
     fn next(
@@ -111,38 +131,64 @@ impl Workload for Transactions {
         _: u64,
         last: Option<(&Request, Ended)>,
     ) -> Option<Request> {
-        let looked = match last {
-            Some((Request::Look(look), Ended::Answered)) => self.looks.borrow().get(look).copied(),
-            _ => None,
-        };
-        Some(match looked {
-            Some(state) => Self::exec(rng, number, Some(state)),
-            None => self.draw(rng, number),
+        let (tokens, looks) = (self.tokens.borrow(), self.looks.borrow());
+        Some(match last {
+            Some((Request::Watch(watch), Ended::Answered)) if tokens.contains_key(watch) => {
+                Request::Look(*watch)
+            }
+            Some((Request::Look(watch), Ended::Answered)) if tokens.contains_key(watch) => {
+                Self::exec(rng, number, Some((looks[watch], &tokens[watch])))
+            }
+            _ => self.draw(rng, number),
         })
     }
 
     fn command(&self, input: &Request) -> Option<Bytes> {
-        let Request::Exec {
-            number,
-            watched,
-            written,
-        } = input
-        else {
-            return None;
+        let (number, watched, written) = match input {
+            Request::Watch(number) => {
+                // The simulator tells commands apart by their bytes.
+                let own = number.to_le_bytes();
+                let keys = WATCHED.into_iter().chain([&own[..]]).map(Raw);
+                return Some(Update::watch(keys.collect()).encode());
+            }
+            Request::Look(_) => return None,
+            Request::Exec {
+                number,
+                watched,
+                written,
+            } => (*number, watched.iter(), written.iter()),
         };
-        let conditions = watched.iter().filter(|_| !self.careless);
-        let conditions = conditions.map(|(place, held)| {
-            let key = KEYS[*place];
-            (Raw(key), fingerprint(key, *held))
-        });
         let value = number.to_le_bytes();
-        let set = |place: &usize| Step::Write(Command::set(KEYS[*place], &value));
+        let set = |place: &usize| {
+            [
+                Command::set(KEYS[*place], &value),
+                // Removing an absent key would be no write.
+                Command::set(WATCHED[*place], b""),
+                recurring(WATCHED[*place], number),
+            ]
+        };
         let steps = [Step::Read(KEYS.map(Raw).to_vec())].into_iter();
-        let steps = steps.chain(written.iter().map(set)).collect();
-        Some(Transaction::new(conditions.collect(), steps, u64::MAX).encode())
+        let steps = steps
+            .chain(written.flat_map(set).map(Step::Write))
+            .collect();
+        let watched = watched.map(|(place, noted)| (WATCHED[*place], *noted));
+        Some(if self.by_value {
+            let conditions = watched.map(|(key, (held, _))| (Raw(key), fingerprint(key, held)));
+            Transaction::new(conditions.collect(), steps, u64::MAX).encode()
+        } else {
+            Update::new(
+                watched.map(|(key, (_, token))| (Raw(key), token)),
+                steps,
+                u64::MAX,
+            )
+            .encode()
+        })
     }
 
     fn answer(&self, input: &Request, reply: Reply) -> Seen {
+        if let (Request::Watch(number), Some(tokens)) = (input, Update::tokens(&reply)) {
+            self.tokens.borrow_mut().insert(*number, tokens);
+        }
         let outcomes = Outcomes::of(&reply);
         let keys = match outcomes.as_ref().map(|outcomes| &outcomes.steps[0]) {
             Some(Outcome::Found(found)) => {
@@ -213,7 +259,10 @@ impl Model for Specification {
         else {
             return Some(*state);
         };
-        if watched.iter().any(|(place, held)| state[*place] != *held) {
+        if watched
+            .iter()
+            .any(|(place, (held, _))| state[*place] != *held)
+        {
             // Whoever has an answer was applied, which must not be.
             return seen.is_none().then_some(*state);
         }
@@ -226,7 +275,7 @@ impl Model for Specification {
 
     fn mark(&self, input: &Request) -> Option<u64> {
         match input {
-            Request::Look(_) => None,
+            Request::Watch(_) | Request::Look(_) => None,
             Request::Exec { number, .. } => Some(*number),
         }
     }
@@ -269,6 +318,7 @@ fn transactions_are_strictly_serializable_under_all_faults() {
     let workload = Transactions::default();
     for seed in 0..4 {
         workload.looks.borrow_mut().clear();
+        workload.tokens.borrow_mut().clear();
         assert_eq!(run(seed, &workload).violation, None, "seed {seed}");
     }
     let (applied, not_applied) = workload.outcomes.get();
@@ -279,12 +329,12 @@ fn transactions_are_strictly_serializable_under_all_faults() {
 }
 
 #[test]
-fn a_store_that_does_not_look_at_watched_keys_is_found() {
-    let careless = |_| Transactions {
-        careless: true,
+fn a_watch_that_compares_values_is_found() {
+    let by_value = |_| Transactions {
+        by_value: true,
         ..Transactions::default()
     };
-    let found = (0..8).find_map(|seed| run(seed, &careless(seed)).violation);
+    let found = (0..8).find_map(|seed| run(seed, &by_value(seed)).violation);
     let found = found.expect("a violation").to_string();
     assert!(found.contains("fits nowhere"), "{found}");
 }

@@ -62,7 +62,7 @@ use quorate_journal::SyncDelay;
 use quorate_node::Node;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::KvStore;
@@ -75,9 +75,9 @@ pub use connection::descriptors::raise_descriptor_limit;
 use connection::encryption::ServerTls;
 use connection::stream::Stream;
 use connection::{Connection, descriptors, encryption};
-use events::Events;
 use shard::Member;
-use shard::version::KnownVersion;
+use shard::ShardState;
+use shard::evaluator::Evaluator;
 use shared::{Shared, closed};
 
 /// A server that listens for clients.
@@ -102,6 +102,8 @@ const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 /// Interval of further keepalive probes.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEPALIVE_TRIES: u32 = 6;
+/// Number of threads that answer slow reads at the same time.
+const SLOW_READS_MAX: usize = 4;
 
 impl Server {
     /// Listens at `host:port`. Port 0 takes a free one.
@@ -175,14 +177,15 @@ impl Server {
     async fn serve_member<M: Member>(mut self, member: M, closing: watch::Receiver<bool>) {
         let limits = &mut self.config.limits;
         limits.connections_max = descriptors::clients_max(limits.connections_max);
+        let state = Arc::new(ShardState::default());
         let shared = Arc::new(Shared {
+            evaluator: Arc::new(Evaluator::new(state.clone(), self.config.clone())),
+            shard: state.clone(),
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
             config: self.config,
             admission: AdmissionQueue::new(),
-            scripts: Arc::default(),
+            slow_reads: Arc::new(Semaphore::new(SLOW_READS_MAX)),
             clients: Clients::default(),
-            version: KnownVersion::default(),
-            events: Events::default(),
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,
@@ -190,8 +193,11 @@ impl Server {
         });
         tokio::select! {
             never = shared.admission.attend() => match never {},
-            never = shared.events.follow(member.clone()) => match never {},
-            () = take_all((&self.listener, self.tls), member, &shared, closing) => {}
+            never = state.stay_attached(&member) => match never {},
+            never = state.events.deliver(&member) => match never {},
+            never = admin::sentinel::serve(&state, &member, self.listener.local_addr().ok()) => match never {},
+            never = shared.evaluator.serve(member.clone()) => match never {},
+            () = take_all((&self.listener, self.tls), member.clone(), &shared, closing) => {}
         }
     }
 }

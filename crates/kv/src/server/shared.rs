@@ -1,18 +1,18 @@
 //! State that all connections share.
 
-use std::sync::Arc;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::server::admin::users::{Right, Users};
 use crate::server::config::ServerConfig;
 use crate::server::connection::admission::AdmissionQueue;
 use crate::server::connection::budget::Budget;
 use crate::server::connection::clients::Clients;
-use crate::server::events::Events;
-use crate::server::script::Scripts;
-use crate::server::shard::version::KnownVersion;
+use crate::server::shard::ShardState;
+use crate::server::shard::evaluator::Evaluator;
 
 /// State that all connections share.
 #[derive(Debug)]
@@ -20,10 +20,11 @@ pub(crate) struct Shared {
     pub(crate) config: ServerConfig,
     pub(crate) large_requests: Budget,
     pub(crate) admission: AdmissionQueue,
-    pub(crate) scripts: Arc<Scripts>,
+    /// A permit for each thread that may answer slow reads.
+    pub(crate) slow_reads: Arc<Semaphore>,
     pub(crate) clients: Clients,
-    pub(crate) version: KnownVersion,
-    pub(crate) events: Events,
+    pub(crate) shard: Arc<ShardState>,
+    pub(crate) evaluator: Arc<Evaluator>,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Arc<Users>>,
     pub(crate) unread_max: Duration,
@@ -42,4 +43,14 @@ impl Shared {
 pub(crate) async fn closed(closing: &mut watch::Receiver<bool>) {
     // An error means that the sender is gone, so the server closes as well.
     let _ = closing.wait_for(|closing| *closing).await;
+}
+
+/// Locks data that stays valid if a thread panics.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns a random number: each hasher of the standard library has new keys.
+pub(crate) fn random() -> u64 {
+    RandomState::new().hash_one(0)
 }

@@ -4,7 +4,8 @@ use quorate_core::Timestamp;
 
 use super::command::{Command, ExpireBase, ExpireCondition, Expiry, SetCondition};
 use super::entry::{Entry, NEVER};
-use super::table::Table;
+use super::observer::KeyChange;
+use super::table::HashedEntry;
 use super::{CommandError, KvStore, Reply};
 
 /// Latest expiry. Redis's times are signed.
@@ -49,6 +50,9 @@ impl KvStore {
             } => self.expire(key.0, millis, since, only),
             Command::Persist { key } => self.persist(key.0),
             Command::Clear => {
+                let former = self.view();
+                self.observers.each(|it| it.on_clear(former.clone()));
+                drop(former);
                 self.clear();
                 Reply::Ok
             }
@@ -56,7 +60,7 @@ impl KvStore {
     }
 
     /// Returns the entry of a key, unless it has expired.
-    pub(super) fn live(&self, key: &[u8]) -> Option<&Entry> {
+    pub(crate) fn live(&self, key: &[u8]) -> Option<&Entry> {
         self.table
             .get(key)
             .filter(|entry| entry.expiry() > self.time)
@@ -101,7 +105,7 @@ impl KvStore {
     fn add(&mut self, key: &[u8], delta: i64) -> Reply {
         let (number, expiry) = match self.live(key) {
             None => (0, NEVER),
-            Some(entry) => match parse_integer(entry.value()) {
+            Some(entry) => match entry.integer() {
                 Some(number) => (number, entry.expiry()),
                 None => return Reply::Refused(CommandError::NotAnInteger),
             },
@@ -114,21 +118,16 @@ impl KvStore {
     }
 
     fn append(&mut self, key: &[u8], more: &[u8], bytes_max: u64) -> Reply {
-        let (value, expiry) = match self.live(key) {
-            None => (&b""[..], NEVER),
-            Some(entry) => (entry.value(), entry.expiry()),
-        };
-        let length = value.len() + more.len();
+        let former = self.live(key).map(Entry::len);
+        let length = former.unwrap_or(0) + more.len();
         if length as u64 > bytes_max {
             return Reply::Refused(CommandError::TooLong);
         }
-        if value.len() >= Table::LONG_VALUE {
+        if former.is_some() {
             self.table.append(key, more);
+            self.on_write(key, KeyChange::Set);
         } else {
-            let mut whole = Vec::with_capacity(length);
-            whole.extend_from_slice(value);
-            whole.extend_from_slice(more);
-            self.put(key, &whole, expiry);
+            self.put(key, more, NEVER);
         }
         Reply::Integer(i64::try_from(length).expect("a value fits into memory"))
     }
@@ -162,8 +161,9 @@ impl KvStore {
         };
         if holds && end > self.time {
             self.table.set_expiry(key, end);
+            self.on_write(key, KeyChange::Expire);
         } else if holds {
-            self.table.remove(key);
+            self.remove(key);
         }
         Reply::Integer(i64::from(holds))
     }
@@ -172,28 +172,58 @@ impl KvStore {
         let ends = self.live(key).is_some_and(|entry| entry.expiry() != NEVER);
         if ends {
             self.table.set_expiry(key, NEVER);
+            self.on_write(key, KeyChange::Persist);
         }
         Reply::Integer(i64::from(ends))
     }
 
     /// Sets a key, or removes it if the expiry has passed.
     fn put(&mut self, key: &[u8], value: &[u8], expiry: Timestamp) {
-        if expiry > self.time {
-            self.table.insert(key, value, expiry);
-        } else {
-            self.table.remove(key);
+        self.put_entry(key, HashedEntry::new(key, value, expiry), expiry);
+    }
+
+    /// Does the same with a complete entry.
+    pub(super) fn put_entry(&mut self, key: &[u8], entry: HashedEntry, expiry: Timestamp) {
+        if expiry <= self.time {
+            self.table.key_changes += u64::from(self.table.remove(key).is_some());
+            return self.on_write(key, KeyChange::Expired);
         }
+        if self.table.put(entry).is_some_and(|end| end <= self.time) {
+            // The former entry had expired, and no sweep will find it any more.
+            self.table.key_changes += 1;
+            self.observers
+                .each(|it| it.on_change(key, KeyChange::Expired));
+        }
+        self.on_write(key, KeyChange::Set);
     }
 
     /// Removes a key, unless it has expired. Expired keys are removed by [`KvStore::sweep`].
     fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         self.live(key)?;
+        self.table.key_changes += 1;
+        self.on_write(key, KeyChange::Deleted);
         self.table.remove(key)
+    }
+
+    /// Tells watches and observers of a write. Every command that changes a key must call it.
+    fn on_write(&mut self, key: &[u8], change: KeyChange) {
+        self.watches.on_write(key);
+        self.observers.each(|it| it.on_change(key, change));
+    }
+}
+
+impl Entry {
+    /// Returns the value if it is a decimal number of 64 bits.
+    pub(crate) fn integer(&self) -> Option<i64> {
+        (self.len() <= 20).then(|| parse_integer(self.value()))?
     }
 }
 
 /// Parses a number as Redis writes it: without leading zeros, spaces or a plus sign.
 pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
+    if bytes.len() > 20 {
+        return None;
+    }
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     let canonical = match digits {
         [b'0'] => bytes.len() == 1,

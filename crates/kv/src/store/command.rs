@@ -14,7 +14,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// - **Version 1** is the plain postcard encoding of the variants up to [`Command::Clear`]. It begins with a byte from 0
 ///   to 8.
 /// - **Later versions** are other types. They are stored as the four bytes `ff 51 4b 56` (`\xffQKV`), the version (2 bytes,
-///   little-endian), and the postcard encoding. Version 2 is the [`Transaction`](super::Transaction).
+///   little-endian), and the postcard encoding. Version 2 is the [`Transaction`](super::Transaction),
+///   version 3 the [`Update`](super::Update).
 /// - Variants are never moved or removed, and their fields never change.
 ///
 /// A command of a later version is proposed only once every member has told that it knows that version
@@ -174,7 +175,7 @@ impl<'a> Command<'a> {
     }
 
     /// The latest version of the stored format that this program knows.
-    pub const VERSION: u16 = 2;
+    pub const VERSION: u16 = 3;
 
     /// Returns the first version of the stored format that has this command.
     pub const fn version(&self) -> u16 {
@@ -189,6 +190,22 @@ impl<'a> Command<'a> {
             | Self::Persist { .. }
             | Self::Clear => 1,
         }
+    }
+
+    /// Returns the keys that it may write, or `None` for all.
+    #[cfg(feature = "server")]
+    pub(crate) fn keys(&self) -> Option<Vec<&'a [u8]>> {
+        Some(match self {
+            Self::Set { key, .. }
+            | Self::Take { key }
+            | Self::Add { key, .. }
+            | Self::Append { key, .. }
+            | Self::Expire { key, .. }
+            | Self::Persist { key } => vec![key.0],
+            Self::SetMany { pairs } => pairs.iter().map(|(key, _)| key.0).collect(),
+            Self::Delete { keys } => keys.iter().map(|key| key.0).collect(),
+            Self::Clear => return None,
+        })
     }
 
     /// Returns the bytes to propose.
@@ -297,13 +314,14 @@ mod tests {
         let clear = Command::Clear.encode();
         assert_eq!(clear[..], [8], "version 1 is stored without a mark");
         let marked = |version: u16| [&marked(version), &clear[..]].concat();
-        assert_eq!(Command::needed_version(&marked(3)), Some(3));
+        assert_eq!(Command::needed_version(&marked(4)), Some(4));
         assert_eq!(Command::needed_version(&marked(0x0301)), Some(0x0301));
         for nonsense in [
             &marked(0),
             &marked(1),
             &marked(2),
-            &marked(3)[..5],
+            &marked(3),
+            &marked(4)[..5],
             &b"\xffQKW\x02\0\x08"[..],
             b"",
             b"\x09",

@@ -1,14 +1,14 @@
 //! Key-value state machine.
 
 mod apply;
-#[cfg(feature = "server")]
-mod changes;
 mod command;
 #[cfg(feature = "server")]
 mod damage;
 mod entry;
 mod filling;
 mod glob;
+mod observer;
+mod pages;
 mod read_ahead;
 mod replay;
 mod reply;
@@ -19,7 +19,9 @@ mod transaction;
 #[cfg(feature = "server")]
 mod trial;
 mod trie;
+mod update;
 mod view;
+mod watches;
 
 use bytes::Bytes;
 use quorate_core::{ApplyContext, Batch, MalformedSnapshot, StateMachine, Timestamp};
@@ -27,14 +29,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[cfg(feature = "server")]
 pub(crate) use apply::parse_integer;
-#[cfg(feature = "server")]
-pub(crate) use changes::KeyChange;
 pub use command::{Command, ExpireBase, ExpireCondition, Expiry, Raw, SetCondition};
 #[doc(hidden)]
 pub use command::{ExpireBase as Since, ExpireCondition as OnlyExpiry, SetCondition as Only};
 use command::{first_key, stored_version};
 #[cfg(feature = "server")]
-pub(crate) use glob::matches;
+pub(crate) use entry::Entry;
+#[cfg(feature = "server")]
+pub(crate) use glob::Matcher;
+pub(crate) use observer::KeyChange;
+#[cfg(feature = "server")]
+pub(crate) use observer::Observer;
+#[cfg(feature = "server")]
+pub(crate) use pages::PAGE_BYTES;
 use replay::{Batches, replay_sets};
 #[doc(hidden)]
 pub use reply::CommandError as Refusal;
@@ -44,10 +51,14 @@ pub use spare_memory::keep_spare_memory;
 use table::Table;
 pub use transaction::{Outcome, Outcomes, Step, Transaction};
 #[cfg(feature = "server")]
-pub(crate) use trial::{NotTried, Trial};
+pub(crate) use trial::{NotTried, Trial, Watch};
+pub use update::Update;
+#[cfg(feature = "server")]
+pub(crate) use update::{Condition, Note};
 #[cfg(feature = "server")]
 pub(crate) use view::value_digest;
 pub use view::{KeysError, Lifetime, ScanPage, View};
+use watches::Watches;
 
 /// A map from keys to values, with expiry by log time.
 ///
@@ -59,6 +70,12 @@ pub use view::{KeysError, Lifetime, ScanPage, View};
 #[derive(Clone, Debug, Default)]
 pub struct KvStore {
     table: Table,
+    watches: Watches,
+    observers: observer::Observers,
+    /// `true` if another store shares the entries, so that dropping them takes no time.
+    is_copy: bool,
+    /// `true` if it holds expired keys that its index of expiries lacks.
+    hides_overdue: bool,
     /// Log time of the state.
     time: Timestamp,
     /// Latest version among the applied commands. From then on, every member has to know it.
@@ -72,6 +89,12 @@ pub struct KvStore {
 /// Version of the command format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Version(u16);
+
+impl Version {
+    const fn has_updates(self) -> bool {
+        self.0 >= Update::VERSION
+    }
+}
 
 impl Default for Version {
     fn default() -> Self {
@@ -113,6 +136,41 @@ impl KvStore {
         self.halted = Some(reason.into());
     }
 
+    fn decode_and_apply(&mut self, at: ApplyContext, command: &[u8]) -> Reply {
+        if let Some(command) = Command::decode(command) {
+            return self.execute(command);
+        }
+        if let Some(transaction) = Transaction::decode(command) {
+            self.version = self.version.max(Version(Transaction::VERSION));
+            return self.transact(transaction);
+        }
+        if let Some(update) = Update::decode(command) {
+            if !self.version.has_updates() {
+                self.version = Version(Update::VERSION);
+                self.table.end_flat_digests();
+                // Earlier snapshots do not hold the count, so members disagree on it.
+                self.table.key_changes = 0;
+            }
+            return self.update(at, update);
+        }
+        if let Some(needed) = Command::needed_version(command) {
+            self.halt(needed);
+        }
+        Reply::Refused(CommandError::NotACommand)
+    }
+
+    /// Returns a copy at log time `now` for reads and trials on another thread, in constant time.
+    ///
+    /// Its digest means nothing, and it does not know which keys expire first.
+    #[cfg(feature = "server")]
+    pub(crate) fn copy(&self, now: Timestamp) -> Self {
+        let mut copy = Self::new();
+        (copy.table, copy.watches) = (self.table.copy(), Watches(self.watches.0.copy()));
+        (copy.time, copy.is_copy) = (self.time.max(now), true);
+        copy.hides_overdue = self.has_overdue(copy.time);
+        copy
+    }
+
     /// Removes up to `limit` expired keys.
     fn sweep(&mut self, limit: usize) {
         for _ in 0..limit {
@@ -121,13 +179,15 @@ impl KvStore {
                 return;
             };
             self.table.remove(key.name());
+            let expired = KeyChange::Expired;
+            self.observers.each(|it| it.on_change(key.name(), expired));
         }
     }
 
     /// Removes all keys. Freeing a large map takes long, so another thread does it.
     fn clear(&mut self) {
-        let table = std::mem::take(&mut self.table);
-        if table.len() >= Self::SLOW_TO_DROP {
+        let table = self.table.take();
+        if table.len() >= Self::SLOW_TO_DROP && !self.is_copy {
             // If no thread can be started, the closure is dropped here, and the table with it.
             let thread = std::thread::Builder::new().name("kv-drop".into());
             let _ = thread.spawn(move || drop(table));
@@ -151,19 +211,14 @@ impl StateMachine for KvStore {
         self.sweep(Self::SWEEP_PER_COMMAND);
         #[cfg(feature = "server")]
         if self.damage.take() {
-            self.table.insert(damage::KEY, &[], entry::NEVER);
+            self.table
+                .put(table::HashedEntry::new(damage::KEY, &[], entry::NEVER));
         }
-        if let Some(command) = Command::decode(command) {
-            return self.execute(command);
+        let reply = self.decode_and_apply(at, command);
+        if self.table.has_flat_digests() {
+            self.observers.each(|it| it.on_flat_digests());
         }
-        if let Some(transaction) = Transaction::decode(command) {
-            self.version = self.version.max(Version(Transaction::VERSION));
-            return self.transact(transaction);
-        }
-        if let Some(needed) = Command::needed_version(command) {
-            self.halt(needed);
-        }
-        Reply::Refused(CommandError::NotACommand)
+        reply
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {
@@ -176,15 +231,17 @@ impl StateMachine for KvStore {
         if self.table.first_expiry().is_some() {
             return batches.next();
         }
-        replay_sets(&mut self.table, &mut self.time, batches)
+        replay_sets(self, batches)
     }
 
     fn snapshot_bytes(&self) -> Option<u64> {
-        Some(snapshot::bytes(&self.table))
+        Some(snapshot::bytes(self))
     }
 
     fn reject(&self, command: &[u8]) -> Option<Reply> {
-        let known = Command::decode(command).is_some() || Transaction::decode(command).is_some();
+        let known = Command::decode(command).is_some()
+            || Transaction::decode(command).is_some()
+            || Update::decode(command).is_some();
         (!known).then_some(Reply::Refused(CommandError::NotACommand))
     }
 
@@ -230,7 +287,17 @@ impl StateMachine for KvStore {
         snapshot::restore(chunks)
     }
 
+    fn on_replace(&mut self, former: &mut Self) {
+        self.observers = std::mem::take(&mut former.observers);
+        self.observers.each(|it| it.on_gap());
+    }
+
     fn digest(&self) -> u64 {
-        xxh3_64_with_seed(&self.time.as_millis().to_le_bytes(), self.table.digest())
+        let digest = xxh3_64_with_seed(&self.time.as_millis().to_le_bytes(), self.table.digest());
+        if !self.version.has_updates() {
+            return digest;
+        }
+        let more = [self.watches.0.digest(), self.table.key_changes];
+        xxh3_64_with_seed(more.map(u64::to_le_bytes).as_flattened(), digest)
     }
 }

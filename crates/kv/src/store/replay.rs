@@ -2,12 +2,13 @@
 
 use std::thread;
 
-use quorate_core::{ApplyContext, Batch, Timestamp};
+use quorate_core::{ApplyContext, Batch};
 
+use super::KvStore;
 use super::command::{Command, Expiry, Raw, SetCondition};
 use super::entry::NEVER;
 use super::filling::Filling;
-use super::table::{HashedEntry, Table};
+use super::table::HashedEntry;
 
 /// Number of new entries from which on a second thread is worth its start.
 const MANY: usize = 4096;
@@ -17,35 +18,34 @@ pub(super) type Batches<'a> = dyn Iterator<Item = (ApplyContext, Batch)> + 'a;
 
 /// Applies batches that only set keys, without a condition or an expiry. Returns the first other one.
 ///
-/// `time` advances to that of the last one that was applied.
+/// Log time advances to that of the last one that was applied.
 pub(super) fn replay_sets(
-    table: &mut Table,
-    time: &mut Timestamp,
+    store: &mut KvStore,
     batches: &mut Batches<'_>,
 ) -> Option<(ApplyContext, Batch)> {
     let mut created = Vec::new();
-    let left = create(time, batches, &mut created, MANY);
+    let left = create(store, batches, &mut created, MANY);
     if left.is_some() || created.len() < MANY {
-        table.put_all(created);
+        store.table.put_all(created);
         return left;
     }
     thread::scope(|scope| {
-        let mut filling = Filling::begin(scope, std::mem::take(table));
+        let mut filling = Filling::begin(scope, std::mem::take(&mut store.table));
         let left = loop {
             created.drain(..).for_each(|entry| filling.put(entry));
-            let left = create(time, batches, &mut created, 1);
+            let left = create(store, batches, &mut created, 1);
             if left.is_some() || created.is_empty() {
                 break left;
             }
         };
-        *table = filling.end();
+        store.table = filling.end();
         left
     })
 }
 
 /// Creates at least `count` entries from the next batches. Returns the first batch that does not only set keys.
 fn create(
-    time: &mut Timestamp,
+    store: &mut KvStore,
     batches: &mut Batches<'_>,
     created: &mut Vec<HashedEntry>,
     count: usize,
@@ -60,7 +60,10 @@ fn create(
             created.truncate(before);
             return Some((at, batch));
         }
-        *time = at.time.max(*time);
+        for entry in &created[before..] {
+            store.watches.on_write(entry.key());
+        }
+        store.time = at.time.max(store.time);
     }
     None
 }

@@ -4,10 +4,12 @@
 //! ```text
 //! header  magic "QKV1" · log time u64 · digest u64 · entries u64
 //!         or magic "QKV2" · latest version of the commands applied u16 · log time u64 · digest u64 · entries u64
+//!         from version 3 of the commands on also: key changes u64 · watches u64
 //! entry   key length u32 · value length u32 · expiry u64 (all ones: none) · key · value
 //! ```
 //! A state that includes a command of version 2 or later begins with `QKV2`, because a program that knows only version 1 must not
-//! go on from there. Every key comes once, and nothing follows the last. The digest is that of the state that results.
+//! go on from there. Every key comes once. The watches follow the last, each as an entry with its token as
+//! the value and the time of the last watch as the expiry. The digest is that of the state that results.
 
 use std::fmt;
 use std::thread;
@@ -35,30 +37,33 @@ const MANY: u64 = 10_000;
 /// Entries are freed gradually while they are read. Freeing a whole map keeps the allocator busy for tens of milliseconds,
 /// and commands that are applied meanwhile would wait for it.
 pub struct KvSnapshot {
-    next: Next,
-}
-
-/// Next item of the stream.
-enum Next {
-    Header {
-        version: Version,
-        time: Timestamp,
-        digest: u64,
-        entries: Trie,
-    },
-    Entries(Consumer),
-    End,
+    /// Empty once it is read.
+    header: BytesMut,
+    /// The keys and the watches, as far as they are not begun.
+    tables: [Option<Trie>; 2],
+    entries: Option<Consumer>,
 }
 
 impl KvSnapshot {
     pub(super) fn new(store: &KvStore) -> Self {
+        let mut header = BytesMut::new();
+        if store.version == Version::default() {
+            header.put_slice(MAGIC);
+        } else {
+            header.put_slice(MAGIC_OF_2);
+            header.put_u16_le(store.version.0);
+        }
+        header.put_u64_le(store.time.as_millis());
+        header.put_u64_le(store.digest());
+        header.put_u64_le(store.table.len() as u64);
+        if store.version.has_updates() {
+            header.put_u64_le(store.table.key_changes);
+            header.put_u64_le(store.watches.0.len() as u64);
+        }
         Self {
-            next: Next::Header {
-                version: store.version,
-                time: store.time,
-                digest: store.digest(),
-                entries: store.table.entries().clone(),
-            },
+            header,
+            tables: [&store.table, &store.watches.0].map(|table| Some(table.entries().clone())),
+            entries: None,
         }
     }
 }
@@ -69,58 +74,42 @@ impl fmt::Debug for KvSnapshot {
     }
 }
 
-/// Returns the length of the stream for a table, without the version of its commands.
-pub(super) fn bytes(table: &Table) -> u64 {
-    (MAGIC.len() + HEADER_BYTES + table.len() * ENTRY_HEADER_BYTES + table.bytes()) as u64
+/// Returns the approximate length of the stream for a store.
+pub(super) fn bytes(store: &KvStore) -> u64 {
+    let bytes = |table: &Table| table.len() * ENTRY_HEADER_BYTES + table.bytes();
+    (MAGIC.len() + HEADER_BYTES + bytes(&store.table) + bytes(&store.watches.0)) as u64
 }
 
-/// Appends entries until the chunk is full. Returns the next item of the stream.
-fn fill(mut entries: Consumer, bytes_max: usize, chunk: &mut BytesMut) -> Next {
+/// Appends entries until the chunk is full. Returns `true` if some are left.
+fn fill(entries: &mut Consumer, bytes_max: usize, chunk: &mut BytesMut) -> bool {
     while let Some((name, entry)) = entries.peek() {
-        let bytes = ENTRY_HEADER_BYTES + name.len() + entry.value().len();
-        if !chunk.is_empty() && chunk.len() + bytes > bytes_max {
-            return Next::Entries(entries);
+        if !chunk.is_empty() && chunk.len() + ENTRY_HEADER_BYTES + entry.bytes() > bytes_max {
+            return true;
         }
         chunk.put_u32_le(name.len() as u32);
-        chunk.put_u32_le(entry.value().len() as u32);
+        chunk.put_u32_le(entry.len() as u32);
         chunk.put_u64_le(entry.expiry().as_millis());
         chunk.put_slice(name);
-        chunk.put_slice(entry.value());
+        entry.chunks().for_each(|piece| chunk.put_slice(piece));
         entries.advance();
     }
-    Next::End
+    false
 }
 
 impl SnapshotSource for KvSnapshot {
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
-        let mut chunk = BytesMut::new();
-        let entries = match std::mem::replace(&mut self.next, Next::End) {
-            Next::End => return None,
-            Next::Entries(entries) => {
-                // A state that has filled one chunk is likely to fill the next.
-                chunk.reserve(bytes_max.min(RESERVED_MAX));
-                entries
+        let mut chunk = std::mem::take(&mut self.header);
+        if self.entries.is_some() {
+            // A state that has filled one chunk is likely to fill the next.
+            chunk.reserve(bytes_max.min(RESERVED_MAX));
+        }
+        while !(self.entries.as_mut()).is_some_and(|it| fill(it, bytes_max, &mut chunk)) {
+            let next = self.tables.iter_mut().find_map(Option::take);
+            self.entries = next.map(Consumer::new);
+            if self.entries.is_none() {
+                break;
             }
-            Next::Header {
-                version,
-                time,
-                digest,
-                entries,
-            } => {
-                if version == Version::default() {
-                    chunk.put_slice(MAGIC);
-                } else {
-                    chunk.put_slice(MAGIC_OF_2);
-                    chunk.put_u16_le(version.0);
-                }
-                chunk.put_u64_le(time.as_millis());
-                chunk.put_u64_le(digest);
-                chunk.put_u64_le(entries.len() as u64);
-                Consumer::new(entries)
-            }
-        };
-        self.next = fill(entries, bytes_max, &mut chunk);
-        // The chunk is only empty if the map is, and then the header comes first.
+        }
         (!chunk.is_empty()).then(|| chunk.freeze())
     }
 }
@@ -151,21 +140,24 @@ pub(super) fn restore(
     let digest = header.get_u64_le();
     let count = header.get_u64_le();
 
-    let table = read_entries(&mut stream, count)?;
-    if table.len() as u64 != count {
-        return Err(MalformedSnapshot("a key comes twice"));
+    let mut store = KvStore::new();
+    (store.time, store.version) = (time, version);
+    let (mut key_changes, mut watches) = (0, 0);
+    if version.has_updates() {
+        let mut more = stream.take(8 + 8)?;
+        (key_changes, watches) = (more.get_u64_le(), more.get_u64_le());
+        store.table.end_flat_digests();
     }
+    for (table, count) in [(&mut store.table, count), (&mut store.watches.0, watches)] {
+        *table = read_entries(&mut stream, std::mem::take(table), count)?;
+        if table.len() as u64 != count {
+            return Err(MalformedSnapshot("a key comes twice"));
+        }
+    }
+    store.table.key_changes = key_changes;
     if !stream.at_end() {
         return Err(MalformedSnapshot("something follows the last entry"));
     }
-    let store = KvStore {
-        table,
-        time,
-        version,
-        halted: None,
-        #[cfg(feature = "server")]
-        damage: super::damage::Damage::default(),
-    };
     if store.digest() != digest {
         return Err(MalformedSnapshot("its digest is not that of its entries"));
     }
@@ -173,8 +165,11 @@ pub(super) fn restore(
 }
 
 /// Reads all entries. Another thread puts many of them into the table meanwhile.
-fn read_entries(stream: &mut Stream<'_>, count: u64) -> Result<Table, MalformedSnapshot> {
-    let mut table = Table::default();
+fn read_entries(
+    stream: &mut Stream<'_>,
+    mut table: Table,
+    count: u64,
+) -> Result<Table, MalformedSnapshot> {
     if count < MANY {
         for _ in 0..count {
             table.put(read_entry(stream)?);

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use quorate_core::Timestamp;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::entry::{Entry, NEVER, digest_seed};
+use super::entry::{Entry, NEVER};
 use super::spare_memory::Growth;
 use super::trie::{Iter, Trie};
 
@@ -44,8 +43,57 @@ pub(crate) struct Table {
     expiries: BTreeSet<(Timestamp, Key)>,
     digest: u64,
     bytes: usize,
-    appended: Option<Box<Appended>>,
+    flat: FlatDigests,
+    /// Number of times that a key was added. The store also counts deletions by commands here.
+    pub(super) key_changes: u64,
     growth: Growth,
+}
+
+/// What versions 1 and 2 of the stored format need for the digest of paged values.
+#[derive(Clone, Debug, Default)]
+struct FlatDigests {
+    /// Set from version 3 on. The other fields are then zero.
+    ended: bool,
+    /// Number of paged values.
+    count: usize,
+    /// Wrapping sum of the differences between their flat digests and their digests.
+    offset: u64,
+    appended: Option<Box<Appended>>,
+}
+
+impl FlatDigests {
+    fn add(&mut self, entry: &Entry) {
+        if !self.ended && entry.pages().is_some() {
+            let difference = entry.flat_digest().wrapping_sub(entry.digest());
+            (self.count, self.offset) = (self.count + 1, self.offset.wrapping_add(difference));
+        }
+    }
+
+    fn remove(&mut self, entry: &Entry) {
+        if !self.ended && entry.pages().is_some() {
+            let difference = entry.flat_digest().wrapping_sub(entry.digest());
+            (self.count, self.offset) = (self.count - 1, self.offset.wrapping_sub(difference));
+        }
+    }
+
+    /// Appends to a value, without hashing all of it if it was also the last to be appended to.
+    fn append(&mut self, entry: &mut Entry, more: &[u8]) {
+        if self.ended || entry.pages().is_none() {
+            return entry.write(entry.len(), more);
+        }
+        let known = self
+            .appended
+            .take()
+            .filter(|last| last.digest == entry.flat_digest());
+        let mut known = known.unwrap_or_else(|| {
+            let hasher = entry.flat_hasher();
+            Box::new(Appended { digest: 0, hasher })
+        });
+        known.hasher.update(more);
+        entry.write(entry.len(), more);
+        known.digest = entry.flat_digest_or(|| known.hasher.digest());
+        self.appended = Some(known);
+    }
 }
 
 /// Long value that was appended to last, so that the next append need not hash it again.
@@ -72,7 +120,18 @@ pub(super) struct HashedEntry {
 impl HashedEntry {
     pub(super) fn new(key: &[u8], value: &[u8], expiry: Timestamp) -> Self {
         let hash = xxh3_64(key);
-        let entry = Entry::new(hash, key, value, expiry);
+        Self::with(hash, Entry::new(hash, key, value, expiry))
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        self.entry.key()
+    }
+
+    pub(super) fn of(entry: Entry) -> Self {
+        Self::with(xxh3_64(entry.key()), entry)
+    }
+
+    fn with(hash: u64, entry: Entry) -> Self {
         Self {
             hash,
             digest: entry.digest_with(hash),
@@ -82,10 +141,6 @@ impl HashedEntry {
 }
 
 impl Table {
-    /// Length from which on a value has spare capacity, in bytes. Then [`Self::append`] is faster than
-    /// [`Self::insert`].
-    pub(crate) const LONG_VALUE: usize = 64 << 10;
-
     /// Number of entries from which on a table does not fit into the processor's caches.
     const MANY: usize = 4096;
     /// Number of entries whose places are read at once.
@@ -107,20 +162,42 @@ impl Table {
 
     /// Returns the sum of the digests of all entries, which does not depend on their order.
     pub(crate) const fn digest(&self) -> u64 {
-        self.digest
+        self.digest.wrapping_add(self.flat.offset)
+    }
+
+    /// Switches to the digests of version 3, in constant time.
+    pub(super) fn end_flat_digests(&mut self) {
+        self.flat = FlatDigests {
+            ended: true,
+            ..FlatDigests::default()
+        };
+    }
+
+    /// Returns `true` if a small change to some value would hash many pages.
+    pub(super) const fn has_flat_digests(&self) -> bool {
+        self.flat.count > 0
+    }
+
+    /// Removes all entries and returns them.
+    pub(super) fn take(&mut self) -> Self {
+        let former = std::mem::take(self);
+        self.flat.ended = former.flat.ended;
+        self.key_changes = former.key_changes + 1;
+        former
     }
 
     /// Returns a copy for trying commands, in constant time. It does not know which keys expire first.
     #[cfg(feature = "server")]
     pub(crate) fn copy(&self) -> Self {
-        Self {
+        let mut copy = Self {
             entries: self.entries.clone(),
-            expiries: BTreeSet::new(),
             digest: self.digest,
             bytes: self.bytes,
-            appended: None,
-            growth: Growth::default(),
-        }
+            key_changes: self.key_changes,
+            ..Self::default()
+        };
+        copy.end_flat_digests();
+        copy
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
@@ -134,33 +211,32 @@ impl Table {
         }
     }
 
-    /// Sets a key and replaces any former entry.
-    pub(crate) fn insert(&mut self, key: &[u8], value: &[u8], expiry: Timestamp) {
-        self.put(HashedEntry::new(key, value, expiry));
-    }
-
-    /// Does the same with an entry that is complete.
-    pub(super) fn put(&mut self, new: HashedEntry) {
+    /// Sets a key, and returns the expiry of the entry that it replaces.
+    pub(super) fn put(&mut self, new: HashedEntry) -> Option<Timestamp> {
         let HashedEntry {
             hash,
             digest,
             entry,
         } = new;
         self.digest = self.digest.wrapping_add(digest);
+        self.flat.add(&entry);
         let (bytes, expiry) = (entry.bytes(), entry.expiry());
         self.bytes += bytes;
         let expiring = (expiry != NEVER).then(|| entry.clone());
         let former = self.entries.insert(hash, entry);
         let Some(former) = former else {
+            self.key_changes += 1;
             self.growth.add(bytes);
             if let Some(entry) = expiring {
                 self.move_expiry((hash, entry.key()), NEVER, expiry);
             }
-            return;
+            return None;
         };
         self.digest = self.digest.wrapping_sub(former.digest_with(hash));
+        self.flat.remove(&former);
         self.bytes -= former.bytes();
         self.move_expiry((hash, former.key()), former.expiry(), expiry);
+        Some(former.expiry())
     }
 
     /// Does the same with many entries.
@@ -172,54 +248,37 @@ impl Table {
                 self.entries.prefetch(next.map(|entry| entry.hash));
             }
             let next = entries.by_ref().take(Self::PREFETCHED);
-            next.for_each(|entry| self.put(entry));
+            for entry in next {
+                self.put(entry);
+            }
         }
     }
 
-    /// Appends bytes to a value with at least [`Self::LONG_VALUE`] bytes. Keeps its expiry.
-    ///
-    /// Most appends cost as much as the new bytes alone. The value is copied only if it has no more room, or if a snapshot or an
-    /// answer still holds it.
+    /// Appends bytes to the value of a key.
     pub(crate) fn append(&mut self, key: &[u8], more: &[u8]) {
-        let hash = xxh3_64(key);
-        let last = &mut self.appended;
-        let changed = self.entries.change(hash, key, |entry| {
-            let (former, expiry) = (entry.digest(), entry.expiry());
-            let known = last.take().filter(|last| last.digest == former);
-            let mut known = known.unwrap_or_else(|| {
-                let mut hasher = Xxh3::with_seed(digest_seed(hash, expiry));
-                hasher.update(entry.value());
-                Box::new(Appended { digest: 0, hasher })
-            });
-            known.hasher.update(more);
-            known.digest = known.hasher.digest();
-            entry.change_long(|value| {
-                let whole = std::mem::take(value).try_into_mut();
-                let mut whole = whole.unwrap_or_else(BytesMut::from);
-                whole.extend_from_slice(more);
-                *value = whole.freeze();
-                known.digest
-            });
-            *last = Some(known);
-            (former, entry.digest())
-        });
-        if let Some((former, digest)) = changed {
-            self.bytes += more.len();
-            self.digest = self.digest.wrapping_sub(former).wrapping_add(digest);
-        }
+        self.change(key, |entry, flat| flat.append(entry, more));
     }
 
     /// Changes only the expiry of a key.
     pub(crate) fn set_expiry(&mut self, key: &[u8], expiry: Timestamp) {
+        self.change(key, |entry, _| entry.set_expiry(expiry));
+    }
+
+    fn change(&mut self, key: &[u8], with: impl FnOnce(&mut Entry, &mut FlatDigests)) {
         let hash = xxh3_64(key);
-        let changed = self.entries.change(hash, key, |entry| {
-            let former = (entry.digest(), entry.expiry());
-            entry.set_expiry(expiry);
-            (former, entry.digest())
+        let expiries = self.entries.change(hash, key, |entry| {
+            let from = entry.expiry();
+            self.digest = self.digest.wrapping_sub(entry.digest_with(hash));
+            self.bytes -= entry.bytes();
+            self.flat.remove(entry);
+            with(entry, &mut self.flat);
+            self.digest = self.digest.wrapping_add(entry.digest_with(hash));
+            self.bytes += entry.bytes();
+            self.flat.add(entry);
+            (from, entry.expiry())
         });
-        if let Some(((former, from), digest)) = changed {
-            self.digest = self.digest.wrapping_sub(former).wrapping_add(digest);
-            self.move_expiry((hash, key), from, expiry);
+        if let Some((from, to)) = expiries {
+            self.move_expiry((hash, key), from, to);
         }
     }
 
@@ -229,6 +288,7 @@ impl Table {
         let entry = self.entries.remove(hash, key)?;
         self.digest = self.digest.wrapping_sub(entry.digest_with(hash));
         self.bytes -= entry.bytes();
+        self.flat.remove(&entry);
         self.move_expiry((hash, key), entry.expiry(), NEVER);
         Some(entry)
     }
@@ -272,15 +332,27 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
+    use xxhash_rust::xxh3::xxh3_64_with_seed;
+
     use super::*;
+    use crate::store::pages::PAGE_BYTES;
 
     #[test]
-    fn appended_bytes_count_until_the_key_is_removed() {
-        let mut table = Table::default();
-        table.insert(b"key", &vec![7; Table::LONG_VALUE], NEVER);
-        table.append(b"key", b"more");
-        assert_eq!(table.bytes(), Table::LONG_VALUE + 7);
+    fn the_digest_of_versions_1_and_2_covers_a_paged_value_in_one_piece() {
+        let (mut table, mut value) = (Table::default(), vec![7; PAGE_BYTES - 5]);
+        table.put(HashedEntry::new(b"key", &value, NEVER));
+        for round in 1..8 {
+            let expiry = Timestamp(round / 3);
+            if round == 1 || round % 3 == 0 {
+                table.set_expiry(b"key", expiry);
+            }
+            table.append(b"key", b"more");
+            value.extend_from_slice(b"more");
+            let seed = xxh3_64_with_seed(&expiry.as_millis().to_le_bytes(), xxh3_64(b"key"));
+            assert_eq!(table.digest(), xxh3_64_with_seed(&value, seed));
+            assert_eq!(table.bytes(), value.len() + 3);
+        }
         table.remove(b"key");
-        assert_eq!(table.bytes(), 0);
+        assert_eq!((table.bytes(), table.digest()), (0, 0));
     }
 }

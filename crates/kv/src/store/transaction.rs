@@ -105,25 +105,12 @@ impl Outcomes {
     }
 }
 
-impl Outcome {
-    fn value_bytes(&self) -> u64 {
-        match self {
-            Self::Reply(Reply::Bulk(value)) => value.len() as u64,
-            Self::Found(entries) => {
-                let values = entries.iter().flatten();
-                values.map(|(value, _)| value.len() as u64).sum()
-            }
-            Self::Reply(_) | Self::Omitted => 0,
-        }
-    }
-}
-
 impl KvStore {
     /// Returns a number that changes with the value or the expiry of a key; `None` if the key is absent.
     ///
     /// It is the same on every member. A write that leaves value and expiry as they were does not change it.
     pub fn fingerprint(&self, key: &[u8]) -> Option<u64> {
-        self.live(key).map(Entry::digest)
+        self.live(key).map(Entry::flat_digest)
     }
 
     /// Applies a transaction at the present log time.
@@ -137,30 +124,41 @@ impl KvStore {
         if !conditions.all(|(key, fingerprint)| self.fingerprint(key.0) == *fingerprint) {
             return Reply::Nil;
         }
-        let mut left = values_bytes_max;
-        let limited = |outcome: Outcome| match left.checked_sub(outcome.value_bytes()) {
-            Some(rest) => {
-                left = rest;
-                outcome
-            }
-            None => Outcome::Omitted,
-        };
-        let outcomes = Outcomes {
-            time: self.time,
-            steps: steps
-                .into_iter()
-                .map(|step| self.step(step))
-                .map(limited)
-                .collect(),
-        };
-        let bytes = postcard::to_extend(&outcomes, Vec::new());
+        let outcomes = self.steps(steps, values_bytes_max, None);
+        self.reply(outcomes)
+    }
+
+    /// Returns the reply to a transaction or an update that was applied.
+    pub(super) fn reply(&self, steps: Vec<Outcome>) -> Reply {
+        let time = self.time;
+        let bytes = postcard::to_extend(&Outcomes { time, steps }, Vec::new());
         Reply::Bulk(bytes.expect("nothing that postcard refuses").into())
     }
 
-    fn step(&mut self, step: Step<'_>) -> Outcome {
-        match step {
-            Step::Write(command) => Outcome::Reply(self.execute(command)),
-            Step::Read(keys) => {
+    /// Carries out steps, whose outcomes may hold `left` bytes of values. With a `reader`, the
+    /// observers get what is read.
+    pub(super) fn steps(
+        &mut self,
+        steps: Vec<Step<'_>>,
+        mut left: u64,
+        reader: Option<u64>,
+    ) -> Vec<Outcome> {
+        // Lengths are checked first, because a paged value may have to be copied.
+        let mut fits = |bytes: u64| left.checked_sub(bytes).map(|rest| left = rest).is_some();
+        let step = |step| match (step, reader) {
+            (Step::Write(command), _) => self.write(command, &mut fits),
+            (Step::Read(keys), Some(tag)) => {
+                let (table, time) = (&self.table, self.time);
+                let live =
+                    |key: &Raw<'_>| table.get(key.0).filter(|it| it.expiry() > time).cloned();
+                let read = || keys.iter().filter_map(live).collect();
+                self.observers.each(|it| it.on_read(tag, &read));
+                Outcome::Omitted
+            }
+            (Step::Read(keys), None) => {
+                if !fits(keys.iter().map(|key| self.strlen(key.0)).sum()) {
+                    return Outcome::Omitted;
+                }
                 let found = |key: &Raw<'_>| {
                     let entry = self.live(key.0)?;
                     let expiry = (entry.expiry() != NEVER).then_some(entry.expiry());
@@ -168,10 +166,33 @@ impl KvStore {
                 };
                 Outcome::Found(keys.iter().map(found).collect())
             }
-            Step::Count => {
+            (Step::Count, _) => {
                 let count = i64::try_from(self.dbsize()).unwrap_or(i64::MAX);
                 Outcome::Reply(Reply::Integer(count))
             }
-        }
+        };
+        steps.into_iter().map(step).collect()
+    }
+
+    /// Executes a command. A former value that it returns is omitted unless its length `fits`.
+    fn write(&mut self, mut command: Command<'_>, fits: impl FnOnce(u64) -> bool) -> Outcome {
+        let former = match &mut command {
+            Command::Set { key, get, .. } if *get => {
+                *get = false;
+                self.live(key.0).cloned()
+            }
+            Command::Take { key } => {
+                let key = key.0;
+                command = Command::delete(key);
+                self.live(key).cloned()
+            }
+            _ => return Outcome::Reply(self.execute(command)),
+        };
+        Outcome::Reply(match (self.execute(command), former) {
+            (refusal @ Reply::Refused(_), _) => refusal,
+            (_, None) => Reply::Nil,
+            (_, Some(entry)) if fits(entry.len() as u64) => Reply::Bulk(entry.shared_value()),
+            (_, Some(_)) => return Outcome::Omitted,
+        })
     }
 }

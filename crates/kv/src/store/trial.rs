@@ -2,44 +2,91 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_core::Timestamp;
 
-use super::command::{Command, Expiry, Raw, SetCondition};
-use super::damage::Damage;
+use super::command::{Command, ExpireBase, ExpireCondition, Expiry, Raw, SetCondition};
 use super::entry::{Entry, NEVER};
-use super::{KvStore, Reply, Step, Transaction};
+use super::pages::{PAGE_BYTES, Pages};
+use super::table::HashedEntry;
+use super::update::{Condition, Edit, Note};
+use super::{KvStore, Reply, Step, Transaction, Update};
 
 /// Copy of the state on which one member executes commands.
 ///
-/// Their effect becomes a [`Transaction`]. It is only applied if none of the keys that they read has changed meanwhile.
-/// So the execution need not be deterministic.
+/// Their [`Effect`] is only applied if none of the keys that they used has changed meanwhile. So
+/// the execution need not be deterministic. Log time stands still in a trial, and the effect holds
+/// every expiry as a point in time.
 ///
-/// The copy shares its memory with the state. Only keys that were read and values that were written take more, and both
-/// are limited.
+/// The copy shares its memory with the state. Only keys that were used and values that were written
+/// take more, and both are limited.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Trial {
+    /// The state before the trial.
+    base: KvStore,
     store: KvStore,
-    /// Former content of the keys that were read.
-    before: BTreeMap<Box<[u8]>, Before>,
-    /// Size of these keys and of the written values, in bytes.
+    /// `true` if the effect may be an [`Update`], and `false` for a [`Transaction`].
+    has_updates: bool,
+    used: BTreeMap<Bytes, Used>,
+    /// Keys whose value was written, in the order of their first writes.
+    written: Vec<Bytes>,
+    watched: Vec<(Bytes, u64)>,
+    /// `true` if an answer depends on which keys exist.
+    listed: bool,
+    cleared: bool,
+    /// Size of the used keys and of the written values, in bytes.
     bytes: usize,
+    bytes_max: usize,
     /// Set if a command was rejected because of this limit.
     full: bool,
 }
 
+/// What a trial has done with a key.
+#[derive(Clone, Debug, Default)]
+struct Used {
+    is_written: bool,
+    /// Bytes that count for its value.
+    bytes: usize,
+    /// Key from which the value was copied. It only makes the effect smaller.
+    source: Option<Bytes>,
+}
+
+/// What `WATCH` has noted of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Before {
-    fingerprint: Option<u64>,
-    expiry: Option<Timestamp>,
-    /// Largest size of the written value, in bytes.
-    written: usize,
+pub(crate) enum Watch {
+    /// The token of [`Update::watch`].
+    Token(u64),
+    /// The [fingerprint](KvStore::fingerprint), while a member knows no updates.
+    Fingerprint(Option<u64>),
+}
+
+impl Watch {
+    /// Returns `true` if the key counts as unchanged in `store`.
+    pub(crate) fn holds(self, store: &KvStore, key: &[u8]) -> bool {
+        match self {
+            Self::Token(token) => store.holds(&Condition::Watched(Raw(key), token)),
+            Self::Fingerprint(fingerprint) => store.fingerprint(key) == fingerprint,
+        }
+    }
+}
+
+/// The changes of a trial.
+#[derive(Debug)]
+pub(crate) struct Effect {
+    /// The bytes to propose.
+    pub(crate) command: Bytes,
+    /// The keys that it writes. `None` if it removes all.
+    pub(crate) written: Option<Vec<Bytes>>,
 }
 
 /// Reason for not executing a command. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotTried {
-    /// The command affects more than the keys that it names.
-    #[error("a command that concerns all keys cannot stand beside one that is worked out first")]
+    /// The command concerns all keys, which no condition of version 2 expresses.
+    #[error(
+        "a command about all keys needs version 3 of the stored commands here: update all members"
+    )]
     AllKeys,
     /// The limit of the trial.
     #[error(
@@ -50,7 +97,7 @@ pub(crate) enum NotTried {
 }
 
 impl Trial {
-    /// Largest size of the keys that are read and the values that are written, in bytes.
+    /// Largest size of the keys that are used and the values that are written, in bytes.
     pub(crate) const BYTES_MAX: usize = if cfg!(test) {
         // Tests hash them without optimisation.
         2 << 20
@@ -60,18 +107,19 @@ impl Trial {
     /// Approximate overhead of a key or a value, in bytes.
     const ITEM_BYTES: usize = 64;
 
-    /// Copies `store` at log time `now`, in constant time.
-    pub(crate) fn new(store: &KvStore, now: Timestamp) -> Self {
+    /// Copies `store` at log time `now`, in constant time. The trial may take `bytes_max`.
+    pub(crate) fn new(store: &KvStore, now: Timestamp, bytes_max: usize) -> Self {
         Self {
-            store: KvStore {
-                table: store.table.copy(),
-                time: store.time.max(now),
-                version: store.version,
-                halted: None,
-                damage: Damage::default(),
-            },
-            before: BTreeMap::new(),
+            has_updates: store.version.has_updates(),
+            base: store.copy(now),
+            store: store.copy(now),
+            used: BTreeMap::new(),
+            written: Vec::new(),
+            watched: Vec::new(),
+            listed: false,
+            cleared: false,
             bytes: 0,
+            bytes_max,
             full: false,
         }
     }
@@ -81,68 +129,9 @@ impl Trial {
         self.full
     }
 
-    /// Returns the present state for reading `keys`.
-    pub(crate) fn look<'k>(
-        &mut self,
-        keys: impl IntoIterator<Item = &'k [u8]>,
-    ) -> Result<&KvStore, NotTried> {
-        for key in keys {
-            if !self.before.contains_key(key) {
-                self.bytes = self.within(self.bytes + key.len() + Self::ITEM_BYTES)?;
-                let entry = self.store.live(key);
-                let before = Before {
-                    fingerprint: entry.map(Entry::digest),
-                    expiry: entry.map(Entry::expiry),
-                    written: 0,
-                };
-                self.before.insert(key.into(), before);
-            }
-        }
-        Ok(&self.store)
-    }
-
-    /// Executes a command.
-    pub(crate) fn write(&mut self, command: Command<'_>) -> Result<Reply, NotTried> {
-        let values = command.values(&self.store).ok_or(NotTried::AllKeys)?;
-        self.look(values.iter().map(|(key, _)| key.0))?;
-        let mut bytes = self.bytes;
-        for (key, value) in &values {
-            let former = self.before.get(key.0).map_or(0, |before| before.written);
-            bytes += value.map_or(0, |length| {
-                (length + Self::ITEM_BYTES).saturating_sub(former)
-            });
-        }
-        self.within(bytes)?;
-        for (key, value) in values {
-            if let Some(Before { written, .. }) = self.before.get_mut(key.0) {
-                // A condition may not hold: then the former value stays.
-                let now = value.map_or(0, |length| (length + Self::ITEM_BYTES).max(*written));
-                self.bytes = self.bytes + now - *written;
-                *written = now;
-            }
-        }
-        Ok(self.store.execute(command))
-    }
-
-    fn within(&mut self, bytes: usize) -> Result<usize, NotTried> {
-        if bytes > Self::BYTES_MAX {
-            self.full = true;
-            return Err(NotTried::TooMuch);
-        }
-        Ok(bytes)
-    }
-
-    /// Runs `attempt`, and reverts its changes if it fails.
-    pub(crate) fn all_or_nothing<R, E>(
-        &mut self,
-        attempt: impl FnOnce(&mut Self) -> Result<R, E>,
-    ) -> Result<R, E> {
-        let table = self.store.table.copy();
-        let outcome = attempt(self);
-        if outcome.is_err() {
-            self.store.table = table;
-        }
-        outcome
+    /// Returns the size of the used keys and the written values, in bytes.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Returns the log time of the trial.
@@ -150,165 +139,272 @@ impl Trial {
         self.store.time
     }
 
-    /// Returns the bytes to propose. They also depend on the fingerprints of the `watched` keys. Returns `None` if
-    /// nothing has changed.
-    pub(crate) fn effect(&self, watched: &[(bytes::Bytes, Option<u64>)]) -> Option<bytes::Bytes> {
-        let changed = self.before.iter().filter_map(|(key, before)| {
-            let step = self.change(key, *before)?;
-            Some(Step::Write(step))
-        });
-        let steps: Vec<_> = changed.collect();
-        if steps.is_empty() {
-            return None;
+    /// Returns the present state for reading `keys`.
+    pub(crate) fn look<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+    ) -> Result<&KvStore, NotTried> {
+        for key in keys {
+            if !self.used.contains_key(key) {
+                self.bytes = self.within(self.bytes + key.len() + Self::ITEM_BYTES)?;
+                self.used
+                    .insert(Bytes::copy_from_slice(key), Used::default());
+            }
         }
-        let watched = watched.iter().map(|(key, now)| (Raw(key), *now));
-        let looked = self.before.iter();
-        let looked = looked.map(|(key, before)| (Raw(key), before.fingerprint));
-        Some(Transaction::new(watched.chain(looked).collect(), steps, 0).encode())
+        Ok(&self.store)
     }
 
-    fn change<'k>(&'k self, key: &'k [u8], before: Before) -> Option<Command<'k>> {
-        let entry = self.store.live(key);
-        if entry.map(Entry::digest) == before.fingerprint {
+    /// Returns the present state for reading which keys exist.
+    pub(crate) fn list(&mut self) -> Result<&KvStore, NotTried> {
+        if !self.has_updates {
+            return Err(NotTried::AllKeys);
+        }
+        self.listed = true;
+        Ok(&self.store)
+    }
+
+    /// Returns `true` if a watched key is unchanged. The effect then depends on that.
+    pub(crate) fn check(&mut self, key: &Bytes, watch: Watch) -> Result<bool, NotTried> {
+        let holds = watch.holds(self.look([&key[..]])?, key);
+        if let (true, Watch::Token(token)) = (holds, watch) {
+            self.bytes = self.within(self.bytes + key.len() + Self::ITEM_BYTES)?;
+            self.watched.push((key.clone(), token));
+        }
+        Ok(holds)
+    }
+
+    /// Executes a command.
+    pub(crate) fn write(&mut self, command: Command<'_>) -> Result<Reply, NotTried> {
+        let mut values = Vec::new();
+        match &command {
+            Command::Set { key, value, .. } => values.push((key.0, value.0.len(), usize::MAX)),
+            Command::SetMany { pairs } => {
+                values.extend(
+                    pairs
+                        .iter()
+                        .map(|(key, value)| (key.0, value.0.len(), usize::MAX)),
+                );
+            }
+            Command::Add { key, .. } => values.push((key.0, 0, 0)),
+            Command::Append { key, value, .. } => {
+                values.push((key.0, self.len(key.0) + value.0.len(), value.0.len()));
+            }
+            Command::Delete { keys } => drop(self.look(keys.iter().map(|key| key.0))?),
+            Command::Take { key } | Command::Expire { key, .. } | Command::Persist { key } => {
+                self.look([key.0])?;
+            }
+            Command::Clear => {
+                self.list()?;
+                self.cleared = true;
+            }
+        }
+        let mut before = Vec::with_capacity(values.len());
+        for (key, len, changed) in values {
+            self.reserve(key, len, changed)?;
+            before.push((key, self.store.live(key).cloned()));
+        }
+        let reply = self.store.execute(command);
+        for (key, former) in before {
+            // A condition may not hold: then the entry stays.
+            let now = self.store.live(key);
+            if now.is_some_and(|now| former.is_none_or(|former| !former.is_same(now))) {
+                self.on_written(key);
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Overwrites a value from `offset` on. Zeros fill a gap behind its end.
+    pub(crate) fn write_at(
+        &mut self,
+        key: &[u8],
+        offset: usize,
+        bytes: &[u8],
+    ) -> Result<(), NotTried> {
+        let (former, end) = (self.len(key), offset + bytes.len());
+        self.reserve(key, former.max(end), end - offset.min(former))?;
+        let former = self.store.live(key);
+        let mut entry = Entry::copy(key, former, former.map_or(NEVER, Entry::expiry));
+        entry.write(offset, bytes);
+        self.put(key, entry);
+        Ok(())
+    }
+
+    /// Gives `to` the value and the expiry of `from`.
+    pub(crate) fn copy(&mut self, from: &Bytes, to: &[u8]) -> Result<(), NotTried> {
+        self.look([&from[..]])?;
+        self.reserve(to, self.len(from), usize::MAX)?;
+        if let Some(source) = self.store.live(from) {
+            self.put(to, Entry::copy(to, Some(source), source.expiry()));
+        }
+        let source = self.used[from].source.clone().unwrap_or(from.clone());
+        self.used.get_mut(to).expect("it is reserved").source = Some(source);
+        Ok(())
+    }
+
+    fn put(&mut self, key: &[u8], entry: Entry) {
+        let expiry = entry.expiry();
+        self.store.put_entry(key, HashedEntry::of(entry), expiry);
+        self.on_written(key);
+    }
+
+    fn len(&self, key: &[u8]) -> usize {
+        self.store.live(key).map_or(0, Entry::len)
+    }
+
+    /// Counts a write of `changed` bytes that leaves a value of `len` bytes.
+    fn reserve(&mut self, key: &[u8], len: usize, changed: usize) -> Result<(), NotTried> {
+        self.look([key])?;
+        let former = self.used[key].bytes;
+        // A write copies whole pages, and a transaction holds the whole value.
+        let more = if self.has_updates { changed } else { len };
+        let copied = former.saturating_add(more).saturating_add(2 * PAGE_BYTES);
+        let bytes = copied.min(len + Self::ITEM_BYTES).max(former);
+        self.bytes = self.within(self.bytes + bytes - former)?;
+        self.used.get_mut(key).expect("it was looked at").bytes = bytes;
+        Ok(())
+    }
+
+    fn on_written(&mut self, key: &[u8]) {
+        let used = self.used.get_mut(key).expect("it is reserved");
+        if !std::mem::replace(&mut used.is_written, true) {
+            self.written.push(Bytes::copy_from_slice(key));
+        }
+    }
+
+    fn within(&mut self, bytes: usize) -> Result<usize, NotTried> {
+        if bytes > self.bytes_max {
+            self.full = true;
+            return Err(NotTried::TooMuch);
+        }
+        Ok(bytes)
+    }
+
+    /// Runs `attempt`, and reverts its changes if it fails. What it has read stays a condition,
+    /// because its error may depend on that.
+    pub(crate) fn all_or_nothing<R, E>(
+        &mut self,
+        attempt: impl FnOnce(&mut Self) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let (store, written, cleared) = (
+            self.store.copy(self.time()),
+            self.written.len(),
+            self.cleared,
+        );
+        let outcome = attempt(self);
+        if outcome.is_err() {
+            (self.store, self.cleared) = (store, cleared);
+            for key in self.written.drain(written..) {
+                self.used.get_mut(&key).expect("it was used").is_written = false;
+            }
+        }
+        outcome
+    }
+
+    /// Returns the changes so far, or `None` if nothing was written.
+    pub(crate) fn effect(&self, note: Note<'_>) -> Option<Effect> {
+        let mut update = Update {
+            note,
+            ..Update::default()
+        };
+        update
+            .steps
+            .extend(self.cleared.then_some(Step::Write(Command::Clear)));
+        let mut written = Vec::new();
+        for (key, used) in &self.used {
+            if self.describe(key, used, &mut update) {
+                written.push(key.clone());
+            }
+        }
+        if written.is_empty() && !self.cleared {
             return None;
         }
-        let Some(entry) = entry else {
-            return Some(Command::delete(key));
-        };
-        let expiry = if entry.expiry() == NEVER {
-            Expiry::Never
-        } else if Some(entry.expiry()) == before.expiry {
-            Expiry::At(entry.expiry())
+        let command = if self.has_updates {
+            update.conditions = self.conditions();
+            update.encode()
         } else {
-            // Most expiries are relative to the time at which the transaction is applied.
-            Expiry::After(entry.expiry().as_millis() - self.store.time.as_millis())
+            let conditions = self
+                .used
+                .keys()
+                .map(|key| (Raw(key), self.base.fingerprint(key)));
+            Transaction::new(conditions.collect(), update.steps, 0).encode()
         };
-        Some(Command::Set {
-            key: Raw(key),
-            value: Raw(entry.value()),
-            only: SetCondition::Always,
-            expiry,
-            get: false,
-        })
+        let written = (!self.cleared).then_some(written);
+        Some(Effect { command, written })
     }
-}
 
-impl Drop for Trial {
-    fn drop(&mut self) {
-        // The rest of the table is still in use, so this takes no time. `KvStore` would start a thread for it.
-        drop(std::mem::take(&mut self.store.table));
+    /// Returns what must still hold for the answers of this trial to be right.
+    pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
+        let digest = |key: &[u8]| self.base.live(key).map(Entry::digest);
+        let contents = self
+            .used
+            .keys()
+            .map(|key| Condition::Content(Raw(key), digest(key)));
+        let watched = self.watched.iter();
+        let watched = watched.map(|(key, token)| Condition::Watched(Raw(key), *token));
+        let listed = Condition::KeyChanges(self.base.table.key_changes);
+        contents
+            .chain(watched)
+            .chain(self.listed.then_some(listed))
+            .collect()
     }
-}
 
-impl<'a> Command<'a> {
-    /// Returns the keys of the command, each with the largest possible length of its new value, or `None` if it is
-    /// removed. Returns `None` if the command affects all keys.
-    fn values(&self, store: &KvStore) -> Option<Vec<(Raw<'a>, Option<usize>)>> {
-        let length = |key: &Raw<'_>| store.live(key.0).map_or(0, |entry| entry.value().len());
-        Some(match self {
-            Self::Set { key, value, .. } => vec![(*key, Some(value.0.len()))],
-            Self::SetMany { pairs } => pairs
-                .iter()
-                .map(|(key, value)| (*key, Some(value.0.len())))
-                .collect(),
-            Self::Delete { keys } => keys.iter().map(|key| (*key, None)).collect(),
-            Self::Take { key } => vec![(*key, None)],
-            Self::Add { key, .. } => vec![(*key, Some(0))],
-            Self::Append { key, value, .. } => vec![(*key, Some(length(key) + value.0.len()))],
-            // The effect will hold the value.
-            Self::Expire { key, .. } | Self::Persist { key } => vec![(*key, Some(length(key)))],
-            Self::Clear => return None,
-        })
+    /// Adds the change of a key to `update`. Returns `false` if there is none.
+    ///
+    /// A key that ends as it began is written nevertheless, so that watches and subscribers notice.
+    fn describe<'k>(&'k self, name: &'k Bytes, used: &'k Used, update: &mut Update<'k>) -> bool {
+        let key = Raw(name);
+        let mut write = |command| update.steps.push(Step::Write(command));
+        let before = self.base.live(name).filter(|_| !self.cleared);
+        let Some(entry) = self.store.live(name) else {
+            if before.is_none() && used.is_written {
+                write(Command::set(name, b""));
+            } else if before.is_none() {
+                return false;
+            }
+            write(Command::delete(name));
+            return true;
+        };
+        let expiry = (entry.expiry() != NEVER).then_some(entry.expiry());
+        if !used.is_written {
+            if before.is_some_and(|before| before.is_same(entry)) {
+                return false;
+            }
+            write(Command::Expire {
+                key,
+                millis: i64::try_from(entry.expiry().as_millis()).unwrap_or(i64::MAX),
+                since: ExpireBase::Epoch,
+                only: ExpireCondition::Always,
+            });
+            if expiry.is_none() {
+                write(Command::Persist { key });
+            }
+        } else if let Some(pages) = entry.pages().filter(|_| self.has_updates) {
+            let source = used.source.as_ref().unwrap_or(name);
+            let base = self.base.live(source).and_then(Entry::pages);
+            let base = base.filter(|base| base.len() <= pages.len());
+            let writes = pages
+                .differences(base.unwrap_or(&Pages::default()))
+                .into_iter();
+            update.edits.push(Edit {
+                key,
+                base: base.map(|_| Raw(source)),
+                len: pages.len() as u32,
+                writes: writes.map(|(at, bytes)| (at as u32, Raw(bytes))).collect(),
+                expiry,
+            });
+        } else {
+            write(Command::Set {
+                key,
+                value: Raw(entry.value()),
+                only: SetCondition::Always,
+                expiry: expiry.map_or(Expiry::Never, Expiry::At),
+                get: false,
+            });
+        }
+        true
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use quorate_core::{ApplyContext, Position, StateMachine};
-
-    use super::*;
-    use crate::store::Outcomes;
-
-    fn apply(store: &mut KvStore, time: u64, command: &[u8]) -> Reply {
-        let at = ApplyContext {
-            position: Position(1),
-            time: Timestamp(time),
-        };
-        store.apply(at, command)
-    }
-
-    #[test]
-    fn the_effect_of_a_trial_is_applied_once_and_only_on_the_state_that_it_saw() {
-        let mut store = KvStore::new();
-        for (key, value) in [(b"a", b"1"), (b"b", b"2")] {
-            apply(&mut store, 10, &Command::set(key, value).encode());
-        }
-        let mut trial = Trial::new(&store, Timestamp(20));
-        assert_eq!(trial.write(Command::add(b"a", 4)), Ok(Reply::Integer(5)));
-        assert_eq!(trial.write(Command::delete(b"b")), Ok(Reply::Integer(1)));
-        let set = Command::Set {
-            key: Raw(b"c"),
-            value: Raw(b"3"),
-            only: SetCondition::Absent,
-            expiry: Expiry::After(100),
-            get: false,
-        };
-        assert_eq!(trial.write(set), Ok(Reply::Ok));
-        assert_eq!(trial.write(Command::Clear), Err(NotTried::AllKeys));
-        let effect = trial.effect(&[]).expect("three keys changed");
-        assert_eq!(
-            store.get(b"a").as_deref(),
-            Some(&b"1"[..]),
-            "not applied yet"
-        );
-
-        let done = apply(&mut store, 30, &effect);
-        assert!(Outcomes::of(&done).is_some());
-        let values = store.mget([&b"a"[..], b"b", b"c"]);
-        assert_eq!(values, [Some("5".into()), None, Some("3".into())]);
-        let left = store.lifetime(b"c");
-        assert_eq!(left, crate::store::Lifetime::Millis(100));
-        assert_eq!(apply(&mut store, 30, &effect), Reply::Nil);
-    }
-
-    #[test]
-    fn a_trial_that_changes_nothing_has_no_effect() {
-        let mut store = KvStore::new();
-        apply(&mut store, 10, &Command::set(b"a", b"1").encode());
-        let mut trial = Trial::new(&store, Timestamp(20));
-        trial.write(Command::add(b"a", 1)).expect("tried");
-        trial.write(Command::add(b"a", -1)).expect("tried");
-        let failed =
-            trial.all_or_nothing(|trial| trial.write(Command::add(b"a", 1)).map_or(Ok(()), Err));
-        assert_eq!(failed, Err(Reply::Integer(2)));
-        let left = trial.look([&b"a"[..]]).expect("one key").get(b"a");
-        assert_eq!(left.as_deref(), Some(&b"1"[..]));
-        assert_eq!(trial.effect(&[]), None);
-    }
-
-    #[test]
-    fn a_trial_holds_a_limited_number_of_bytes() {
-        const PIECE: usize = 1 << 16;
-        let value = vec![0; PIECE];
-        let mut trial = Trial::new(&KvStore::new(), Timestamp(1));
-        let names: Vec<_> = (0..40).map(|number| format!("{number}")).collect();
-        let mut set = |name: &str, value: &[u8]| trial.write(Command::set(name.as_bytes(), value));
-        for _ in 0..100 {
-            assert_eq!(set("same", &value), Ok(Reply::Ok), "it replaces itself");
-        }
-        let written = names.iter().take_while(|name| set(name, &value).is_ok());
-        assert_eq!(written.count(), Trial::BYTES_MAX / PIECE - 2);
-        assert_eq!(trial.write(Command::delete(b"same")), Ok(Reply::Integer(1)));
-        assert_eq!(trial.write(Command::set(b"other", &value)), Ok(Reply::Ok));
-        let append = |bytes| Command::Append {
-            key: Raw(b"0"),
-            value: Raw(bytes),
-            bytes_max: u64::MAX,
-        };
-        assert_eq!(trial.write(append(&value)), Err(NotTried::TooMuch));
-        // Keys that are only read count as well.
-        let long = |number: u64| [&number.to_le_bytes()[..], &value[..6_000]].concat();
-        let looked = (0..100).take_while(|number| trial.look([&long(*number)[..]]).is_ok());
-        assert!((1..20).contains(&looked.count()));
-    }
-}
+mod tests;

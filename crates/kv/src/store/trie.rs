@@ -9,8 +9,6 @@
 pub(super) mod consumer;
 mod prefetch;
 
-#[cfg(feature = "server")]
-use std::cmp::Ordering;
 use std::fmt;
 use std::slice;
 
@@ -322,66 +320,6 @@ impl Trie {
     /// Returns all entries with their hashes and keys.
     pub(crate) fn iter(&self) -> Iter<'_> {
         self.iter_from(0)
-    }
-}
-
-/// Key that differs between two maps, with its old and its new entry.
-#[cfg(feature = "server")]
-pub(crate) type Difference<'a> = (&'a [u8], Option<&'a Entry>, Option<&'a Entry>);
-
-#[cfg(feature = "server")]
-impl Trie {
-    /// Returns the keys with other entries in `new`. What both share takes no time.
-    pub(crate) fn differences<'a>(&'a self, new: &'a Self) -> Vec<Difference<'a>> {
-        let mut found = Vec::new();
-        compare(&self.root, &new.root, &mut found);
-        found
-    }
-}
-
-/// Compares two branches for the same range of hashes.
-#[cfg(feature = "server")]
-fn compare<'a>(old: &'a Arc<Branch>, new: &'a Arc<Branch>, found: &mut Vec<Difference<'a>>) {
-    let mut from = 0;
-    while from < SLOTS && !Arc::ptr_eq(old, new) {
-        let (first, second) = (old.place(from), new.place(from));
-        // Both are halves of halves, so one covers the other.
-        let to = first.to.max(second.to);
-        let (last, second_last) = (old.place(to - 1), new.place(to - 1));
-        let old_nodes = &old.children[first.index..=last.index];
-        let new_nodes = &new.children[second.index..=second_last.index];
-        from = to;
-        match (old_nodes, new_nodes) {
-            ([Node::Branch(old)], [Node::Branch(new)]) => compare(old, new, found),
-            ([Node::Leaf(old)], [Node::Leaf(new)]) if Arc::ptr_eq(old, new) => {}
-            _ => merge(Iter::over(old_nodes), Iter::over(new_nodes), found),
-        }
-    }
-}
-
-/// Compares all entries, in their order.
-#[cfg(feature = "server")]
-fn merge<'a>(old: Iter<'a>, new: Iter<'a>, found: &mut Vec<Difference<'a>>) {
-    let (mut old, mut new) = (old.peekable(), new.peekable());
-    loop {
-        let order = match (old.peek(), new.peek()) {
-            (None, None) => return,
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (Some((hash, key, _)), Some((other, name, _))) => (hash, key).cmp(&(other, name)),
-        };
-        let old = old
-            .next_if(|_| order.is_le())
-            .map(|(_, key, old)| (key, old));
-        let new = new
-            .next_if(|_| order.is_ge())
-            .map(|(_, key, new)| (key, new));
-        let digest = |one: Option<(&[u8], &Entry)>| one.map(|(_, entry)| entry.digest());
-        if digest(old) != digest(new)
-            && let Some((key, _)) = old.or(new)
-        {
-            found.push((key, old.map(|(_, old)| old), new.map(|(_, new)| new)));
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_core::Timestamp;
 
 use super::KvStore;
 use super::entry::{Entry, NEVER};
-use super::glob;
+use super::glob::Matcher;
 use super::table::slot;
 use super::trie::Trie;
 
@@ -54,7 +54,7 @@ impl KvStore {
 
     /// Returns the length of a value in bytes, or 0 if there is none.
     pub fn strlen(&self, key: &[u8]) -> u64 {
-        self.live(key).map_or(0, |entry| entry.value().len() as u64)
+        self.live(key).map_or(0, |entry| entry.len() as u64)
     }
 
     /// Returns the time to live of a key at the log time of the last command.
@@ -82,18 +82,20 @@ impl KvStore {
 
     /// Returns a store that holds only these entries at log time `time`.
     #[cfg(feature = "server")]
-    pub(crate) fn holding<'k>(
-        time: Timestamp,
-        entries: impl IntoIterator<Item = (&'k Bytes, Option<(Bytes, Option<Timestamp>)>)>,
-    ) -> Self {
+    pub(crate) fn holding(time: Timestamp, entries: Vec<Entry>) -> Self {
         let mut store = Self::new();
-        store.time = time;
-        for (key, entry) in entries {
-            if let Some((value, expiry)) = entry {
-                store.table.insert(key, &value, expiry.unwrap_or(NEVER));
-            }
+        (store.time, store.is_copy) = (time, true);
+        store.table.end_flat_digests();
+        for entry in entries {
+            store.table.put(super::table::HashedEntry::of(entry));
         }
         store
+    }
+
+    /// Returns `true` if keys have expired by `time` and are not removed yet.
+    #[cfg(feature = "server")]
+    pub(crate) fn has_overdue(&self, time: Timestamp) -> bool {
+        self.hides_overdue || self.table.first_expiry().is_some_and(|(at, _)| *at <= time)
     }
 
     /// Returns a random key, chosen by `seed`. The choice is as random as the hashes of the keys.
@@ -107,6 +109,9 @@ impl KvStore {
 
     /// Returns the number of keys.
     pub fn dbsize(&self) -> u64 {
+        if self.hides_overdue {
+            return self.view().live().count() as u64;
+        }
         (self.table.len() - self.table.overdue(self.time)) as u64
     }
 
@@ -123,6 +128,19 @@ impl KvStore {
     /// keeps no state for a scan, and a cursor is valid on every member and after a restart. A scan from 0 to 0 returns
     /// every key exactly once that exists throughout. Keys that are added or removed meanwhile may be missing.
     pub fn scan(&self, cursor: u64, pattern: Option<&[u8]>, count: usize) -> ScanPage {
+        let mut matcher = Matcher::new(u64::MAX);
+        self.scan_with(cursor, count, |key| {
+            pattern.is_none_or(|it| matcher.matches(it, key))
+        })
+    }
+
+    /// Does the same for the keys that are `wanted`.
+    pub(crate) fn scan_with(
+        &self,
+        cursor: u64,
+        count: usize,
+        mut wanted: impl FnMut(&[u8]) -> bool,
+    ) -> ScanPage {
         let count = count.clamp(1, Self::SCAN_MAX);
         let mut keys = Vec::new();
         let (mut last, mut bytes) = (None, 0);
@@ -133,7 +151,7 @@ impl KvStore {
                 return ScanPage { cursor, keys };
             }
             last = Some(cursor);
-            if entry.expiry() > self.time && pattern.is_none_or(|it| glob::matches(it, name)) {
+            if entry.expiry() > self.time && wanted(name) {
                 bytes += name.len();
                 keys.push(Bytes::copy_from_slice(name));
             }
@@ -166,10 +184,20 @@ impl View {
     /// # Errors
     /// [`KeysError`] if they have more than `bytes_max` bytes.
     pub fn keys(&self, pattern: &[u8], bytes_max: usize) -> Result<Vec<Bytes>, KeysError> {
+        let mut matcher = Matcher::new(u64::MAX);
+        self.keys_with(bytes_max, |key| matcher.matches(pattern, key))
+    }
+
+    /// Does the same for the keys that are `wanted`.
+    pub(crate) fn keys_with(
+        &self,
+        bytes_max: usize,
+        mut wanted: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Vec<Bytes>, KeysError> {
         let mut keys = Vec::new();
         let mut bytes = 0;
         for (_, name, entry) in self.entries.iter() {
-            if entry.expiry() > self.time && glob::matches(pattern, name) {
+            if entry.expiry() > self.time && wanted(name) {
                 // The constant is the overhead of a key.
                 bytes += name.len() + 64;
                 if bytes > bytes_max {
@@ -194,6 +222,24 @@ impl View {
         self.live().map(Entry::key).zip(values)
     }
 
+    /// Returns all keys, each with `true` if it has expired and was not removed yet.
+    #[cfg(feature = "server")]
+    pub(crate) fn into_keys(self) -> impl Iterator<Item = (Bytes, bool)> {
+        let mut entries = super::trie::consumer::Consumer::new(self.entries);
+        std::iter::from_fn(move || {
+            let (key, entry) = entries.peek()?;
+            let next = (Bytes::copy_from_slice(key), entry.expiry() <= self.time);
+            entries.advance();
+            Some(next)
+        })
+    }
+
+    /// Returns the number of keys, with those that have expired and were not removed yet.
+    #[cfg(feature = "server")]
+    pub(crate) const fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     fn live(&self) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.iter().map(|(.., entry)| entry);
         entries.filter(|entry| entry.expiry() > self.time)
@@ -210,6 +256,8 @@ pub struct KeysError {
 
 /// Returns the hash of a value as `DIGEST` shows it.
 #[cfg(feature = "server")]
-pub(crate) fn value_digest(value: &[u8]) -> String {
-    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+pub(crate) fn value_digest(entry: &Entry) -> String {
+    let mut hasher = xxhash_rust::xxh3::Xxh3::new();
+    entry.chunks().for_each(|chunk| hasher.update(chunk));
+    format!("{:016x}", hasher.digest())
 }

@@ -6,7 +6,7 @@ use quorate_core::{
     ApplyContext, Effect, Effects, Epoch, Instant, Life, NodeId, PersistedState, Position, Replica,
     ReplicaConfig, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource, StateMachine, Timestamp,
 };
-use quorate_kv::store::Transaction;
+use quorate_kv::store::{Raw, Transaction, Update};
 use quorate_kv::{Command, KvStore};
 use quorate_raft::{Raft, RaftConfig};
 
@@ -84,4 +84,38 @@ fn a_snapshot_tells_that_every_member_has_to_know_version_2() {
     let restored = restored.expect("it is whole");
     assert_eq!(restored.get(b"key").as_deref(), Some(&b"value"[..]));
     assert!(restored.reject_above(&transaction, 1).is_none());
+}
+
+/// From version 3 on, a state holds watches, and the digest of a large value is that of its pages.
+#[test]
+fn a_snapshot_of_version_3_holds_the_watches() {
+    let mut store = KvStore::new();
+    let at = |position| ApplyContext {
+        position: Position(position),
+        time: Timestamp(7),
+    };
+    store.apply(at(1), &Command::set(b"key", b"value").encode());
+    let watch = Update::watch(vec![Raw(b"key"), Raw(b"absent")]).encode();
+    assert!(store.reject_above(&watch, 2).is_some());
+    assert!(store.reject_above(&watch, 3).is_none());
+    store.apply(at(2), &watch);
+    store.apply(at(3), &Command::set(b"new", b"").encode());
+    let mut snapshot = store.snapshot();
+    let chunks = std::iter::from_fn(|| snapshot.next_chunk(1 << 20));
+    let written = chunks.collect::<Vec<_>>().concat();
+    store.apply(at(4), &Command::set(b"large", &vec![7; 40_000]).encode());
+    let lines = format!(
+        "{}\ndigest {:016x}\n",
+        hexadecimal(&written),
+        store.digest()
+    );
+    expect_file!["v3/store.txt"].assert_eq(&lines);
+
+    let restored = KvStore::restore(&mut [Bytes::from(written)].into_iter());
+    assert!(
+        restored
+            .expect("it is whole")
+            .reject_above(&watch, 1)
+            .is_none()
+    );
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::NodeId;
 
+use crate::server::admin::member::{FaultKind, FaultOrder, LinkFaultOrder};
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::integer;
-use crate::server::shard::{FaultKind, FaultOrder, LinkFaultOrder};
 
 /// The longest delay, in milliseconds.
 const DELAY_MILLIS_MAX: i64 = 60_000;

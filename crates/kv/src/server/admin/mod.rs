@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod fault;
 pub(crate) mod info;
+pub(crate) mod member;
 pub(crate) mod members;
 pub(crate) mod order;
 pub(crate) mod overview;
@@ -15,9 +16,19 @@ use quorate_core::Durability;
 use self::users::Right;
 use crate::server::commands::answer::{Answer, Protocol};
 use crate::server::commands::arguments::{is_one_of, syntax_error};
-use crate::server::commands::table::{VERBS, find, summary};
+use crate::server::commands::table::{Access, COMMANDS, find};
 use crate::server::config::{Limits, ServerConfig};
 use crate::server::connection::clients::Clients;
+use crate::store::Matcher;
+
+/// Largest number of words in `COMMAND` and `CONFIG`.
+const NAMES_MAX: usize = 256;
+
+fn too_many_names() -> Answer {
+    Answer::err(format_args!(
+        "this command takes at most {NAMES_MAX} arguments"
+    ))
+}
 
 /// Name and protocol version of a connection.
 #[derive(Debug)]
@@ -125,19 +136,25 @@ pub(crate) fn command(words: &[Bytes]) -> Answer {
     let infos =
         |names: &mut dyn Iterator<Item = &[u8]>| Answer::Array(names.map(command_info).collect());
     let Some(verb) = words.first() else {
-        return infos(&mut VERBS.iter().map(|verb| verb.0.as_bytes()));
+        return infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes()));
     };
     match &verb.to_ascii_lowercase()[..] {
-        b"count" => Answer::count(VERBS.len() as u64),
-        b"list" => Answer::Array(VERBS.iter().map(|verb| Answer::text(verb.0)).collect()),
-        b"docs" if words.len() == 1 => Answer::Map(
-            VERBS
+        _ if words.len() > NAMES_MAX => too_many_names(),
+        b"count" => Answer::count(COMMANDS.len() as u64),
+        b"list" => Answer::Array(
+            COMMANDS
                 .iter()
-                .filter_map(|verb| docs(verb.0.as_bytes()))
+                .map(|spec| Answer::text(spec.name))
+                .collect(),
+        ),
+        b"docs" if words.len() == 1 => Answer::Map(
+            COMMANDS
+                .iter()
+                .filter_map(|spec| docs(spec.name.as_bytes()))
                 .collect(),
         ),
         b"docs" => Answer::Map(words[1..].iter().filter_map(|name| docs(name)).collect()),
-        b"info" if words.len() == 1 => infos(&mut VERBS.iter().map(|verb| verb.0.as_bytes())),
+        b"info" if words.len() == 1 => infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes())),
         b"info" => infos(&mut words[1..].iter().map(|name| &name[..])),
         _ => Answer::err("unknown subcommand of 'command'"),
     }
@@ -145,9 +162,11 @@ pub(crate) fn command(words: &[Bytes]) -> Answer {
 
 /// Returns the name and the description of a command.
 fn docs(name: &[u8]) -> Option<(Answer, Answer)> {
-    let (name, ..) = find(name)?;
-    let (group, summary) = summary(name)?;
-    let fields = [("summary", summary), ("group", group)];
+    let spec = find(name)?;
+    let (name, fields) = (
+        spec.name,
+        [("summary", spec.summary), ("group", spec.group)],
+    );
     let fields = fields.map(|(name, text)| (Answer::text(name), Answer::text(text)));
     Some((Answer::text(name), Answer::Map(fields.into())))
 }
@@ -155,14 +174,20 @@ fn docs(name: &[u8]) -> Option<(Answer, Answer)> {
 /// Returns the name, arity, flags and key positions of a command. As in Redis, the arity includes the name and is
 /// negative for "at least".
 fn command_info(name: &[u8]) -> Answer {
-    let Some((name, verb, least, most)) = find(name) else {
+    let Some(spec) = find(name) else {
         return Answer::Nil;
     };
+    let (name, least, most) = (spec.name, *spec.arguments.start(), *spec.arguments.end());
     let least = i64::try_from(least).unwrap_or(i64::MAX) + 1;
     let exact = usize::try_from(least).is_ok_and(|least| least == most.saturating_add(1));
     let arity = if exact { least } else { -least };
     let none = || Answer::Array(Vec::new());
-    let (flag, [from, to, step]) = verb.keys();
+    let [from, to, step] = spec.keys.positions();
+    let flag = match spec.access {
+        Access::Read => Some("readonly"),
+        Access::Write => Some("write"),
+        Access::Data | Access::Server => None,
+    };
     Answer::Array(vec![
         Answer::text(name),
         Answer::Integer(arity),
@@ -200,6 +225,9 @@ pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
     if !words[0].eq_ignore_ascii_case(b"get") || words.len() < 2 {
         return Answer::err("only CONFIG GET is understood: the config is given at the start");
     }
+    if words.len() > NAMES_MAX {
+        return too_many_names();
+    }
     let Limits {
         value_bytes_max,
         connections_max,
@@ -222,9 +250,15 @@ pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
         ("save", String::new()),
         ("timeout", "0".into()),
     ];
-    let wanted = |name: &str| {
-        let mut patterns = words[1..].iter().map(|word| word.to_ascii_lowercase());
-        patterns.any(|pattern| crate::store::matches(&pattern, name.as_bytes()))
+    let patterns: Vec<_> = words[1..]
+        .iter()
+        .map(|word| word.to_ascii_lowercase())
+        .collect();
+    let mut matcher = Matcher::new(1 << 20);
+    let mut wanted = |name: &str| {
+        patterns
+            .iter()
+            .any(|it| matcher.matches(it, name.as_bytes()))
     };
     let shown = parameters.into_iter().filter(|(name, _)| wanted(name));
     Answer::Map(

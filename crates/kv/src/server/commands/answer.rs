@@ -1,10 +1,23 @@
 //! Answers to clients, and their encoding in RESP2 and RESP3.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::{RequestError, SessionError};
+use quorate_core::{Epoch, NodeId, RequestError, SessionError};
 use redis_protocol::{resp2, resp3};
 
 use crate::store::{CommandError, Reply};
+
+/// Error of a read that no leader has answered in time.
+pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
+    leader: None,
+    epoch: Epoch {
+        round: 0,
+        node: NodeId(0),
+    },
+};
+
+/// Answer to requests that were not started in time.
+pub(crate) const LATE: &str =
+    "TRYAGAIN OVERLOADED not carried out: the requests before it took the time that it had";
 
 /// Protocol version of a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +48,11 @@ pub(crate) enum Answer {
     /// Missing array, which RESP2 distinguishes from [`Self::Nil`].
     NilArray,
     Integer(i64),
+    /// Values that only a script returns. RESP2 has a string and an integer for them.
+    #[cfg_attr(not(feature = "scripts"), allow(dead_code, reason = "for scripts"))]
+    Double(f64),
+    #[cfg_attr(not(feature = "scripts"), allow(dead_code, reason = "for scripts"))]
+    Boolean(bool),
     Array(Vec<Answer>),
     /// Message that answers no request, with the content of an array.
     Push(Vec<Answer>),
@@ -74,7 +92,12 @@ impl Answer {
                     .iter()
                     .map(|(key, value)| key.weight() + value.weight())
                     .sum(),
-                Self::Simple(_) | Self::Nil | Self::NilArray | Self::Integer(_) => 0,
+                Self::Simple(_)
+                | Self::Nil
+                | Self::NilArray
+                | Self::Integer(_)
+                | Self::Double(_)
+                | Self::Boolean(_) => 0,
             }
     }
 
@@ -103,6 +126,8 @@ impl Answer {
             Self::Bulk(bytes) => Frame::BulkString(bytes),
             Self::Nil | Self::NilArray => Frame::Null,
             Self::Integer(number) => Frame::Integer(number),
+            Self::Double(number) => Frame::BulkString(number.to_string().to_lowercase().into()),
+            Self::Boolean(holds) => Frame::Integer(holds.into()),
             Self::Array(answers) | Self::Push(answers) => {
                 Frame::Array(answers.into_iter().map(Self::into_resp2).collect())
             }
@@ -129,6 +154,8 @@ impl Answer {
             Self::Bulk(data) => Frame::BlobString { data, attributes },
             Self::Nil | Self::NilArray => Frame::Null,
             Self::Integer(data) => Frame::Number { data, attributes },
+            Self::Double(data) => Frame::Double { data, attributes },
+            Self::Boolean(data) => Frame::Boolean { data, attributes },
             Self::Array(answers) => Frame::Array {
                 data: answers.into_iter().map(Self::into_resp3).collect(),
                 attributes,
@@ -237,8 +264,6 @@ pub(crate) fn refused(cause: RequestError) -> Answer {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
-
-    use quorate_core::{Epoch, NodeId};
 
     use super::*;
 

@@ -1,10 +1,57 @@
-//! Words of a request: limits of their length, and errors that several commands share.
+//! Arguments of a command: limits of their length, and errors that several commands share.
+
+use std::ops::Deref;
 
 use bytes::Bytes;
 
 use super::answer::Answer;
+use super::table::CommandSpec;
 use crate::server::config::Limits;
 use crate::store::{Raw, parse_integer};
+
+/// The words after the name of a command, as its parser gets them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arguments<'a> {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) words: &'a [Bytes],
+    pub(crate) sizes: &'a Sizes,
+}
+
+impl<'a> Arguments<'a> {
+    /// Returns the word at `index` as a key to write.
+    pub(crate) fn key(&self, index: usize) -> Result<Raw<'a>, Answer> {
+        self.sizes.key(&self.words[index])
+    }
+
+    /// Returns the word at `index` as a value to write.
+    pub(crate) fn value(&self, index: usize) -> Result<Raw<'a>, Answer> {
+        self.sizes.value(&self.words[index])
+    }
+
+    /// Returns all words as pairs of key and value.
+    pub(crate) fn pairs(&self) -> Result<Vec<(Raw<'a>, Raw<'a>)>, Answer> {
+        if !self.len().is_multiple_of(2) {
+            return Err(wrong_number(self.spec.name));
+        }
+        let pair = |index| Ok((self.key(index)?, self.value(index + 1)?));
+        (0..self.len()).step_by(2).map(pair).collect()
+    }
+}
+
+impl Deref for Arguments<'_> {
+    type Target = [Bytes];
+
+    fn deref(&self) -> &[Bytes] {
+        self.words
+    }
+}
+
+/// Replaces words by copies, so that they no longer hold on to the buffer that they came in.
+pub(crate) fn detach<'a>(words: impl IntoIterator<Item = &'a mut Bytes>) {
+    for word in words {
+        *word = Bytes::copy_from_slice(word);
+    }
+}
 
 /// Limits of the keys and values in a request.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 const PLACES: i32 = 17;
 const ONE: i128 = 10_i128.pow(PLACES as u32);
 
-const NO_FLOAT: &str = "value is not a valid float";
+pub(crate) const NO_FLOAT: &str = "value is not a valid float";
 
 /// Adds two numbers and writes the sum without needless zeros.
 ///

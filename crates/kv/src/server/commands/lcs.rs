@@ -5,8 +5,7 @@ use bytes::Bytes;
 use super::answer::Answer;
 use super::arguments::{integer, syntax_error};
 
-/// Largest product of the lengths of the two values. It limits a read to a few milliseconds, because others wait for
-/// it.
+/// Largest product of the lengths of the two values. It limits the memory of a read to 8 MiB.
 const PRODUCT_MAX: usize = 1 << 21;
 
 /// Options of the command.

@@ -1,15 +1,15 @@
-//! Reads of parts of values: ranges, bits, digests.
+//! Reads of parts of values: ranges and bits.
 
 use bytes::Bytes;
 
+use super::Parsed;
 use super::answer::Answer;
-use super::arguments::{integer, is_one_of, syntax_error};
-use super::change::bit_offset;
-use super::lcs::Lcs;
-use super::table::Verb;
-use crate::store::{KvStore, parse_integer, value_digest};
+use super::arguments::{Arguments, integer, is_one_of, syntax_error};
+use super::change::{bit_offset, byte};
+use super::read::{Query, Work};
+use crate::store::{Entry, PAGE_BYTES};
 
-/// Read that depends on the value of one key, or of two.
+/// Read of a part of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// `GETRANGE`
@@ -18,66 +18,57 @@ pub(crate) enum Part {
     Bit(usize),
     /// `BITCOUNT`
     Bits { start: i64, end: i64, by_bit: bool },
-    /// `DIGEST`
-    Digest,
-    /// `OBJECT ENCODING`
-    Encoding,
-    /// `LCS`
-    Common(Lcs),
+}
+
+pub(super) fn getrange(a: &Arguments<'_>) -> Parsed {
+    let (start, end) = (integer(&a[1])?, integer(&a[2])?);
+    Ok(a.read(Query::Part(Part::Range { start, end })))
+}
+
+pub(super) fn getbit(a: &Arguments<'_>) -> Parsed {
+    Ok(a.read(Query::Part(Part::Bit(bit_offset(&a[1])?))))
+}
+
+pub(super) fn bitcount(a: &Arguments<'_>) -> Parsed {
+    let by_bit = match a.get(3) {
+        None => false,
+        Some(unit) if is_one_of(unit, &["byte", "bit"]) => unit.len() == 3,
+        Some(_) => return Err(syntax_error()),
+    };
+    let (start, end) = match &a[1..] {
+        [] => (0, -1),
+        [_] => return Err(syntax_error()),
+        [start, end, ..] => (integer(start)?, integer(end)?),
+    };
+    Ok(a.read(Query::Part(Part::Bits { start, end, by_bit })))
 }
 
 impl Part {
-    /// Parses a command of this kind. Returns it with its keys.
-    pub(crate) fn parse(verb: Verb, a: &[Bytes]) -> Result<(Self, Vec<Bytes>), Answer> {
-        let key = || vec![a[0].clone()];
-        Ok(match verb {
-            Verb::Getrange => {
-                let (start, end) = (integer(&a[1])?, integer(&a[2])?);
-                (Self::Range { start, end }, key())
-            }
-            Verb::Getbit => (Self::Bit(bit_offset(&a[1])?), key()),
-            Verb::Bitcount => {
-                let by_bit = match a.get(3) {
-                    None => false,
-                    Some(unit) if is_one_of(unit, &["byte", "bit"]) => unit.len() == 3,
-                    Some(_) => return Err(syntax_error()),
-                };
-                let (start, end) = match &a[1..] {
-                    [] => (0, -1),
-                    [_] => return Err(syntax_error()),
-                    [start, end, ..] => (integer(start)?, integer(end)?),
-                };
-                (Self::Bits { start, end, by_bit }, key())
-            }
-            Verb::Digest => (Self::Digest, key()),
-            Verb::Object if a[0].eq_ignore_ascii_case(b"encoding") && a.len() == 2 => {
-                (Self::Encoding, vec![a[1].clone()])
-            }
-            Verb::Lcs => (Self::Common(Lcs::parse(&a[2..])?), a[..2].to_vec()),
-            _ => return Err(Answer::err("only OBJECT ENCODING is offered")),
-        })
-    }
-
-    /// Returns the answer.
-    pub(crate) fn of(self, store: &KvStore, keys: &[Bytes]) -> Answer {
-        let found = store.get(&keys[0]);
-        let value = found.clone().unwrap_or_default();
-        match self {
-            Self::Range { start, end } => Answer::Bulk(
-                range(value.len(), start, end).map_or_else(Bytes::new, |it| value.slice(it)),
-            ),
+    /// Returns the answer, or `None` if it takes more than the `work` that is left.
+    pub(super) fn of(self, entry: Option<&Entry>, work: &mut Work) -> Option<Answer> {
+        let length = entry.map_or(0, Entry::len);
+        Some(match self {
+            Self::Range { start, end } => match entry.zip(range(length, start, end)) {
+                Some((entry, range)) => {
+                    work.copy(entry, range.len())?;
+                    Answer::Bulk(entry.slice(range))
+                }
+                None => Answer::Bulk(Bytes::new()),
+            },
             Self::Bit(offset) => {
-                let byte = value.get(offset / 8).copied().unwrap_or(0);
-                Answer::Integer(i64::from(byte >> (7 - offset % 8) & 1))
+                Answer::Integer(i64::from(byte(entry, offset / 8) >> (7 - offset % 8) & 1))
             }
-            Self::Bits { start, end, by_bit } => Answer::count(bits(&value, start, end, by_bit)),
-            Self::Digest => found.map_or(Answer::Nil, |value| Answer::text(value_digest(&value))),
-            Self::Encoding => found.map_or(Answer::Nil, |value| Answer::text(encoding(&value))),
-            Self::Common(options) => {
-                let other = store.get(&keys[1]).unwrap_or_default();
-                options.of(&value, &other)
+            Self::Bits { start, end, by_bit } => {
+                let unit = if by_bit { 1 } else { 8 };
+                match entry.zip(range(length * 8 / unit, start, end)) {
+                    Some((entry, range)) => {
+                        work.spend(range.len() * unit / 8)?;
+                        Answer::count(ones(entry, range.start * unit, range.end * unit))
+                    }
+                    None => Answer::Integer(0),
+                }
             }
-        }
+        })
     }
 }
 
@@ -100,33 +91,21 @@ fn range(length: usize, start: i64, end: i64) -> Option<std::ops::Range<usize>> 
     (start < end).then_some(start..end)
 }
 
-fn bits(value: &[u8], start: i64, end: i64, by_bit: bool) -> u64 {
-    let unit = if by_bit { 8 } else { 1 };
-    let Some(places) = range(value.len() * unit, start, end) else {
-        return 0;
-    };
-    let ones = |bytes: &[u8]| {
-        bytes
+/// Counts the bits that are set, from bit `start` up to but not including bit `end`.
+fn ones(entry: &Entry, start: usize, end: usize) -> u64 {
+    let (first, last) = (start / 8, (end - 1) / 8);
+    let in_piece = |at: usize| {
+        let piece = entry.slice(at..(at + PAGE_BYTES).min(last + 1));
+        let (words, rest) = piece.as_chunks::<8>();
+        let words = words
             .iter()
-            .map(|byte| u64::from(byte.count_ones()))
-            .sum::<u64>()
+            .map(|word| u64::from_ne_bytes(*word).count_ones());
+        u64::from(words.sum::<u32>() + rest.iter().map(|byte| byte.count_ones()).sum::<u32>())
     };
-    if !by_bit {
-        return ones(&value[places]);
-    }
-    let (first, last) = (places.start / 8, (places.end - 1) / 8);
-    let before = value[first] & !(0xff_u8 >> (places.start % 8));
-    let behind = value[last] & (0x7f_u8 >> ((places.end - 1) % 8));
-    ones(&value[first..=last]) - u64::from(before.count_ones()) - u64::from(behind.count_ones())
-}
-
-/// Returns the encoding that Redis would choose for a value that is set as a whole.
-fn encoding(value: &[u8]) -> &'static str {
-    match value.len() {
-        _ if parse_integer(value).is_some() => "int",
-        0..=44 => "embstr",
-        _ => "raw",
-    }
+    let before = byte(Some(entry), first) & !(0xff_u8 >> (start % 8));
+    let behind = byte(Some(entry), last) & (0x7f_u8 >> ((end - 1) % 8));
+    let all: u64 = (first..=last).step_by(PAGE_BYTES).map(in_piece).sum();
+    all - u64::from(before.count_ones() + behind.count_ones())
 }
 
 #[cfg(test)]
@@ -145,6 +124,14 @@ mod tests {
 
     #[test]
     fn bits_are_counted_by_byte_and_by_bit() {
+        let bits = |value: &[u8], start, end, by_bit| {
+            let (entry, mut work) = (Entry::found(b"key", value, None), Work::ANY);
+            match (Part::Bits { start, end, by_bit }).of(Some(&entry), &mut work) {
+                Some(Answer::Integer(count)) => count,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!(bits(&vec![0x81; 50_001], 1, -2, true), 100_000);
         assert_eq!(bits(b"foobar", 0, -1, false), 26);
         assert_eq!(bits(b"foobar", 1, 1, false), 6);
         assert_eq!(bits(b"foobar", 5, 30, true), 17);

@@ -1,33 +1,42 @@
 //! Commands that read: parsing and answers.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use quorate_core::Timestamp;
+use smallvec::SmallVec;
 
 use super::answer::Answer;
-use super::arguments::{integer, syntax_error};
+use super::arguments::{Arguments, detach, integer, syntax_error};
+use super::lcs::Lcs;
+use super::level::Terms;
 use super::range::Part;
-use super::table::Verb;
-use crate::store::{KvStore, Lifetime, View};
+use super::{Parsed, Request};
+use crate::server::shared::random;
+use crate::store::{Entry, KvStore, Lifetime, Matcher, value_digest};
 
 /// Read of the state.
 #[derive(Clone, Debug)]
-pub(crate) enum Read {
-    Get(Bytes),
-    Mget(Vec<Bytes>),
-    Exists(Vec<Bytes>),
-    Strlen(Bytes),
-    Ttl {
-        key: Bytes,
-        in_millis: bool,
-    },
-    ExpireTime {
-        key: Bytes,
-        in_millis: bool,
-    },
-    Type(Bytes),
-    Part(Part, Vec<Bytes>),
+pub(crate) struct Read {
+    /// Empty if the answer depends on which keys exist.
+    keys: SmallVec<[Bytes; 1]>,
+    query: Query,
+}
+
+/// What a read wants to know.
+#[derive(Clone, Debug)]
+pub(crate) enum Query {
+    Get,
+    Mget,
+    Exists,
+    Strlen,
+    /// Time to live, in units of so many milliseconds.
+    Ttl(u64),
+    /// Expiry, in units of so many milliseconds.
+    ExpireTime(u64),
+    Type,
+    Digest,
+    Encoding,
+    Part(Part),
+    Lcs(Lcs),
     Dbsize,
     Scan {
         cursor: u64,
@@ -39,232 +48,267 @@ pub(crate) enum Read {
     Random(u64),
 }
 
-impl Read {
-    /// Parses a command of this kind.
-    pub(crate) fn parse(verb: Verb, a: &[Bytes]) -> Result<Self, Answer> {
-        Ok(match verb {
-            Verb::Get => Self::Get(a[0].clone()),
-            Verb::Mget => Self::Mget(a.to_vec()),
-            Verb::Exists | Verb::Touch => Self::Exists(a.to_vec()),
-            Verb::Strlen => Self::Strlen(a[0].clone()),
-            Verb::Ttl | Verb::Pttl => Self::Ttl {
-                key: a[0].clone(),
-                in_millis: verb == Verb::Pttl,
-            },
-            Verb::Expiretime | Verb::Pexpiretime => Self::ExpireTime {
-                key: a[0].clone(),
-                in_millis: verb == Verb::Pexpiretime,
-            },
-            Verb::Type => Self::Type(a[0].clone()),
-            Verb::Dbsize => Self::Dbsize,
-            Verb::Keys => Self::Keys(a[0].clone()),
-            Verb::Randomkey => Self::Random(random()),
-            Verb::Scan => return scan(a),
-            _ => {
-                let (part, keys) = Part::parse(verb, a)?;
-                Self::Part(part, keys)
-            }
-        })
+/// Work that reads may still do, in bytes that could be copied in the same time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Work(usize);
+
+impl Work {
+    /// What the event loop does in one piece: about a millisecond.
+    pub(crate) const QUICK: Self = Self(1 << 20);
+    /// No limit, for other threads.
+    pub(crate) const ANY: Self = Self(usize::MAX);
+    /// Work of finding a key.
+    const KEY: usize = 256;
+    /// Steps after which a pattern is refused: about a second.
+    const STEPS_MAX: usize = if cfg!(test) { 1 << 21 } else { 1 << 28 };
+
+    /// Takes `bytes`. Returns `None` and takes nothing if less is left.
+    pub(crate) fn spend(&mut self, bytes: usize) -> Option<()> {
+        self.0 = self.0.checked_sub(bytes)?;
+        Some(())
     }
 
+    /// Takes the work of returning `bytes` of a value, which is none if they can be shared.
+    pub(super) fn copy(&mut self, entry: &Entry, bytes: usize) -> Option<()> {
+        self.spend(if entry.is_split() { bytes } else { 0 })
+    }
+}
+
+impl Arguments<'_> {
+    /// Returns the request that reads the keys among these arguments.
+    pub(super) fn read(&self, query: Query) -> Request {
+        let keys = self.spec.keys.of(self).cloned().collect();
+        Request::Read(Read { keys, query }, Terms::default())
+    }
+}
+
+pub(super) fn object(a: &Arguments<'_>) -> Parsed {
+    if !a[0].eq_ignore_ascii_case(b"encoding") || a.len() != 2 {
+        return Err(Answer::err("only OBJECT ENCODING is offered"));
+    }
+    Ok(a.read(Query::Encoding))
+}
+
+#[allow(clippy::unnecessary_wraps, reason = "the result of a parser")]
+pub(super) fn keys(a: &Arguments<'_>) -> Parsed {
+    Ok(a.read(Query::Keys(a[0].clone())))
+}
+
+#[allow(clippy::unnecessary_wraps, reason = "the result of a parser")]
+pub(super) fn randomkey(a: &Arguments<'_>) -> Parsed {
+    Ok(a.read(Query::Random(random())))
+}
+
+/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
+pub(super) fn scan(a: &Arguments<'_>) -> Parsed {
+    let cursor = str::from_utf8(&a[0])
+        .ok()
+        .and_then(|text| text.parse().ok());
+    let cursor = cursor.ok_or_else(|| Answer::err("invalid cursor"))?;
+    let (mut pattern, mut count, mut strings) = (None, 10, true);
+    let (options, []) = a[1..].as_chunks::<2>() else {
+        return Err(syntax_error());
+    };
+    for [option, value] in options {
+        match &option.to_ascii_lowercase()[..] {
+            b"match" => pattern = Some(value.clone()),
+            b"count" => count = usize::try_from(integer(value)?).unwrap_or(0),
+            b"type" => strings = value.eq_ignore_ascii_case(b"string"),
+            _ => return Err(syntax_error()),
+        }
+    }
+    if count == 0 {
+        return Err(syntax_error());
+    }
+    if !strings {
+        // There are only strings, so this pattern matches no key.
+        pattern = Some(Bytes::from_static(b"[]"));
+    }
+    Ok(a.read(Query::Scan {
+        cursor,
+        pattern,
+        count,
+    }))
+}
+
+impl Read {
     /// Returns the keys that it names.
     pub(crate) fn keys(&self) -> &[Bytes] {
-        match self {
-            Self::Mget(keys) | Self::Exists(keys) | Self::Part(_, keys) => keys,
-            Self::Get(key)
-            | Self::Strlen(key)
-            | Self::Ttl { key, .. }
-            | Self::ExpireTime { key, .. }
-            | Self::Type(key) => std::slice::from_ref(key),
-            Self::Dbsize | Self::Scan { .. } | Self::Keys(_) | Self::Random(_) => &[],
-        }
+        &self.keys
     }
 
     /// Returns `true` if its answer depends only on the keys that it names.
     pub(crate) fn names_keys(&self) -> bool {
-        !self.keys().is_empty()
+        !self.keys.is_empty()
     }
 
-    /// Returns a copy that does not share the input buffer.
-    pub(crate) fn detached(mut self) -> Self {
-        let keys = match &mut self {
-            Self::Mget(keys) | Self::Exists(keys) | Self::Part(_, keys) => &mut keys[..],
-            Self::Get(key)
-            | Self::Strlen(key)
-            | Self::Ttl { key, .. }
-            | Self::ExpireTime { key, .. }
-            | Self::Type(key) => std::slice::from_mut(key),
-            Self::Dbsize | Self::Scan { .. } | Self::Keys(_) | Self::Random(_) => &mut [],
+    pub(crate) const fn is_dbsize(&self) -> bool {
+        matches!(self.query, Query::Dbsize)
+    }
+
+    /// Returns the size of its keys and its pattern, with their overhead, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let pattern = match &self.query {
+            Query::Keys(pattern)
+            | Query::Scan {
+                pattern: Some(pattern),
+                ..
+            } => Some(pattern),
+            _ => None,
         };
-        for key in keys {
-            *key = Bytes::copy_from_slice(key);
-        }
-        self
+        self.keys
+            .iter()
+            .chain(pattern)
+            .map(|word| word.len() + 128)
+            .sum()
     }
-}
 
-/// Returns a random number: each hasher of the standard library has new keys.
-fn random() -> u64 {
-    use std::hash::{BuildHasher, RandomState};
-    RandomState::new().hash_one(0)
-}
+    pub(crate) fn detach(&mut self) {
+        let pattern = match &mut self.query {
+            Query::Keys(pattern)
+            | Query::Scan {
+                pattern: Some(pattern),
+                ..
+            } => Some(pattern),
+            _ => None,
+        };
+        detach(self.keys.iter_mut().chain(pattern));
+    }
 
-/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
-fn scan(a: &[Bytes]) -> Result<Read, Answer> {
-    let cursor = std::str::from_utf8(&a[0])
-        .ok()
-        .and_then(|text| text.parse().ok());
-    let cursor = cursor.ok_or_else(|| Answer::err("invalid cursor"))?;
-    let (mut pattern, mut count) = (None, 10);
-    let mut options = a[1..].chunks_exact(2);
-    for option in &mut options {
-        if option[0].eq_ignore_ascii_case(b"match") {
-            pattern = Some(option[1].clone());
-        } else if option[0].eq_ignore_ascii_case(b"count") {
-            let wanted = integer(&option[1])?;
-            count = usize::try_from(wanted).unwrap_or(0);
-            if count == 0 {
-                return Err(syntax_error());
+    /// Answers from `store` at log time `now`, with at most `bytes_max` of values or keys.
+    ///
+    /// Returns `None` if that takes more than the `work` that is left.
+    pub(crate) fn answer(
+        &self,
+        store: &KvStore,
+        now: Timestamp,
+        bytes_max: usize,
+        work: &mut Work,
+    ) -> Option<Answer> {
+        let keys = &self.keys;
+        work.spend(keys.iter().map(|key| Work::KEY + key.len()).sum())?;
+        let first = || store.live(&keys[0]);
+        let value = |entry: Option<&Entry>, work: &mut Work| match entry {
+            Some(entry) => {
+                (work.copy(entry, entry.len())).map(|()| Answer::Bulk(entry.shared_value()))
             }
-        } else if option[0].eq_ignore_ascii_case(b"type") {
-            if !option[1].eq_ignore_ascii_case(b"string") {
-                // There are only strings, so this pattern matches no key.
-                pattern = Some(Bytes::from_static(b"[]"));
+            None => Some(Answer::Nil),
+        };
+        Some(match &self.query {
+            Query::Get => value(first(), work)?,
+            Query::Mget => {
+                // A key may be named many times, so the size is checked before anything is copied.
+                let entries: Vec<_> = keys.iter().map(|key| store.live(key)).collect();
+                let bytes = entries.iter().map(|it| 16 + it.map_or(0, Entry::len));
+                if bytes.sum::<usize>() + 16 > bytes_max {
+                    return Some(too_large(bytes_max));
+                }
+                let values = entries.into_iter().map(|entry| value(entry, work));
+                Answer::Array(values.collect::<Option<_>>()?)
             }
-        } else {
-            return Err(syntax_error());
-        }
+            Query::Exists => {
+                Answer::count(keys.iter().filter(|key| store.exists(key)).count() as u64)
+            }
+            Query::Strlen => Answer::count(store.strlen(&keys[0])),
+            Query::Ttl(unit) => in_units(store.lifetime_at(&keys[0], now), *unit),
+            Query::ExpireTime(unit) => {
+                let lifetime = match store.expiry(&keys[0]) {
+                    Some(end) => Lifetime::Millis(end.as_millis()),
+                    None => store.lifetime(&keys[0]),
+                };
+                in_units(lifetime, *unit)
+            }
+            Query::Type => Answer::Simple(first().map_or("none", |_| "string")),
+            Query::Digest => {
+                work.spend(first().map_or(0, Entry::len))?;
+                first().map_or(Answer::Nil, |entry| Answer::text(value_digest(entry)))
+            }
+            Query::Encoding => first().map_or(Answer::Nil, |entry| Answer::text(encoding(entry))),
+            Query::Part(part) => part.of(first(), work)?,
+            Query::Lcs(options) => {
+                let [one, other] = [0, 1].map(|at| store.strlen(&keys[at]) as usize + 1);
+                work.spend(one.saturating_mul(other).min(1 << 30) * 4)?;
+                let [one, other] = [0, 1].map(|at| store.get(&keys[at]).unwrap_or_default());
+                options.of(&one, &other)
+            }
+            Query::Dbsize | Query::Random(_) | Query::Scan { .. } | Query::Keys(_) => {
+                self.list(store, bytes_max, work)?
+            }
+        })
     }
-    if !options.remainder().is_empty() {
-        return Err(syntax_error());
-    }
-    Ok(Read::Scan {
-        cursor,
-        pattern,
-        count,
-    })
-}
 
-/// Result of a read on the state.
-#[derive(Debug)]
-pub(crate) enum Found {
-    Answer(Answer),
-    /// Keys that match the pattern. They are searched in this view on another thread, because all keys must be compared.
-    Keys(View, Bytes),
-}
-
-/// Answers the first of these reads, all from the same state at log time `now`. Stops when the answers exceed
-/// `weight_max`, but always answers at least one. A single answer may have up to `answer_bytes_max`.
-pub(crate) fn ask_all(
-    (store, now): (&KvStore, Timestamp),
-    reads: &[Read],
-    weight_max: usize,
-    answer_bytes_max: usize,
-) -> VecDeque<Found> {
-    let mut found = VecDeque::with_capacity(reads.len());
-    let mut weight = 0;
-    for read in reads {
-        if weight >= weight_max {
-            break;
+    /// Answers a read that names no keys.
+    fn list(&self, store: &KvStore, bytes_max: usize, work: &mut Work) -> Option<Answer> {
+        let steps = work.0.min(Work::STEPS_MAX);
+        let (mut matcher, mut fits) = (Matcher::new(steps as u64 + 1), true);
+        let mut wanted = |pattern: Option<&Bytes>, key: &[u8], work: &mut Work| {
+            fits = fits && work.spend(Work::KEY + 8 * key.len()).is_some();
+            fits && pattern.is_none_or(|pattern| matcher.matches(pattern, key))
+        };
+        let array = |keys: Vec<Bytes>| Answer::Array(keys.into_iter().map(Answer::Bulk).collect());
+        // Keys that have expired and are not removed yet have to be counted or skipped.
+        let overdue = usize::from(store.has_overdue(store.time())) * Work::QUICK.0;
+        let answer = match &self.query {
+            Query::Scan {
+                cursor,
+                pattern,
+                count,
+            } => {
+                let page =
+                    store.scan_with(*cursor, *count, |key| wanted(pattern.as_ref(), key, work));
+                Answer::Array(vec![
+                    Answer::text(page.cursor.to_string()),
+                    array(page.keys),
+                ])
+            }
+            Query::Keys(pattern) => {
+                let view = store.view();
+                work.spend(view.len() * Work::KEY)?;
+                let keys = view.keys_with(bytes_max, |key| wanted(Some(pattern), key, work));
+                keys.map_or_else(Answer::err, array)
+            }
+            Query::Random(seed) => {
+                work.spend(overdue * 2)?;
+                store.random_key(*seed).map_or(Answer::Nil, Answer::Bulk)
+            }
+            _ => {
+                work.spend(overdue)?;
+                Answer::count(store.dbsize())
+            }
+        };
+        work.0 = work
+            .0
+            .saturating_sub(steps.saturating_sub(matcher.steps() as usize));
+        if matcher.has_given_up() {
+            let error = "the pattern takes too long to match: use a shorter one";
+            return (steps == Work::STEPS_MAX).then(|| Answer::err(error));
         }
-        let one = ask((store, now), read, answer_bytes_max);
-        if let Found::Answer(answer) = &one {
-            weight += answer.weight();
-        }
-        found.push_back(one);
-    }
-    found
-}
-
-/// Answers a read from the state at log time `now`.
-pub(crate) fn ask(
-    (store, now): (&KvStore, Timestamp),
-    read: &Read,
-    answer_bytes_max: usize,
-) -> Found {
-    Found::Answer(match read {
-        Read::Get(key) => value(store.get(key)),
-        Read::Mget(keys) => mget(store, keys, answer_bytes_max),
-        Read::Exists(keys) => {
-            Answer::count(keys.iter().filter(|key| store.exists(key)).count() as u64)
-        }
-        Read::Strlen(key) => Answer::count(store.strlen(key)),
-        Read::Ttl { key, in_millis } => {
-            Answer::Integer(ttl(store.lifetime_at(key, now), *in_millis))
-        }
-        Read::ExpireTime { key, in_millis } => expire_time(store, key, *in_millis),
-        Read::Type(key) if store.exists(key) => Answer::Simple("string"),
-        Read::Type(_) => Answer::Simple("none"),
-        Read::Part(part, keys) => part.of(store, keys),
-        Read::Random(seed) => value(store.random_key(*seed)),
-        Read::Dbsize => Answer::count(store.dbsize()),
-        Read::Scan {
-            cursor,
-            pattern,
-            count,
-        } => {
-            let page = store.scan(*cursor, pattern.as_deref(), *count);
-            let keys = page.keys.into_iter().map(Answer::Bulk).collect();
-            Answer::Array(vec![
-                Answer::text(page.cursor.to_string()),
-                Answer::Array(keys),
-            ])
-        }
-        Read::Keys(pattern) => return Found::Keys(store.view(), pattern.clone()),
-    })
-}
-
-fn value(value: Option<Bytes>) -> Answer {
-    value.map_or(Answer::Nil, Answer::Bulk)
-}
-
-/// Answers `MGET`. Checks the total size before it copies anything, because a key may be named many times.
-fn mget(store: &KvStore, keys: &[Bytes], answer_bytes_max: usize) -> Answer {
-    let values = store.mget(keys.iter().map(|key| &key[..]));
-    let answer = Answer::Array(values.into_iter().map(value).collect());
-    if answer.weight() > answer_bytes_max {
-        return Answer::err(format_args!(
-            "the values take more than {answer_bytes_max} bytes"
-        ));
-    }
-    answer
-}
-
-/// Answers `EXPIRETIME` and `PEXPIRETIME`: -2 without a key, -1 without an expiry.
-fn expire_time(store: &KvStore, key: &Bytes, in_millis: bool) -> Answer {
-    if !store.exists(key) {
-        return Answer::Integer(-2);
-    }
-    match store.expiry(key) {
-        None => Answer::Integer(-1),
-        Some(end) if in_millis => Answer::count(end.as_millis()),
-        Some(end) => Answer::count(end.as_millis().saturating_add(500) / 1000),
+        fits.then_some(answer)
     }
 }
 
-/// Returns the answer to `TTL` and `PTTL`: -2 without a key, -1 without an expiry. Seconds are rounded to the nearest.
-fn ttl(lifetime: Lifetime, in_millis: bool) -> i64 {
-    match lifetime {
-        Lifetime::Absent => -2,
-        Lifetime::Forever => -1,
+/// Returns the error for an answer with too many bytes of values.
+pub(crate) fn too_large(bytes_max: usize) -> Answer {
+    Answer::err(format_args!("the values take more than {bytes_max} bytes"))
+}
+
+/// Returns the encoding that Redis would choose for a value that is set as a whole.
+fn encoding(entry: &Entry) -> &'static str {
+    match entry.len() {
+        _ if entry.integer().is_some() => "int",
+        0..=44 => "embstr",
+        _ => "raw",
+    }
+}
+
+/// Returns a time, rounded to the nearest unit: -2 without a key, -1 without an expiry.
+fn in_units(time: Lifetime, unit_millis: u64) -> Answer {
+    match time {
+        Lifetime::Absent => Answer::Integer(-2),
+        Lifetime::Forever => Answer::Integer(-1),
         Lifetime::Millis(millis) => {
-            let left = if in_millis {
-                millis
-            } else {
-                millis.saturating_add(500) / 1000
-            };
-            i64::try_from(left).unwrap_or(i64::MAX)
+            Answer::count(millis.saturating_add(unit_millis / 2) / unit_millis)
         }
-    }
-}
-
-/// Answers `KEYS` on another thread, so that it delays no other task.
-pub(crate) async fn keys(view: View, pattern: Bytes, answer_bytes_max: usize) -> Answer {
-    let looked = tokio::task::spawn_blocking(move || view.keys(&pattern, answer_bytes_max));
-    match looked.await {
-        Ok(Ok(keys)) => Answer::Array(keys.into_iter().map(Answer::Bulk).collect()),
-        Ok(Err(error)) => Answer::err(error),
-        Err(_) => Answer::Error("STOPPED this member is stopping".into()),
     }
 }
 
@@ -274,29 +318,59 @@ mod tests {
 
     use super::*;
     use crate::Command;
+    use crate::server::Limits;
+    use crate::server::commands::arguments::Sizes;
+    use crate::server::commands::parse;
 
     #[test]
-    fn as_many_questions_are_answered_as_weigh_what_is_allowed_and_one_at_least() {
+    fn only_reads_that_cost_little_are_answered_on_the_event_loop() {
         let mut store = KvStore::new();
         let at = ApplyContext {
             position: Position(1),
             time: Timestamp(1),
         };
-        store.apply(at, &Command::set(b"k", &[0; 1000]).encode());
-        let reads: Vec<_> = (0..10)
-            .map(|_| Read::Get(Bytes::from_static(b"k")))
-            .collect();
-        let answered = |weight_max| ask_all((&store, at.time), &reads, weight_max, 1 << 20).len();
-        assert_eq!([1, 1000, 3000, 1 << 20].map(answered), [1, 1, 3, 10]);
+        store.apply(at, &Command::set(b"whole", &vec![1; 2 << 20]).encode());
+        store.apply(at, &Command::set(b"split", &vec![1; 2 << 20]).encode());
+        store.apply(at, &Command::set(&vec![b'a'; 9000], b"").encode());
+        let append = Command::Append {
+            key: crate::store::Raw(b"split"),
+            value: crate::store::Raw(b"x"),
+            bytes_max: u64::MAX,
+        };
+        store.apply(at, &append.encode());
+        let answer = |text: &str, mut work| {
+            let words: Vec<_> = text.split(' ').map(|word| word.to_owned().into()).collect();
+            let Request::Read(read, _) = parse(&words, &Sizes::new(&Limits::default())) else {
+                panic!("{text} is no read")
+            };
+            read.answer(&store, at.time, 1 << 26, &mut work)
+        };
+        let quick = "get whole,strlen split,getbit split 9,getrange split 5 99,bitcount split 0 99,\
+                     ttl split,type split,object encoding split,exists split,dbsize,scan 0,keys *";
+        for text in quick.split(',') {
+            assert!(answer(text, Work::QUICK).is_some(), "{text}");
+        }
+        let many = format!("exists{}", " key".repeat(5000));
+        let pattern = format!("*{}b", "a".repeat(200));
+        let slow = format!(
+            "get split,mget whole split,getrange split 0 -1,bitcount whole,digest whole,\
+             lcs whole none,{many},keys {pattern},scan 0 match {pattern}"
+        );
+        for text in slow.split(',') {
+            assert_eq!(answer(text, Work::QUICK), None, "{text:.30}");
+            assert!(
+                !matches!(answer(text, Work::ANY), None | Some(Answer::Error(_))),
+                "{text:.30}"
+            );
+        }
+        let endless = answer(&format!("keys *{}b", "a".repeat(4000)), Work::ANY);
+        assert!(matches!(endless, Some(Answer::Error(_))), "{endless:?}");
     }
 
     #[test]
     fn the_time_left_is_rounded_as_redis_rounds_it() {
-        let left = |millis, in_millis| ttl(Lifetime::Millis(millis), in_millis);
-        assert_eq!(
-            [left(499, false), left(500, false), left(1499, false)],
-            [0, 1, 1]
-        );
-        assert_eq!(left(1499, true), 1499);
+        let left = [(499, 1000), (500, 1000), (1499, 1000), (1499, 1)];
+        let left = left.map(|(millis, unit)| in_units(Lifetime::Millis(millis), unit));
+        assert_eq!(left, [0, 1, 1, 1499].map(Answer::Integer));
     }
 }

@@ -3,56 +3,51 @@
 use bytes::Bytes;
 use quorate_core::Timestamp;
 
-use super::answer::{Answer, invalid_expire};
-use super::arguments::{Sizes, integer, syntax_error};
-use crate::store::{Command, Expiry, Raw, SetCondition, value_digest};
+use super::answer::{Answer, Shape, invalid_expire};
+use super::arguments::{Arguments, integer, syntax_error};
+use super::{Parsed, Request, Write, change};
+use crate::store::{Command, Entry, Expiry, SetCondition, value_digest};
 
 /// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
 /// [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
-///
-/// Returns `None` if it compares values, which no condition of the log expresses.
-pub(crate) fn parse<'a>(a: &'a [Bytes], sizes: &Sizes) -> Result<Option<Command<'a>>, Answer> {
-    let (key, value) = (sizes.key(&a[0])?, sizes.value(&a[1])?);
+pub(super) fn set(a: &Arguments<'_>) -> Parsed {
     let options = SetOptions::parse(&a[2..])?;
-    let command = Command::Set {
-        key,
-        value,
-        only: options.only.unwrap_or_default(),
-        expiry: options.expiry.unwrap_or_default(),
-        get: options.get,
-    };
-    Ok(options.compare.is_none().then_some(command))
-}
-
-/// `SETEX key seconds value`, `PSETEX key milliseconds value`
-pub(crate) fn setex<'a>(
-    name: &str,
-    a: &'a [Bytes],
-    unit_millis: u64,
-    sizes: &Sizes,
-) -> Result<Command<'a>, Answer> {
-    Ok(Command::Set {
-        key: sizes.key(&a[0])?,
-        value: sizes.value(&a[2])?,
-        only: SetCondition::Always,
-        expiry: Expiry::After(millis(name, &a[1], unit_millis)?),
-        get: false,
+    let command = options.command(a)?;
+    // No condition of the log compares values.
+    Ok(match options.compare {
+        None => a.write(&command),
+        Some(_) => a.change(change::set),
     })
 }
 
-pub(crate) const fn plain<'a>(
-    key: Raw<'a>,
-    value: Raw<'a>,
-    only: SetCondition,
-    get: bool,
-) -> Command<'a> {
-    Command::Set {
-        key,
-        value,
-        only,
-        expiry: Expiry::Never,
-        get,
-    }
+/// `SETEX key seconds value`, `PSETEX key milliseconds value`
+pub(super) fn setex(a: &Arguments<'_>, unit_millis: u64) -> Parsed {
+    Ok(a.write(&Command::Set {
+        key: a.key(0)?,
+        value: a.value(2)?,
+        only: SetCondition::Always,
+        expiry: Expiry::After(millis(a.spec.name, &a[1], unit_millis)?),
+        get: false,
+    }))
+}
+
+pub(super) fn setnx(a: &Arguments<'_>) -> Parsed {
+    let options = SetOptions {
+        only: Some(SetCondition::Absent),
+        ..SetOptions::default()
+    };
+    Ok(Request::Write(Write::new(
+        &options.command(a)?,
+        Shape::DoneOrNot,
+    )))
+}
+
+pub(super) fn getset(a: &Arguments<'_>) -> Parsed {
+    let options = SetOptions {
+        get: true,
+        ..SetOptions::default()
+    };
+    Ok(a.write(&options.command(a)?))
 }
 
 /// Condition on the value of a key.
@@ -78,13 +73,16 @@ impl Compare {
     }
 
     /// Returns `true` if the condition holds. An absent key equals nothing.
-    pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
+    pub(crate) fn holds(&self, current: Option<&Entry>) -> bool {
         let same = |hash: &Bytes| {
             current.is_some_and(|value| value_digest(value).as_bytes().eq_ignore_ascii_case(hash))
         };
+        let equal = |value: &Bytes| {
+            current.is_some_and(|it| it.len() == value.len() && it.shared_value() == value)
+        };
         match self {
-            Self::Equal(value) => current == Some(value),
-            Self::NotEqual(value) => current != Some(value),
+            Self::Equal(value) => equal(value),
+            Self::NotEqual(value) => !equal(value),
             Self::DigestEqual(hash) => same(hash),
             Self::DigestNotEqual(hash) => !same(hash),
         }
@@ -101,6 +99,17 @@ pub(crate) struct SetOptions {
 }
 
 impl SetOptions {
+    /// Returns the command for the key and the value in `a`, without the comparison.
+    pub(crate) fn command<'a>(&self, a: &Arguments<'a>) -> Result<Command<'a>, Answer> {
+        Ok(Command::Set {
+            key: a.key(0)?,
+            value: a.value(1)?,
+            only: self.only.unwrap_or_default(),
+            expiry: self.expiry.unwrap_or_default(),
+            get: self.get,
+        })
+    }
+
     pub(crate) fn parse(words: &[Bytes]) -> Result<Self, Answer> {
         let mut options = Self::default();
         let mut words = words.iter();

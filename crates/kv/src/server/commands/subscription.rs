@@ -3,12 +3,17 @@
 use bytes::Bytes;
 
 use super::answer::Answer;
-use crate::server::events::{KEYEVENT, KEYSPACE};
+use super::arguments::Arguments;
+use super::{Alone, Parsed, Request};
+use crate::server::events::{Topic, is_about_keys};
 
 /// One of these commands.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     name: &'static str,
+    pub(crate) topic: Topic,
+    /// `true` if this ends subscriptions.
+    pub(crate) ends: bool,
     pub(crate) channels: Vec<Bytes>,
 }
 
@@ -16,33 +21,32 @@ pub(crate) struct Subscription {
 pub(crate) const NO_PUBLISH: &str = "PUBLISH is not offered: members pass on no messages. Clients learn of changes to keys, \
                                      see SUBSCRIBE __keyspace@0__:KEY";
 
+pub(super) fn subscribe(a: &Arguments<'_>, topic: Topic) -> Parsed {
+    // Clients of `SENTINEL` subscribe to its events, which begin with `+` or `-`.
+    let is_silent =
+        |name: &&Bytes| !is_about_keys(name) && !matches!(name.first(), Some(b'+' | b'-'));
+    if let (Topic::Channel, Some(name)) = (topic, a.iter().find(is_silent)) {
+        let name = name[..name.len().min(64)].escape_ascii();
+        return Ok(Request::Unfit(Answer::err(format_args!(
+            "nothing is ever said on '{name}': there are only __keyspace@0__:KEY and __keyevent@0__:EVENT"
+        ))));
+    }
+    Subscription::parse(a, topic, false)
+}
+
+pub(super) fn unsubscribe(a: &Arguments<'_>, topic: Topic) -> Parsed {
+    Subscription::parse(a, topic, true)
+}
+
 impl Subscription {
-    pub(crate) fn new(name: &'static str, channels: &[Bytes]) -> Self {
-        let channels = channels.iter();
-        Self {
-            name,
-            channels: channels.map(|it| Bytes::copy_from_slice(it)).collect(),
-        }
-    }
-
-    /// Returns `true` if the words are patterns.
-    pub(crate) fn is_pattern(&self) -> bool {
-        self.name.starts_with('p')
-    }
-
-    /// Returns `true` if this ends subscriptions.
-    pub(crate) fn ends(&self) -> bool {
-        self.name.ends_with("unsubscribe")
-    }
-
-    /// Returns a channel that will never have events.
-    pub(crate) fn silent(&self) -> Option<&Bytes> {
-        let speaks = |channel: &&Bytes| {
-            // Clients of `SENTINEL` subscribe to its events, which begin with `+`.
-            let begins = |with: &str| channel.starts_with(with.as_bytes());
-            self.is_pattern() || begins(KEYSPACE) || begins(KEYEVENT) || begins("+")
-        };
-        self.channels.iter().find(|channel| !speaks(channel))
+    #[allow(clippy::unnecessary_wraps, reason = "the result of a parser")]
+    fn parse(a: &Arguments<'_>, topic: Topic, ends: bool) -> Parsed {
+        Ok(Request::Alone(Alone::Subscribe(Self {
+            name: a.spec.name,
+            topic,
+            ends,
+            channels: a.iter().map(|it| Bytes::copy_from_slice(it)).collect(),
+        })))
     }
 
     pub(crate) fn confirm(&self, channel: Option<Bytes>, count: usize) -> Answer {

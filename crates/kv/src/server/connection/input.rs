@@ -101,6 +101,7 @@ impl Input {
                 answers_value: true,
                 ..
             }) => self.sizes.value_bytes_max.min(ANSWER_WEIGHT_MAX),
+            Request::Ready(ref answer) => answer.weight(),
             _ => 0,
         };
         (request, weight + answer)
@@ -169,7 +170,7 @@ mod tests {
                 Request::Unfit(_)
                 | Request::Ready(crate::server::commands::answer::Answer::Error(_)) => "refused",
                 Request::Ready(_) => "answered",
-                Request::Alone(_) => "alone",
+                Request::Alone(_) | Request::Evaluate(_) => "alone",
             });
             let kinds = kinds.collect::<Vec<_>>().join(" ");
             input.buffer.clear();

@@ -71,14 +71,14 @@ impl<M: Member> Connection<M> {
 pub(crate) fn needed(request: &Request) -> Option<Right> {
     let Request::Alone(alone) = request else {
         return Some(match request {
-            Request::Write(_) => Right::Write,
+            Request::Write(_) | Request::Evaluate(_) => Right::Write,
             _ => Right::Read,
         });
     };
     let first = |words: &[Bytes]| words[0].to_ascii_lowercase();
     match alone {
         Alone::Hello(_) | Alone::Auth(_) | Alone::Quit | Alone::Reset | Alone::Http => None,
-        Alone::Change(_) | Alone::Call(_) | Alone::Script(_) => Some(Right::Write),
+        Alone::Script(_) => Some(Right::Write),
         Alone::Client(words) if first(words) == *b"kill" => Some(Right::Admin),
         Alone::Quorate(words) => Some(match (&first(words)[..], words.len()) {
             (b"status" | b"members" | b"policy" | b"index" | b"help", 1) => Right::Read,

@@ -9,12 +9,12 @@ pub(crate) mod dispatch;
 pub(crate) mod encryption;
 pub(crate) mod input;
 pub(crate) mod login;
-pub(crate) mod mixed;
 pub(crate) mod output;
 pub(crate) mod pipeline;
+mod reads;
 pub(crate) mod stream;
 pub(crate) mod subscribe;
-pub(crate) mod version;
+mod transactions;
 pub(crate) mod wire;
 
 use std::io;
@@ -22,20 +22,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use quorate_core::Position;
 use quorate_node::Backup;
 use tokio::sync::{Notify, watch};
 use tokio::task::coop::consume_budget;
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
 
 use self::input::Input;
 use self::output::Output;
 use self::stream::Stream;
+use self::subscribe::woken;
 use self::wire::ProtocolError;
 use crate::server::admin::Caller;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::multi::Multi;
-use crate::server::events::{Listener, woken};
+use crate::server::events::Subscriber;
 use crate::server::shard::Member;
 use crate::server::shared::{Shared, closed};
 use crate::store::KvSnapshot;
@@ -44,6 +47,8 @@ use crate::store::KvSnapshot;
 const READ_BYTES: usize = 16 << 10;
 /// Bytes that a client may still send while the last answers are written to it.
 const DISCARDED_BYTES_MAX: usize = 1 << 30;
+/// Size of answers after which other tasks run, in bytes. Each counts as at least a 4096th of it.
+const WORK_BYTES: usize = 1 << 20;
 /// Answer to a client that keeps sending and reads no answers.
 const UNREAD: &str = "OVERLOADED answers are not read: this request and all behind it were not carried out. \
                       Read answers while sending, or send less at once";
@@ -61,11 +66,13 @@ pub(crate) struct Connection<M> {
     pub(crate) seen: Position,
     pub(crate) multi: Multi,
     /// Events for the client, if it listens.
-    pub(crate) listener: Option<Arc<Listener>>,
+    pub(crate) subscriber: Option<Subscriber>,
     /// Copy of the state that the client is fetching.
     pub(crate) backup: Option<Backup<KvSnapshot>>,
     /// Latest time for the answers of this round.
     pub(crate) deadline: Instant,
+    /// Size of the answers since other tasks could last run, in bytes.
+    worked: usize,
     input: Input,
     pub(crate) output: Output,
 }
@@ -101,7 +108,8 @@ impl<M: Member> Connection<M> {
             killed,
             seen: Position::ZERO,
             multi: Multi::default(),
-            listener: None,
+            subscriber: None,
+            worked: 0,
             backup: None,
             deadline: Instant::now(),
             input,
@@ -118,7 +126,7 @@ impl<M: Member> Connection<M> {
         self.input.rest(&self.shared);
         self.output.end(&self.shared.large_requests);
         self.multi.end(&self.shared.large_requests);
-        self.unsubscribe();
+        self.unsubscribe().await;
         self.shared.clients.leave(self.caller.id);
     }
 
@@ -189,7 +197,7 @@ impl<M: Member> Connection<M> {
             if self.input.buffer.is_empty() {
                 self.input.rest(&self.shared);
             }
-            if !self.say_events()? {
+            if !self.say_events().await? {
                 return Ok(false);
             }
             tokio::select! {
@@ -202,7 +210,7 @@ impl<M: Member> Connection<M> {
                     self.output.send(&mut self.stream)?;
                     continue;
                 }
-                () = woken(self.listener.as_deref()) => continue,
+                () = woken(self.subscriber.as_ref()) => continue,
             }
             self.input.admitted = self.shared.admission.pass(self.input.asks_for_data).await;
             self.input.reserve();
@@ -225,6 +233,27 @@ impl<M: Member> Connection<M> {
     pub(crate) fn say(&mut self, answer: Answer) -> io::Result<()> {
         answer.encode(self.caller.protocol, &mut self.output.gathering);
         self.output.on_answer(&mut self.stream)
+    }
+
+    /// Queues an answer, and lets other tasks run after much work. Another thread encodes a large one.
+    pub(crate) async fn reply(&mut self, answer: Answer) -> io::Result<()> {
+        let (weight, protocol) = (answer.weight(), self.caller.protocol);
+        if weight > 2 * WORK_BYTES {
+            let encoded = spawn_blocking(move || {
+                let mut encoded = BytesMut::new();
+                answer.encode(protocol, &mut encoded);
+                encoded
+            });
+            self.output.push(encoded.await?);
+            return self.output.send(&mut self.stream);
+        }
+        self.say(answer)?;
+        self.worked += weight.max(WORK_BYTES / 4096);
+        if self.worked >= WORK_BYTES {
+            self.worked = 0;
+            yield_now().await;
+        }
+        Ok(())
     }
 
     /// Writes all answers. Discards what the client still sends, because many read nothing before all is sent.

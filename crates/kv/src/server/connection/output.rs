@@ -55,6 +55,14 @@ impl Output {
         Ok(())
     }
 
+    /// Queues an encoded answer without copying it.
+    pub(crate) fn push(&mut self, encoded: BytesMut) {
+        for piece in [std::mem::take(&mut self.gathering), encoded] {
+            self.waiting_bytes += piece.len();
+            self.waiting.extend((!piece.is_empty()).then_some(piece));
+        }
+    }
+
     /// Writes as much as the socket accepts without waiting.
     pub(crate) fn send(&mut self, stream: &mut Stream) -> io::Result<()> {
         loop {

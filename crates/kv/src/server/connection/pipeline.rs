@@ -1,4 +1,9 @@
-//! Execution of the requests of one round.
+//! Execution of the requests that arrive together, in their order.
+//!
+//! Consecutive writes are proposed without waiting in between, consecutive reads are one request to
+//! the member, and consecutive scripts are one job for the evaluator. A change between these kinds
+//! has to wait for the answers before it. Two rules avoid most of that: reads among writes are
+//! proposed, too, and small reads and writes behind a script join its job.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -6,57 +11,51 @@ use std::io;
 use std::pin::pin;
 use std::task::Poll;
 
-use bytes::Bytes;
-use quorate_core::{
-    Epoch, NodeId, ReadLevel, ReadOptions, ReadStamp, RequestError, SessionId, Timestamp,
-};
+use quorate_core::{ReadLevel, RequestError};
 use quorate_node::Applied;
 use tokio::time::{Instant, timeout_at};
 
-use super::input::ROUND_WEIGHT_MAX;
-use super::mixed;
+use super::reads::Asking;
+use super::transactions::Proposed;
 use super::{Connection, End};
-use crate::server::commands::answer::{Answer, Shape, failure, refused};
+use crate::server::commands::answer::{Answer, LATE, NO_ANSWER, Shape, failure, refused};
+use crate::server::commands::block::{Block, Plan};
+use crate::server::commands::item::Item;
 use crate::server::commands::level::Terms;
-use crate::server::commands::multi::{Block, Exec, Watched};
-use crate::server::commands::read::{Found, Read, ask_all, keys};
+use crate::server::commands::read::Read;
 use crate::server::commands::{Alone, Request, Write};
 use crate::server::shard::Member;
-use crate::store::{KvStore, Reply};
+use crate::server::shard::evaluator::Items;
+use crate::store::{Command, PAGE_BYTES, Reply};
 
-/// Answer to requests that were not started in time.
-const LATE: &str =
-    "TRYAGAIN OVERLOADED not carried out: the requests before it took the time that it had";
+/// Largest number of reads for each write at which reads are proposed. If there are more, waiting
+/// for the writes costs less.
+const READS_PER_WRITE_MAX: usize = 4;
+/// Largest number of keys of a read that is proposed, or that joins the job of a script.
+const KEYS_MAX: usize = 16;
 
-/// Error of a read that no leader has answered in time.
-pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
-    leader: None,
-    epoch: Epoch {
-        round: 0,
-        node: NodeId(0),
-    },
-};
-
-/// Reads that share one request to the member, with their options.
-#[derive(Default)]
-struct Asking {
-    terms: Terms,
-    reads: Vec<Read>,
-}
-
-/// Request that waits for its answer, in order.
+/// Request that waits for its answer.
 enum Slot<F> {
     Ready(Answer),
-    /// Proposed command.
-    Proposed(F, Reading),
+    Write {
+        outcome: F,
+        shape: Shape,
+        in_session: bool,
+    },
+    Block {
+        outcome: F,
+        block: Box<Proposed>,
+        is_exec: bool,
+    },
     Read,
+    Evaluated,
 }
 
-/// Conversion of a command's reply to an answer.
-enum Reading {
-    Write { shape: Shape, in_session: bool },
-    Exec(Block),
-    Read(Read),
+/// Requests of this round that are not answered yet.
+struct Open<F> {
+    slots: Vec<Slot<F>>,
+    asking: Asking,
+    items: Vec<Item>,
 }
 
 /// Next step for a request of this round.
@@ -64,84 +63,144 @@ enum Step {
     Answer(Answer),
     /// Rejected, because this member has no leader.
     Leaderless,
-    Propose(Option<(SessionId, u64)>, Bytes, Reading),
+    Write(Write),
+    /// Transaction, or a single read if `is_exec` is `false`, that is one command of the log.
+    Propose {
+        block: Block,
+        is_exec: bool,
+    },
     Ask(Read, Terms),
-    /// Transaction that is executed separately.
-    Exec(Block, Watched),
+    Evaluate(Item),
+    /// Transaction that only reads.
+    ReadBlock(Block),
     Attend(Alone),
+}
+
+/// How the requests of a round are carried out.
+#[derive(Clone, Copy)]
+struct Mode {
+    leaderless: bool,
+    proposes_reads: bool,
+    /// `true` if a job is open that small reads and writes may join.
+    joins: bool,
+}
+
+/// Returns `true` if it is faster to propose the reads among these requests. `queued` is `true` if
+/// the first requests are queued for a transaction.
+fn mixes_reads_and_writes(requests: &[Request], mut queued: bool) -> bool {
+    let (mut reads, mut writes) = (0, 0);
+    for request in requests {
+        match request {
+            Request::Alone(Alone::Multi) => queued = true,
+            Request::Alone(Alone::Exec | Alone::Discard | Alone::Reset) => queued = false,
+            Request::Read(..) if !queued => reads += 1,
+            Request::Write(_) if !queued => writes += 1,
+            _ => {}
+        }
+    }
+    reads > 0 && writes > 0 && reads <= READS_PER_WRITE_MAX * writes
 }
 
 impl<M: Member> Connection<M> {
     /// Executes the requests of a round and writes the answers in order.
     pub(crate) async fn execute(&mut self, requests: Vec<Request>) -> io::Result<Option<End>> {
-        let mut slots = Vec::with_capacity(requests.len());
-        let mut asking = Asking::default();
+        let mut open = Open {
+            slots: Vec::with_capacity(requests.len()),
+            asking: Asking::default(),
+            items: Vec::new(),
+        };
         let leaderless = self.member.is_leaderless();
-        let by_log = !leaderless && self.reads_by_log(&requests).await;
-        let (mut refused, mut late) = (false, false);
+        let mixes = !leaderless && mixes_reads_and_writes(&requests, self.multi.is_open());
+        let proposes_reads = mixes && self.ask_version().await > 1;
+        let (mut sent_away, mut late) = (false, false);
         for request in requests {
-            let step = self.prepare(request, leaderless, by_log);
+            // The reads before `EXEC` may show that a key has changed which is only compared.
+            let decides = matches!(
+                request,
+                Request::Alone(Alone::Exec | Alone::Discard | Alone::Unwatch)
+            );
+            if decides && self.multi.compares_keys() && !self.settle(&mut open).await? {
+                return Ok(Some(End::Unread));
+            }
+            let joins = !open.items.is_empty() && self.shared.shard.version.has_updates();
+            let step = self.prepare(
+                request,
+                Mode {
+                    leaderless,
+                    proposes_reads,
+                    joins,
+                },
+            );
             // Reads must not see later writes, and those of one request share their options.
+            let reads = !open.asking.reads.is_empty();
             let waits = match &step {
                 Step::Answer(_) | Step::Leaderless => false,
-                Step::Propose(..) => !asking.reads.is_empty(),
-                Step::Ask(_, terms) => *terms != asking.terms && !asking.reads.is_empty(),
-                Step::Exec(..) | Step::Attend(_) => true,
+                Step::Write(_) | Step::Propose { .. } => reads || !open.items.is_empty(),
+                Step::Ask(_, terms) => reads && *terms != open.asking.terms,
+                Step::Evaluate(_) => reads,
+                Step::ReadBlock(_) | Step::Attend(_) => true,
             };
             if waits {
-                if !self.settle(&mut slots, &mut asking).await? {
+                if !self.settle(&mut open).await? {
                     return Ok(Some(End::Unread));
                 }
-                late = self.is_late();
-                if !late {
-                    self.go_on()?;
-                }
+                late = !self.go_on()?;
             }
-            match step {
-                Step::Answer(answer) => slots.push(Slot::Ready(answer)),
+            let slot = match step {
+                Step::Answer(answer) => Slot::Ready(answer),
                 Step::Leaderless => {
-                    slots.push(Slot::Ready(no_leader()));
-                    refused = true;
+                    sent_away = true;
+                    Slot::Ready(no_leader())
                 }
-                Step::Propose(..) | Step::Ask(..) | Step::Exec(..) if late => {
-                    slots.push(Slot::Ready(Answer::Error(LATE.into())));
-                }
-                Step::Propose(place, command, reading) => {
-                    if let Reading::Exec(_) = reading
-                        && let Err(refusal) = self.await_transactions().await
-                    {
-                        slots.push(Slot::Ready(refusal));
-                        continue;
+                Step::Attend(alone) => match self.attend(alone).await? {
+                    Some(end) => return Ok(Some(end)),
+                    None => continue,
+                },
+                _ if late => Slot::Ready(Answer::Error(LATE.into())),
+                Step::Write(write) => {
+                    self.before_write(&write).await;
+                    let (shape, in_session) = (write.shape, write.place.is_some());
+                    let outcome = self.member.propose(write.place, write.command);
+                    Slot::Write {
+                        outcome,
+                        shape,
+                        in_session,
                     }
-                    slots.push(Slot::Proposed(self.member.propose(place, command), reading));
                 }
+                Step::Propose { block, is_exec } => match self.encode(block).await {
+                    Ok((command, block)) => {
+                        let (outcome, block) =
+                            (self.member.propose(None, command), Box::new(block));
+                        Slot::Block {
+                            outcome,
+                            block,
+                            is_exec,
+                        }
+                    }
+                    Err(refusal) => Slot::Ready(refusal),
+                },
                 Step::Ask(read, terms) => {
-                    asking.terms = terms;
-                    asking.reads.push(read);
-                    slots.push(Slot::Read);
+                    open.asking.terms = terms;
+                    open.asking.reads.push_back(read);
+                    Slot::Read
                 }
-                Step::Exec(block, watched) => {
-                    let answer = self.exec_here(block, watched).await;
-                    self.say(answer)?;
+                Step::Evaluate(item) => {
+                    open.items.push(item);
+                    Slot::Evaluated
                 }
-                Step::Attend(alone) => {
-                    if let Some(end) = self.attend(alone).await? {
-                        return Ok(Some(end));
-                    }
-                }
-            }
+                Step::ReadBlock(block) => Slot::Ready(self.read_block(block).await),
+            };
+            open.slots.push(slot);
         }
-        let settled = self.settle(&mut slots, &mut asking).await?;
-        Ok(match (settled, refused) {
+        Ok(match (self.settle(&mut open).await?, sent_away) {
             (false, _) => Some(End::Unread),
             (true, true) => Some(End::Leaderless),
             (true, false) => None,
         })
     }
 
-    /// Queues a request if a transaction is open. Otherwise returns the next step for it. `by_log` is `true` if reads
-    /// are proposed.
-    fn prepare(&mut self, request: Request, leaderless: bool, by_log: bool) -> Step {
+    /// Queues a request if a transaction is open. Otherwise returns the next step for it.
+    fn prepare(&mut self, request: Request, mode: Mode) -> Step {
         if let Some(answer) = self.while_listening(&request) {
             return Step::Answer(answer);
         }
@@ -151,36 +210,55 @@ impl<M: Member> Connection<M> {
             Ok(queued) => return Step::Answer(queued),
             Err(request) => request,
         };
-        if leaderless && self.needs_leader(&request) {
+        if mode.leaderless && self.needs_leader(&request) {
             return Step::Leaderless;
         }
-        let answer_bytes_max = self.shared.config.limits.answer_bytes_max;
+        let is_small = |read: &Read, terms: Terms| {
+            terms.is_plain() && (1..=KEYS_MAX).contains(&read.keys().len())
+        };
         match request {
             Request::Ready(answer) | Request::Unfit(answer) => Step::Answer(answer),
             Request::Write(Write {
                 command,
-                place,
+                place: None,
                 shape,
                 ..
-            }) => {
-                let in_session = place.is_some();
-                Step::Propose(place, command, Reading::Write { shape, in_session })
+            }) if mode.joins && command.len() <= PAGE_BYTES => {
+                Step::Evaluate(Item::Write(command, shape))
             }
-            Request::Read(read, terms) if by_log && terms.is_plain() && mixed::fits(&read) => {
-                let command = mixed::encode(&read, answer_bytes_max);
-                Step::Propose(None, command, Reading::Read(read))
+            Request::Write(write) => Step::Write(write),
+            Request::Read(read, terms) if !is_small(&read, terms) || self.multi.compares_keys() => {
+                Step::Ask(read, terms)
             }
-            Request::Read(read, terms) => Step::Ask(read, terms),
-            Request::Alone(Alone::Exec) => match self.multi.exec(budget, answer_bytes_max) {
-                Exec::Answer(answer) => Step::Answer(answer),
-                Exec::Log(command, block) => Step::Propose(None, command, Reading::Exec(block)),
-                Exec::Here(block, watched) => Step::Exec(block, watched),
+            Request::Read(read, _) if mode.joins => Step::Evaluate(Item::Read(read)),
+            Request::Read(read, _) if mode.proposes_reads => Step::Propose {
+                block: Block::of(read),
+                is_exec: false,
             },
-            // These only affect later requests of this connection. So many transactions in a row need not wait for each
-            // other.
+            Request::Read(read, terms) => Step::Ask(read, terms),
+            Request::Evaluate(item) => {
+                // Nothing tells which values of watched keys it shows to the client.
+                if self.multi.compares_keys() {
+                    self.multi.break_watch();
+                }
+                Step::Evaluate(item)
+            }
+            Request::Alone(Alone::Exec) => {
+                match self.multi.exec(budget).map(|it| (it.plan(), it)) {
+                    Err(answer) => Step::Answer(answer),
+                    Ok((Plan::Read, block)) => Step::ReadBlock(block),
+                    Ok((Plan::Propose, block)) => Step::Propose {
+                        block,
+                        is_exec: true,
+                    },
+                    Ok((Plan::Evaluate, block)) => Step::Evaluate(Item::Exec(block)),
+                }
+            }
+            // These only affect later requests of this connection. So many transactions in a row
+            // need not wait for each other.
             Request::Alone(Alone::Multi) => Step::Answer(self.multi.begin()),
             Request::Alone(Alone::Discard) => Step::Answer(self.multi.discard(budget)),
-            Request::Alone(Alone::Unwatch) => Step::Answer(self.multi.unwatch()),
+            Request::Alone(Alone::Unwatch) => Step::Answer(self.multi.unwatch(budget)),
             Request::Alone(alone) => Step::Attend(alone),
         }
     }
@@ -191,49 +269,115 @@ impl<M: Member> Connection<M> {
         match request {
             Request::Write(write) => write.place.is_none(),
             Request::Read(_, terms) => terms.is_plain() && !local,
-            Request::Alone(Alone::Watch(_)) => !local,
-            Request::Alone(Alone::Subscribe(order)) => !order.ends(),
-            Request::Alone(Alone::Exec | Alone::Change(_) | Alone::Call(_)) => true,
+            Request::Alone(Alone::Subscribe(order)) => !order.ends,
+            Request::Alone(Alone::Exec | Alone::Watch(_)) | Request::Evaluate(_) => true,
             Request::Ready(_) | Request::Unfit(_) | Request::Alone(_) => false,
         }
     }
 
-    /// Waits for the proposed commands and the reads, and writes their answers. Reads start once the writes before them
-    /// are applied, so that they see them.
+    /// Does what has to precede a write. Most need nothing.
+    async fn before_write(&mut self, write: &Write) {
+        let version = &self.shared.shard.version;
+        if write.command.len() > PAGE_BYTES {
+            version.on_large_value();
+        }
+        // Before version 3, these hash the whole value on every member.
+        if version.is_costly()
+            && let Some(Command::Append { .. } | Command::Expire { .. } | Command::Persist { .. }) =
+                Command::decode(&write.command)
+        {
+            Box::pin(self.ask_version()).await;
+        }
+        if self.shared.shard.turns.has_claims() {
+            Box::pin(self.await_turn([&write.command].into_iter())).await;
+        }
+    }
+
+    /// Waits for the open requests, and writes their answers. Reads and jobs start once the writes
+    /// before them are applied, so that they see them.
     ///
     /// Returns `false` if the client reads no answers. Then nothing after the last answer was executed.
-    async fn settle<F>(&mut self, slots: &mut Vec<Slot<F>>, asking: &mut Asking) -> io::Result<bool>
+    async fn settle<F>(&mut self, open: &mut Open<F>) -> io::Result<bool>
     where
         F: Future<Output = Result<Applied<Reply>, RequestError>>,
     {
-        let (mut found, mut stamp) = (VecDeque::new(), None);
-        let answer_bytes_max = self.shared.config.limits.answer_bytes_max;
-        for slot in slots.drain(..) {
+        let (mut found, mut evaluated) = (VecDeque::new(), VecDeque::new());
+        let mut items = (!open.items.is_empty()).then(|| Items {
+            all: std::mem::take(&mut open.items).into(),
+            done: 0,
+            is_slow: false,
+        });
+        for slot in open.slots.drain(..) {
             let answer = match slot {
                 Slot::Ready(answer) => answer,
-                Slot::Proposed(outcome, reading) => {
-                    reading.say(self.applied(outcome).await, answer_bytes_max)
-                }
+                Slot::Write {
+                    outcome,
+                    shape,
+                    in_session,
+                } => match self.applied(outcome).await {
+                    Ok(reply) => shape.say(reply),
+                    Err(cause) if in_session => failure(cause),
+                    Err(cause) => refused(cause),
+                },
+                Slot::Block {
+                    outcome,
+                    block,
+                    is_exec,
+                } => match self.applied(outcome).await {
+                    Ok(reply) => match self.answer(*block, reply).await {
+                        Answer::Array(mut one) if !is_exec => one.swap_remove(0),
+                        answer => answer,
+                    },
+                    // A read has no effect, so its outcome is never unknown.
+                    Err(RequestError::Unknown) if !is_exec => refused(NO_ANSWER),
+                    Err(cause) => refused(cause),
+                },
                 Slot::Read => {
                     if found.is_empty() {
                         if !self.make_way().await? {
                             return Ok(false);
                         }
-                        (found, stamp) = self.ask(asking).await;
+                        self.go_on()?;
+                        found = self.ask(&mut open.asking).await;
                     }
-                    let answer = match found.pop_front().expect("every read is answered") {
-                        Found::Answer(answer) => answer,
-                        Found::Keys(view, pattern) => keys(view, pattern, answer_bytes_max).await,
-                    };
-                    match stamp {
-                        Some(stamp) => asking.terms.say(answer, stamp),
-                        None => answer,
+                    found.pop_front().expect("every read is answered")
+                }
+                Slot::Evaluated => {
+                    let items = items.as_mut().expect("each of these slots has an item");
+                    if evaluated.is_empty() {
+                        if !self.make_way().await? {
+                            return Ok(false);
+                        }
+                        evaluated = self.evaluate(items).await?.into();
                     }
+                    evaluated.pop_front().expect("every item is answered")
                 }
             };
-            self.say(answer)?;
+            self.reply(answer).await?;
         }
         Ok(true)
+    }
+
+    /// Answers at least the next of these items.
+    async fn evaluate(&mut self, items: &mut Items) -> io::Result<Vec<Answer>> {
+        if !self.go_on()? {
+            return Ok(vec![
+                Answer::Error(LATE.into());
+                items.all.len() - items.done
+            ]);
+        }
+        loop {
+            let done = self
+                .shared
+                .evaluator
+                .evaluate(&self.member, items, self.deadline)
+                .await;
+            self.seen = self.seen.max(done.position);
+            (items.done, items.is_slow) = (items.done + done.answers.len(), done.is_slow);
+            if !done.answers.is_empty() {
+                return Ok(done.answers);
+            }
+        }
     }
 
     /// Waits for the outcome of a command, but no longer than this round may take.
@@ -253,75 +397,18 @@ impl<M: Member> Connection<M> {
         Ok(applied.reply)
     }
 
-    /// Runs `query` on the state, and waits no longer than this round may take.
-    pub(crate) async fn read<R: Send + 'static>(
-        &mut self,
-        call: ReadOptions,
-        query: impl FnOnce(&KvStore, Timestamp) -> R + Send + 'static,
-    ) -> Result<(R, ReadStamp), RequestError> {
-        let answer = timeout_at(self.deadline, self.member.read(call, query)).await;
-        let (found, stamp) = answer.unwrap_or(Err(NO_ANSWER))?;
-        self.seen = self.seen.max(stamp.applied);
-        Ok((found, stamp))
-    }
-
-    /// Starts the time limit again for the remaining requests, because clients wait for each answer separately.
-    fn go_on(&mut self) -> io::Result<()> {
-        let most = self.shared.answer_max;
-        if self.deadline.saturating_duration_since(Instant::now()) < most / 2 {
+    /// Starts the time limit again for the remaining requests, because clients wait for each answer
+    /// separately. Returns `false` if it is over, so that no further request may start.
+    fn go_on(&mut self) -> io::Result<bool> {
+        let (now, most) = (Instant::now(), self.shared.answer_max);
+        if now >= self.deadline {
+            return Ok(false);
+        }
+        if self.deadline - now < most / 4 * 3 {
             self.output.send(&mut self.stream)?;
-            self.deadline = Instant::now() + most;
+            self.deadline = now + most;
         }
-        Ok(())
-    }
-
-    /// Returns `true` if no further request may start in this round.
-    pub(crate) fn is_late(&self) -> bool {
-        Instant::now() >= self.deadline
-    }
-
-    /// Sends these reads as one request, and removes those that were answered, at least the first. Returns no stamp if
-    /// none was answered.
-    async fn ask(&mut self, asking: &mut Asking) -> (VecDeque<Found>, Option<ReadStamp>) {
-        let asked = std::mem::take(&mut asking.reads);
-        let count = asked.len();
-        let answer_bytes_max = self.shared.config.limits.answer_bytes_max;
-        let query = move |store: &_, now| {
-            let found = ask_all((store, now), &asked, ROUND_WEIGHT_MAX, answer_bytes_max);
-            (asked, found)
-        };
-        let call = asking.terms.call(self.shared.config.policy.read_level);
-        match self.read(call, query).await {
-            Ok(((mut asked, found), stamp)) => {
-                asked.drain(..found.len());
-                asking.reads = asked;
-                (found, Some(stamp))
-            }
-            Err(cause) => {
-                let plain = asking.terms.is_plain();
-                let said = if plain {
-                    refused(cause)
-                } else {
-                    failure(cause)
-                };
-                let failed = (0..count).map(|_| Found::Answer(said.clone()));
-                (failed.collect(), None)
-            }
-        }
-    }
-}
-
-impl Reading {
-    fn say(self, reply: Result<Reply, RequestError>, answer_bytes_max: usize) -> Answer {
-        match (self, reply) {
-            (Self::Write { shape, .. }, Ok(reply)) => shape.say(reply),
-            (Self::Exec(block), Ok(reply)) => block.say(&reply, answer_bytes_max),
-            (Self::Read(read), Ok(reply)) => mixed::answer(&read, &reply, answer_bytes_max),
-            (Self::Write { in_session, .. }, Err(cause)) if in_session => failure(cause),
-            // A read has no effect, so its outcome is never unknown.
-            (Self::Read(_), Err(RequestError::Unknown)) => refused(NO_ANSWER),
-            (_, Err(cause)) => refused(cause),
-        }
+        Ok(true)
     }
 }
 

@@ -1,115 +1,113 @@
 //! Subscriptions of clients to keyspace events.
 
+use std::future::pending;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use tokio::task::yield_now;
 
 use super::Connection;
 use crate::server::commands::answer::{Answer, Protocol, refused};
 use crate::server::commands::subscription::Subscription;
 use crate::server::commands::{Alone, Request};
-use crate::server::events::{KEYEVENT, KEYSPACE, Listener, Told};
+use crate::server::events::{Subscriber, Topic, is_about_keys};
 use crate::server::shard::Member;
-use crate::store::KvStore;
+
+/// Number of events that are written before other tasks run.
+const EVENTS_AT_ONCE: usize = 1024;
+
+/// Waits until there are events for the client. Never returns if it has no subscription.
+pub(super) async fn woken(subscriber: Option<&Subscriber>) {
+    match subscriber {
+        Some(subscriber) => subscriber.listener.woken.notified().await,
+        None => pending().await,
+    }
+}
 
 impl<M: Member> Connection<M> {
     /// Executes `SUBSCRIBE`, `UNSUBSCRIBE` and the like.
-    pub(crate) async fn subscribe(&mut self, order: Subscription) -> io::Result<()> {
-        let answers = if order.ends() {
-            self.end_subscription(&order)
-        } else {
-            self.begin_subscription(&order).await
-        };
-        answers.into_iter().try_for_each(|answer| self.say(answer))
-    }
-
-    async fn begin_subscription(&mut self, order: &Subscription) -> Vec<Answer> {
-        if let Some(channel) = order.silent() {
-            let channel = channel[..channel.len().min(64)].escape_ascii();
-            return vec![Answer::err(format_args!(
-                "nothing is ever said on '{channel}': there are only {KEYSPACE}KEY and {KEYEVENT}EVENT"
-            ))];
+    pub(crate) async fn subscribe(&mut self, mut order: Subscription) -> io::Result<()> {
+        let shard = Arc::clone(&self.shared.shard);
+        let (events, topic) = (&shard.events, order.topic);
+        let about_keys =
+            topic == Topic::Pattern || order.channels.iter().any(|it| is_about_keys(it));
+        if !order.ends && about_keys {
+            // Writes that were acknowledged before must not look like news.
+            let level = self.shared.config.policy.read_level;
+            let caught_up = self.read(level.into(), |_, _| ()).await;
+            if let Err(cause) = caught_up.and(shard.attach(&self.member).await) {
+                return self.say(refused(cause));
+            }
         }
-        let level = self.shared.config.policy.read_level;
-        let look = |store: &KvStore, _| store.view();
-        let now = match self.read(level.into(), look).await {
-            Ok((view, stamp)) => (view, stamp.applied),
-            Err(cause) => return vec![refused(cause)],
-        };
-        let listener = Arc::clone(self.listener.get_or_insert_default());
-        let subscribe = |listener: &Listener| {
-            let one = |channel: &Bytes| match listener.add(channel, order.is_pattern()) {
-                Some(count) => order.confirm(Some(channel.clone()), count),
-                None => Answer::Error("OVERLOADED too many channels".into()),
-            };
-            order.channels.iter().map(one).collect()
-        };
-        let events = &self.shared.events;
-        let joined = events.join((self.caller.id, &listener), now, subscribe);
-        let answers = joined.await;
-        if listener.count() == 0 {
-            self.unsubscribe();
+        let id = self.caller.id;
+        let client = self.subscriber.get_or_insert_with(|| events.subscriber(id));
+        if order.channels.is_empty() {
+            order.channels = client.names(topic);
         }
-        answers
-    }
-
-    fn end_subscription(&mut self, order: &Subscription) -> Vec<Answer> {
-        let Some(listener) = &self.listener else {
-            let channels = order.channels.iter().cloned().map(Some);
-            let channels = channels.chain(order.channels.is_empty().then_some(None));
-            return channels.map(|channel| order.confirm(channel, 0)).collect();
-        };
-        let channels = if order.channels.is_empty() {
-            listener.names(order.is_pattern())
-        } else {
-            order.channels.clone()
-        };
-        let one = |channel: Bytes| {
-            let count = listener.remove(&channel, order.is_pattern());
-            order.confirm(Some(channel), count)
-        };
-        let mut answers: Vec<_> = channels.into_iter().map(one).collect();
-        let count = listener.count();
+        let mut answers = Vec::with_capacity(order.channels.len());
+        for name in &order.channels {
+            if order.ends {
+                events.unsubscribe(client, topic, name).await;
+            } else if !events.subscribe(client, topic, name).await {
+                answers.push(Answer::Error("OVERLOADED too many channels".into()));
+                continue;
+            }
+            answers.push(order.confirm(Some(name.clone()), client.count()));
+        }
         if answers.is_empty() {
-            answers.push(order.confirm(None, count));
+            answers.push(order.confirm(None, client.count()));
         }
-        if count == 0 {
-            self.unsubscribe();
+        self.subscriber.take_if(|client| client.count() == 0);
+        for answer in answers {
+            self.reply(answer).await?;
         }
-        answers
+        Ok(())
     }
 
     /// Ends all subscriptions of the client.
-    pub(crate) fn unsubscribe(&mut self) {
-        if self.listener.take().is_some() {
-            self.shared.events.leave(self.caller.id);
+    pub(crate) async fn unsubscribe(&mut self) {
+        if let Some(mut client) = self.subscriber.take() {
+            for topic in [Topic::Channel, Topic::Pattern] {
+                for name in client.names(topic) {
+                    self.shared
+                        .shard
+                        .events
+                        .unsubscribe(&mut client, topic, &name)
+                        .await;
+                }
+            }
         }
     }
 
     /// Writes waiting events while the client reads them. Returns `false` if the connection has to end.
-    pub(crate) fn say_events(&mut self) -> io::Result<bool> {
-        let Some(listener) = self.listener.clone() else {
+    pub(crate) async fn say_events(&mut self) -> io::Result<bool> {
+        let Some(listener) = self.subscriber.as_ref().map(|it| Arc::clone(&it.listener)) else {
             return Ok(true);
         };
-        while self.output.is_idle() {
+        let mut left = EVENTS_AT_ONCE;
+        while self.output.is_idle() && left > 0 {
             match listener.next() {
-                Some(Told::Event(event)) => self.say(event)?,
-                Some(Told::End(reason)) => {
+                Ok(Some(event)) => self.say(event)?,
+                Ok(None) => break,
+                Err(reason) => {
                     self.say(Answer::Error(reason.into()))?;
                     return Ok(false);
                 }
-                None => break,
             }
+            left -= 1;
         }
         self.output.send(&mut self.stream)?;
+        if left == 0 {
+            listener.woken.notify_one();
+            yield_now().await;
+        }
         Ok(true)
     }
 
     /// Returns the error for commands that a subscribed client of protocol version 2 may not send, because it could not
     /// tell answers from events.
     pub(crate) fn while_listening(&self, request: &Request) -> Option<Answer> {
-        if self.listener.is_none() || self.caller.protocol != Protocol::Resp2 {
+        if self.subscriber.is_none() || self.caller.protocol != Protocol::Resp2 {
             return None;
         }
         let pong = |text| Some(Answer::Array(vec![Answer::text("pong"), text]));

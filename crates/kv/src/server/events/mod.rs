@@ -1,309 +1,284 @@
 //! Keyspace events: clients learn which keys have changed, on any member.
 //!
-//! While a client is subscribed, the state is compared with the one a moment before. Both share all unchanged entries,
-//! so a comparison only takes time for the changes. Without subscribers, nothing is compared.
+//! The store notes each change while a client is subscribed. Another thread finds the subscribers
+//! of each, and queues an event for them. A client that would miss an event is disconnected.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod changes;
+mod index;
+mod listener;
+
+use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Position, ReadLevel};
-use tokio::sync::{Mutex as AsyncMutex, Notify};
-use tokio::time::sleep;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
 
-use crate::server::commands::answer::Answer;
-use crate::server::shard::Member;
-use crate::store::{KeyChange, View, matches};
-
-/// Shortest time between two comparisons. Several writes to a key within it are one event.
-const PAUSE: Duration = Duration::from_millis(5);
-/// Bytes of the channels and patterns of one client.
-const CHANNEL_BYTES_MAX: usize = 1 << 20;
-/// Bytes of the events that wait for one client.
-const QUEUE_BYTES_MAX: usize = 4 << 20;
-/// Approximate overhead of a channel or an event, in bytes.
-const ITEM_BYTES: usize = 128;
+use self::changes::{Changes, Piece};
+use self::index::Index;
+use self::listener::{Channel, Event, Listener};
+use crate::server::shard::Shard;
+use crate::store::KeyChange;
 
 /// Channels with the events of one key.
-pub(crate) const KEYSPACE: &str = "__keyspace@0__:";
+const KEYSPACE: &str = "__keyspace@0__:";
 /// Channels with the keys of one event.
-pub(crate) const KEYEVENT: &str = "__keyevent@0__:";
+const KEYEVENT: &str = "__keyevent@0__:";
+/// Bytes of the channels and patterns of one client.
+const NAMES_BYTES_MAX: usize = 1 << 20;
+/// Approximate overhead of a channel or a pattern, in bytes.
+const NAME_BYTES: usize = 128;
+/// Number of changes after which clients get a chance to subscribe.
+const STEP: usize = 1024;
+/// Time for which the events of `FLUSHALL` wait for a subscriber that takes none.
+const STALL_MAX: Duration = Duration::from_secs(2);
+/// Time for which they wait for slow subscribers in all, because the events of others wait, too.
+const FLUSH_MAX: Duration = Duration::from_secs(60);
 
-/// Last message to a client that reads its events too slowly.
-const UNREAD: &str = "OVERLOADED events are not read: some are lost, and the connection is closed";
 /// Last message of a member without a leader, which learns of no changes.
 const LEADERLESS: &str = "LOADING NOTLEADER this member has heard no leader for 2 s and learns of no changes. \
                           Connect to another member";
+/// Last message after changes that the member could not tell.
+const GAP: &str = "OVERLOADED events are lost, because this member has loaded a snapshot or could not keep up. \
+                   Subscribe again and read the keys";
 
-/// State and its log index.
-pub(crate) type Moment = (View, Position);
+/// Kind of the name in a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Channel,
+    Pattern,
+}
 
-/// Subscribed clients, and the last state that they know.
+/// Returns `true` if events of keys are told on this channel.
+pub(crate) fn is_about_keys(channel: &[u8]) -> bool {
+    [KEYSPACE, KEYEVENT]
+        .iter()
+        .any(|header| channel.starts_with(header.as_bytes()))
+}
+
+/// Subscribers of a shard, and the changes that they are not told yet.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
-    listeners: Mutex<BTreeMap<u64, Arc<Listener>>>,
-    /// State up to which all changes were sent.
-    told: AsyncMutex<Option<Moment>>,
-    joined: Notify,
+    pub(crate) changes: Changes,
+    index: Arc<Mutex<Index>>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
-/// Subscribed client.
-#[derive(Debug, Default)]
-pub(crate) struct Listener {
-    inner: Mutex<Listening>,
-    /// Notified when there are events for the client.
-    woken: Notify,
+/// Subscriptions of one client.
+#[derive(Debug)]
+pub(crate) struct Subscriber {
+    pub(crate) listener: Arc<Listener>,
+    /// Its channels and its patterns.
+    names: [BTreeSet<Bytes>; 2],
+    bytes: usize,
 }
 
-#[derive(Debug, Default)]
-struct Listening {
-    channels: BTreeSet<Bytes>,
-    patterns: BTreeSet<Bytes>,
-    channel_bytes: usize,
-    queue: VecDeque<Answer>,
-    queue_bytes: usize,
-    /// Reason for which the connection has to end.
-    end: Option<&'static str>,
-}
+impl Subscriber {
+    pub(crate) fn names(&self, topic: Topic) -> Vec<Bytes> {
+        self.names[topic as usize].iter().cloned().collect()
+    }
 
-/// Message to a subscribed client.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Told {
-    Event(Answer),
-    /// The connection ends for this reason.
-    End(&'static str),
+    /// Returns the number of its channels and patterns.
+    pub(crate) fn count(&self) -> usize {
+        self.names.iter().map(BTreeSet::len).sum()
+    }
 }
 
 impl Events {
-    fn listeners(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Listener>>> {
-        self.listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    /// Returns a client without subscriptions. All that it gets must be ended before it is dropped.
+    pub(crate) fn subscriber(&self, id: u64) -> Subscriber {
+        Subscriber {
+            listener: Arc::new(Listener::new(id, Arc::clone(&self.queued_bytes))),
+            names: Default::default(),
+            bytes: 0,
+        }
     }
 
-    /// Runs `subscribe`, so that the client receives all changes after `now` and none before.
-    pub(crate) async fn join<R>(
+    /// Subscribes to the changes from now on. Returns `false` if the client has too many names.
+    pub(crate) async fn subscribe(
         &self,
-        (id, listener): (u64, &Arc<Listener>),
-        now: Moment,
-        subscribe: impl FnOnce(&Listener) -> R,
-    ) -> R {
-        let mut told = self.told.lock().await;
-        self.tell(&mut told, now).await;
-        self.listeners().insert(id, Arc::clone(listener));
-        self.joined.notify_one();
-        subscribe(listener)
+        client: &mut Subscriber,
+        topic: Topic,
+        name: &Bytes,
+    ) -> bool {
+        let (names, bytes) = (&mut client.names[topic as usize], name.len() + NAME_BYTES);
+        if names.contains(name) {
+            return true;
+        }
+        if client.bytes + bytes > NAMES_BYTES_MAX {
+            return false;
+        }
+        let mut index = self.index.lock().await;
+        client.bytes += bytes;
+        names.insert(name.clone());
+        index.add(topic, name, &client.listener, self.changes.seal());
+        self.changes.want(index.is_about_keys());
+        true
     }
 
-    /// Removes a client.
-    pub(crate) fn leave(&self, id: u64) {
-        self.listeners().remove(&id);
-    }
-
-    /// Follows the state of `member` while there are subscribers. Never returns.
-    pub(crate) async fn follow<M: Member>(&self, member: M) -> Infallible {
-        loop {
-            let Some(next) = self.next().await else {
-                self.joined.notified().await;
-                continue;
-            };
-            // The member answers once it has applied something more.
-            let read = member.read(ReadLevel::Local.after(next), |store, _| store.view());
-            match read.await {
-                Ok((view, stamp)) => {
-                    let mut told = self.told.lock().await;
-                    self.tell(&mut told, (view, stamp.applied)).await;
-                }
-                Err(_) if member.is_leaderless() => {
-                    for listener in self.listeners().values() {
-                        listener.end(LEADERLESS);
-                    }
-                }
-                Err(_) => {}
-            }
-            sleep(PAUSE).await;
+    pub(crate) async fn unsubscribe(&self, client: &mut Subscriber, topic: Topic, name: &Bytes) {
+        if client.names[topic as usize].remove(name) {
+            client.bytes -= name.len() + NAME_BYTES;
+            let mut index = self.index.lock().await;
+            index.remove(topic, name, client.listener.id);
+            self.changes.want(index.is_about_keys());
         }
     }
 
-    /// Returns the first position whose changes were not sent. `None` if there are no subscribers.
-    async fn next(&self) -> Option<Position> {
-        let mut told = self.told.lock().await;
-        if self.listeners().is_empty() {
-            *told = None;
-        }
-        told.as_ref().map(|(_, position)| position.next())
-    }
-
-    /// Sends the changes since the last call to all clients.
-    async fn tell(&self, told: &mut Option<Moment>, now: Moment) {
-        if told.as_ref().is_some_and(|(_, told)| now.1 <= *told) {
-            return;
-        }
-        let view = now.0.clone();
-        let Some((former, _)) = told.replace(now) else {
-            return;
-        };
-        let listeners: Vec<_> = self.listeners().values().cloned().collect();
-        // A snapshot of another member shares nothing with the former state: all keys are compared.
-        let compared = tokio::task::spawn_blocking(move || {
-            for (key, change) in view.changes_since(&former) {
-                let event = Event::new(key, change);
-                for listener in &listeners {
-                    listener.tell(&event);
-                }
-            }
+    /// Returns the clients that wait for `+switch-master`.
+    async fn followers(&self) -> Vec<Arc<Listener>> {
+        let (mut name, mut found) = (Vec::new(), Vec::new());
+        Channel::SwitchMaster.write(&[], &mut name);
+        let index = self.index.lock().await;
+        index.find(&name, u64::MAX, |listener, _| {
+            found.push(Arc::clone(listener));
         });
-        // It fails only if this process ends.
-        let _ = compared.await;
-    }
-}
-
-/// The two messages about a change, each with its channel.
-struct Event([(Bytes, Bytes); 2]);
-
-impl Event {
-    fn new(key: &[u8], change: KeyChange) -> Self {
-        let (key, name) = (Bytes::copy_from_slice(key), change.name());
-        let keyspace = [KEYSPACE.as_bytes(), &key].concat().into();
-        let keyevent = [KEYEVENT, name].concat().into();
-        Self([(keyspace, name.into()), (keyevent, key)])
-    }
-}
-
-/// Waits until there are events for the client. Never returns if it has no subscription.
-pub(crate) async fn woken(listener: Option<&Listener>) {
-    match listener {
-        Some(listener) => listener.woken.notified().await,
-        None => pending().await,
-    }
-}
-
-impl Listener {
-    fn inner(&self) -> MutexGuard<'_, Listening> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        found
     }
 
-    /// Adds a channel or a pattern. Returns the number of both, or `None` if there are too many.
-    pub(crate) fn add(&self, name: &Bytes, is_pattern: bool) -> Option<usize> {
-        let mut inner = self.inner();
-        let bytes = inner.channel_bytes + name.len() + ITEM_BYTES;
-        if !inner.names(is_pattern).contains(name) {
-            if bytes > CHANNEL_BYTES_MAX {
-                return None;
-            }
-            inner.channel_bytes = bytes;
-            inner.names(is_pattern).insert(Bytes::copy_from_slice(name));
-        }
-        Some(inner.count())
+    pub(crate) async fn follows_leader(&self) -> bool {
+        !self.followers().await.is_empty()
     }
 
-    /// Removes a channel or a pattern, and returns the number of those that are left.
-    pub(crate) fn remove(&self, name: &Bytes, is_pattern: bool) -> usize {
-        let mut inner = self.inner();
-        if inner.names(is_pattern).remove(name) {
-            inner.channel_bytes -= name.len() + ITEM_BYTES;
-        }
-        inner.count()
-    }
-
-    /// Returns the channels, or the patterns.
-    pub(crate) fn names(&self, is_pattern: bool) -> Vec<Bytes> {
-        self.inner().names(is_pattern).iter().cloned().collect()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.inner().count()
-    }
-
-    /// Removes and returns the next message for the client.
-    pub(crate) fn next(&self) -> Option<Told> {
-        let mut inner = self.inner();
-        if let Some(event) = inner.queue.pop_front() {
-            inner.queue_bytes -= event.weight() + ITEM_BYTES;
-            return Some(Told::Event(event));
-        }
-        inner.end.map(Told::End)
-    }
-
-    fn tell(&self, Event(messages): &Event) {
-        let mut inner = self.inner();
-        for (channel, message) in messages {
-            let rest = [channel, message].map(|words| Answer::Bulk(words.clone()));
-            if inner.channels.contains(channel) {
-                let [channel, message] = rest.clone();
-                inner.push(vec![Answer::text("message"), channel, message]);
-            }
-            let patterns = inner.patterns.iter();
-            let matching = patterns.filter(|pattern| matches(pattern, channel));
-            for pattern in matching.cloned().collect::<Vec<_>>() {
-                let [channel, message] = rest.clone();
-                let pattern = Answer::Bulk(pattern);
-                inner.push(vec![Answer::text("pmessage"), pattern, channel, message]);
-            }
-        }
-        if !inner.queue.is_empty() || inner.end.is_some() {
-            self.woken.notify_one();
+    /// Disconnects those clients, because the address of the new leader is not known.
+    pub(crate) async fn end_following(&self) {
+        for listener in self.followers().await {
+            listener.end("TRYAGAIN the leader has changed: connect again and ask for it");
         }
     }
 
-    fn end(&self, reason: &'static str) {
-        self.inner().end = Some(reason);
-        self.woken.notify_one();
-    }
-}
-
-impl Listening {
-    fn names(&mut self, is_pattern: bool) -> &mut BTreeSet<Bytes> {
-        if is_pattern {
-            &mut self.patterns
-        } else {
-            &mut self.channels
-        }
+    /// Tells `+switch-master`.
+    pub(crate) async fn announce_leader(&self, text: &str) {
+        let index = self.index.lock().await;
+        tell(
+            &index,
+            Channel::SwitchMaster,
+            text.as_bytes(),
+            u64::MAX,
+            &mut Vec::new(),
+        );
     }
 
-    fn count(&self) -> usize {
-        self.channels.len() + self.patterns.len()
-    }
-
-    fn push(&mut self, words: Vec<Answer>) {
-        let event = Answer::Push(words);
-        let bytes = self.queue_bytes + event.weight() + ITEM_BYTES;
-        if self.end.is_none() && bytes <= QUEUE_BYTES_MAX {
-            self.queue_bytes = bytes;
-            self.queue.push_back(event);
-        } else {
-            self.end = self.end.or(Some(UNREAD));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_client_that_takes_no_events_costs_a_limited_number_of_bytes() {
-        let listener = Listener::default();
-        let pattern = Bytes::from_static(b"__key*__:*");
-        assert_eq!(listener.add(&pattern, true), Some(1));
-        let event = Event::new(&[b'k'; 1000], KeyChange::Set);
-        for _ in 0..10_000 {
-            listener.tell(&event);
-        }
-        let mut events = 0;
-        let end = loop {
-            match listener.next() {
-                Some(Told::Event(_)) => events += 1,
-                end => break end,
+    /// Tells subscribers of changes. Never returns.
+    pub(crate) async fn deliver(&self, shard: &impl Shard) -> Infallible {
+        let changes = async {
+            loop {
+                match self.changes.next().await {
+                    (number, Piece::Gap) => self.end_all(number, GAP).await,
+                    (number, piece) => self.deliver_piece(number, piece).await,
+                }
             }
         };
-        assert_eq!(end, Some(Told::End(UNREAD)));
-        assert!((1000..4000).contains(&events), "{events}");
-        let long = |number: u64| Bytes::from(format!("{number:0>60000}"));
-        let added = (0..100).take_while(|number| listener.add(&long(*number), false).is_some());
-        assert_eq!(added.count(), 17);
+        let leaderless = async {
+            loop {
+                sleep(Duration::from_millis(100)).await;
+                if shard.is_leaderless() {
+                    self.end_all(u64::MAX, LEADERLESS).await;
+                }
+            }
+        };
+        tokio::select! {
+            never = changes => never,
+            never = leaderless => never,
+        }
     }
+
+    /// Disconnects the clients with a subscription that began by this piece.
+    async fn end_all(&self, piece: u64, reason: &'static str) {
+        let index = self.index.lock().await;
+        let concerned = index.all().filter(|(_, from)| *from <= piece);
+        concerned.for_each(|(listener, _)| listener.end(reason));
+    }
+
+    async fn deliver_piece(&self, number: u64, piece: Piece) {
+        // Only `FLUSHALL` has any number of events without a client that sends as much.
+        let waits = matches!(piece, Piece::Cleared(_));
+        let (mut changes, latest) = (Some(piece.into_changes()), Instant::now() + FLUSH_MAX);
+        while let Some(mut rest) = changes {
+            let index = Arc::clone(&self.index).lock_owned().await;
+            let step = spawn_blocking(move || {
+                let crowded = tell_some(&index, &mut rest, number, waits);
+                (
+                    crowded.is_some().then_some(rest),
+                    crowded.unwrap_or_default(),
+                )
+            });
+            // It fails only if this process ends.
+            let Ok((rest, crowded)) = step.await else {
+                return;
+            };
+            changes = rest;
+            self.wait_for_room(crowded, latest).await;
+        }
+    }
+
+    /// Waits while these clients read their events, and disconnects those that do not.
+    async fn wait_for_room(&self, crowded: Vec<Arc<Listener>>, latest: Instant) {
+        let begin = |listener| (listener, usize::MAX, Instant::now());
+        let mut crowded: Vec<_> = crowded.into_iter().map(begin).collect();
+        while !crowded.is_empty() {
+            sleep(Duration::from_millis(2)).await;
+            let is_over = Instant::now() >= latest || self.changes.is_crowded();
+            crowded.retain_mut(|(listener, least, since)| {
+                let Some(bytes) = listener.crowding() else {
+                    return false;
+                };
+                if bytes < *least {
+                    (*least, *since) = (bytes, Instant::now());
+                }
+                let gives_up = is_over || since.elapsed() >= STALL_MAX;
+                if gives_up {
+                    listener.overflow();
+                }
+                !gives_up
+            });
+        }
+    }
+}
+
+/// Tells the next changes. Returns `None` after the last one. Otherwise it returns the clients
+/// that have to read first, if it `waits` for such.
+fn tell_some(
+    index: &Index,
+    changes: &mut dyn Iterator<Item = (Bytes, KeyChange)>,
+    piece: u64,
+    waits: bool,
+) -> Option<Vec<Arc<Listener>>> {
+    let mut told = Vec::new();
+    for _ in 0..STEP {
+        let (key, change) = changes.next()?;
+        for channel in [Channel::Keyspace(change), Channel::Keyevent(change)] {
+            tell(index, channel, &key, piece, &mut told);
+        }
+        told.retain(|listener| waits && listener.crowding().is_some());
+        if !told.is_empty() {
+            break;
+        }
+    }
+    Some(told)
+}
+
+/// Queues an event for the subscribers of its channel, and adds them to `told`.
+fn tell(
+    index: &Index,
+    channel: Channel,
+    subject: &[u8],
+    piece: u64,
+    told: &mut Vec<Arc<Listener>>,
+) {
+    let (mut name, mut shared) = (Vec::with_capacity(subject.len() + 32), None);
+    channel.write(subject, &mut name);
+    index.find(&name, piece, |listener, pattern| {
+        let subject = Arc::clone(shared.get_or_insert_with(|| subject.into()));
+        listener.push(Event {
+            channel,
+            subject,
+            pattern: pattern.cloned(),
+        });
+        told.push(Arc::clone(listener));
+    });
 }

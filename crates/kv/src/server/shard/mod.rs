@@ -1,22 +1,38 @@
-//! Interface of the server to its member.
+//! One replicated store: how commands reach its log, and what this server knows about it.
 
+pub(crate) mod evaluator;
 pub(crate) mod leaderless;
 pub(crate) mod node;
+pub(crate) mod readers;
+pub(crate) mod turns;
 pub(crate) mod version;
 
-use std::future::Future;
+use std::convert::Infallible;
+use std::future::{Future, pending};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{NodeId, ReadOptions, ReadStamp, RequestError, SessionId, Timestamp};
-use quorate_node::{Applied, Backup, OrderError, Promoted};
+use quorate_core::{ReadOptions, ReadStamp, RequestError, SessionId, Timestamp};
+use quorate_node::Applied;
+use tokio::time::sleep;
 
-use crate::server::admin::members::{MemberOrder, Ordered};
-use crate::server::admin::order::{DirectOrder, PromoteOrder};
-use crate::store::{KvSnapshot, KvStore, Reply};
+use self::readers::Readers;
+use self::turns::Turns;
+use self::version::KnownVersion;
+use crate::server::admin::member::Admin;
+use crate::server::admin::sentinel::Addresses;
+use crate::server::events::Events;
+use crate::store::{Entry, KeyChange, KvStore, Note, Observer, Reply, Update, View};
 
-/// Member that executes the requests of clients. Tests have their own.
-pub(crate) trait Member: Clone + Send + Sync + 'static {
+/// Member that executes the requests of clients and operators.
+pub(crate) trait Member: Shard + Admin {}
+
+impl<M: Shard + Admin> Member for M {}
+
+/// Log and state of a store. Tests have their own.
+pub(crate) trait Shard: Clone + Send + Sync + 'static {
     /// Proposes a command. The order of the calls is the order in the log. With a place in a session, it is applied
     /// once, however often it is proposed.
     fn propose(
@@ -50,64 +66,72 @@ pub(crate) trait Member: Clone + Send + Sync + 'static {
     /// Returns `true` if the member knows a leader now.
     fn knows_leader(&self) -> bool;
 
-    /// Returns the status of the member as names and values, in display order.
-    fn fields(&self) -> impl Future<Output = Vec<(&'static str, String)>> + Send;
-
-    /// Returns the ids of the other members.
-    fn peers(&self) -> Vec<NodeId>;
-
-    /// Returns the policy in force and the replication mode of each link, as names and values in display order.
-    fn policy(&self) -> impl Future<Output = Vec<(&'static str, String)>> + Send;
-
-    /// Changes the replication mode of links.
-    fn direct(&self, order: DirectOrder) -> Result<(), RequestError>;
-
-    /// Appoints this member as primary.
-    fn promote(
+    /// Adds an observer to the state.
+    fn observe(
         &self,
-        order: PromoteOrder,
-    ) -> impl Future<Output = Result<Promoted, OrderError>> + Send;
-
-    /// Executes an order about the members.
-    fn order(&self, order: MemberOrder)
-    -> impl Future<Output = Result<Ordered, OrderError>> + Send;
-
-    /// Returns the status of each member as names and values, in display order.
-    fn members(&self) -> impl Future<Output = Vec<Vec<(&'static str, String)>>> + Send;
-
-    /// Returns a copy of the state.
-    fn backup(&self) -> impl Future<Output = Result<Backup<KvSnapshot>, RequestError>> + Send;
-
-    /// Injects a fault into links or the disk, or ends it.
-    fn fault(&self, order: &FaultOrder);
+        observer: Arc<dyn Observer>,
+    ) -> impl Future<Output = Result<(), RequestError>> + Send;
 }
 
-/// Order to inject a fault, or to end it.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum FaultOrder {
-    Links(LinkFaultOrder),
-    /// Additional time for each sync of the disk.
-    Disk(Duration),
-    /// Damage to the state in memory.
-    State,
+/// What the connections of a server share about one shard. It observes the store.
+#[derive(Debug, Default)]
+pub(crate) struct ShardState {
+    pub(crate) version: KnownVersion,
+    pub(crate) events: Events,
+    pub(crate) turns: Turns,
+    pub(crate) readers: Readers,
+    pub(crate) addresses: Addresses,
+    observes: AtomicBool,
 }
 
-/// Fault for the links between this member and others.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct LinkFaultOrder {
-    pub(crate) peers: Vec<NodeId>,
-    pub(crate) inwards: bool,
-    pub(crate) outwards: bool,
-    pub(crate) kind: FaultKind,
+impl ShardState {
+    /// Becomes an observer of the store, unless it is one.
+    pub(crate) async fn attach(self: &Arc<Self>, shard: &impl Shard) -> Result<(), RequestError> {
+        if !self.observes.load(Ordering::Acquire) {
+            shard.observe(self.clone()).await?;
+            self.observes.store(true, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Attaches as soon as the member has a state, so that the claims of others are heard.
+    pub(crate) async fn stay_attached(self: &Arc<Self>, shard: &impl Shard) -> Infallible {
+        while self.attach(shard).await.is_err() {
+            sleep(Duration::from_millis(50)).await;
+        }
+        pending().await
+    }
 }
 
-/// Fault on a link.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum FaultKind {
-    Cut,
-    Hold,
-    /// Share of messages that is lost, from 0 to 1.
-    Drop(f64),
-    Delay(Duration),
-    Clear,
+impl Observer for ShardState {
+    fn on_change(&self, key: &[u8], change: KeyChange) {
+        self.events.changes.on_change(key, change);
+    }
+
+    fn on_clear(&self, former: View) {
+        self.events.changes.on_clear(former);
+    }
+
+    fn on_gap(&self) {
+        self.events.changes.on_gap();
+    }
+
+    fn on_flat_digests(&self) {
+        self.version.on_large_value();
+    }
+
+    fn on_update(&self, update: &Update<'_>, applied: bool) {
+        self.version.on_update();
+        match update.note {
+            Note::None | Note::Reader(_) => {}
+            Note::Claim { tag, .. } if applied => self.turns.release(tag),
+            Note::Claim { tag, millis } => self.turns.claim(tag, millis, &update.conditions),
+            Note::AskAddress(id) => self.addresses.on_question(id),
+            Note::Address(id, address) => self.addresses.on_answer(id, address),
+        }
+    }
+
+    fn on_read(&self, tag: u64, read: &dyn Fn() -> Vec<Entry>) {
+        self.readers.on_read(tag, read);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -10,17 +11,21 @@ use quorate_core::{
     SessionId, Timestamp,
 };
 use quorate_journal::SyncDelay;
-use quorate_node::{Applied, Backup, FileCheck, Node, NodeStatus, OrderError, Promoted};
+use quorate_node::{
+    Applied, Backup, FileCheck, Leadership, Node, NodeStatus, OrderError, Promoted,
+};
 use quorate_transport::{LaneStatus, LinkFault, TrafficDirection};
+use tokio::sync::watch;
 
+use super::Shard;
 use super::leaderless::Leaderless;
-use super::{FaultKind, FaultOrder, LinkFaultOrder, Member};
 use crate::KvStore;
+use crate::server::admin::member::{Admin, FaultKind, FaultOrder, LinkFaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::overview::{Overview, voters};
 use crate::server::config::ServerConfig;
-use crate::store::{KvSnapshot, Reply};
+use crate::store::{KvSnapshot, Observer, Reply};
 
 /// A [`Node`] with the settings that its status shows.
 #[derive(Clone, Debug)]
@@ -97,7 +102,7 @@ fn file_check(check: &FileCheck) -> (String, String) {
     (at, damaged)
 }
 
-impl Member for Backing {
+impl Shard for Backing {
     fn propose(
         &self,
         place: Option<(SessionId, u64)>,
@@ -143,6 +148,25 @@ impl Member for Backing {
 
     fn knows_leader(&self) -> bool {
         self.node.leadership().borrow().leader.is_some()
+    }
+
+    async fn observe(&self, observer: Arc<dyn Observer>) -> Result<(), RequestError> {
+        self.node.inspect(|store, _| store.observe(observer)).await
+    }
+}
+
+impl Admin for Backing {
+    fn id(&self) -> NodeId {
+        self.node.status().borrow().id
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.node.leadership()
+    }
+
+    fn peer_address(&self, id: NodeId) -> Option<String> {
+        let link = self.node.links().into_iter().find(|link| link.peer == id);
+        link.map(|link| link.address)
     }
 
     async fn fields(&self) -> Vec<(&'static str, String)> {

@@ -1,8 +1,8 @@
 //! Clients that subscribe to keyspace events.
 
-use quorate_core::RequestError;
+use quorate_core::{StateMachine, Timestamp};
 
-use super::{Client, Fake, UNLIMITED, config, serve};
+use super::{Client, Fake, UNLIMITED, config, serve, updated};
 
 #[tokio::test]
 async fn a_client_that_listens_is_told_what_happens_to_keys_and_may_ask_little_else() {
@@ -55,19 +55,104 @@ async fn a_client_that_listens_to_a_member_without_a_leader_is_sent_away() {
     let server = serve(&member, config()).await;
     let mut client = Client::connect(&server).await;
     client.send("HELLO 3\nPSUBSCRIBE *\nGET a\n").await;
-    // It is told what this member applies, so the member is read again and again.
-    while !member.seen().contains("rrrr") {
-        tokio::task::yield_now().await;
-    }
-    {
-        let mut state = member.state.lock().unwrap();
-        state.leaderless = true;
-        state.failures.push_back(RequestError::Stopped);
-    }
+    member.saw("rr").await;
+    member.state.lock().unwrap().leaderless = true;
     let rest = client.rest().await;
     assert!(
         rest.contains(">3\\r\\n$10\\r\\npsubscribe\\r\\n$1\\r\\n*\\r\\n:1\\r\\n_\\r\\n"),
         "{rest}"
     );
     assert!(rest.contains("-LOADING NOTLEADER"), "{rest}");
+}
+
+const END: &str = "__keyspace@0__:end\r\n$3\r\nset\r\n";
+
+/// Returns the keys and names of the events before that of the key `end`.
+async fn events(listener: &mut Client) -> String {
+    let said = listener.until(END).await;
+    let events = said
+        .split(" __keyspace@0__:")
+        .skip(1)
+        .filter(|it| !it.starts_with('*'));
+    let event = |text: &str| {
+        text.split(' ')
+            .step_by(2)
+            .take(2)
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    events.map(event).collect::<Vec<_>>().join(", ")
+}
+
+#[tokio::test]
+async fn every_write_has_an_event_and_the_last_one_says_what_became_of_its_key() {
+    let (member, server, mut writer) = updated(3, UNLIMITED).await;
+    writer.ask("SET before 1").await;
+    let mut listener = Client::connect(&server).await;
+    listener.send("PSUBSCRIBE __keyspace@0__:*\n").await;
+    listener.until(":1\r\n").await;
+    for (commands, expected) in [
+        (
+            "SET a 1\nSET a 1\nSETNX a 2\nDEL a a",
+            "a set, a set, a del",
+        ),
+        (
+            "INCR a\nEXPIRE a 9\nPERSIST a\nAPPEND a 1\nEXPIRE a 0",
+            "a set, a expire, a persist, a set, a del",
+        ),
+        ("MULTI\nSETBIT a 0 1\nGETDEL a\nEXEC", "a set, a del"),
+        ("RENAME before b", "b set, before del"),
+        ("GETEX b PX 5", "b expire"),
+    ] {
+        writer.ask(commands).await;
+        writer.ask("SET end 1").await;
+        assert_eq!(events(&mut listener).await, expected);
+    }
+    member.state.lock().unwrap().store.advance(Timestamp(50));
+    writer.ask("FLUSHALL\nSET end 1").await;
+    assert_eq!(events(&mut listener).await, "b expired, end del");
+}
+
+#[tokio::test]
+async fn a_subscriber_that_reads_gets_all_events_of_a_flush_that_exceed_its_queue() {
+    let (_member, server, mut writer) = updated(3, UNLIMITED).await;
+    let keys: Vec<_> = (0..4000).map(|number| format!("{number:01000}")).collect();
+    let pairs = keys.iter().flat_map(|key| [key, "1"]);
+    writer
+        .call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>())
+        .await;
+    let mut listener = Client::connect(&server).await;
+    listener.send("PSUBSCRIBE __key*\n").await;
+    listener.until(":1\r\n").await;
+    writer.ask("FLUSHALL\nSET end 1").await;
+    // It begins late, so that the buffers of its socket are full, too.
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    let said = listener.until("__keyevent@0__:set\r\n$3\r\nend\r\n").await;
+    assert_eq!(said.matches("del ").count(), 2 * keys.len());
+}
+
+#[tokio::test]
+async fn subscribers_are_disconnected_when_a_snapshot_hides_changes_and_new_ones_are_served() {
+    let (member, server, mut writer) = updated(3, UNLIMITED).await;
+    for _ in 0..2 {
+        let mut listener = Client::connect(&server).await;
+        listener.send("PSUBSCRIBE __keyspace@0__:*\n").await;
+        listener.until(":1\r\n").await;
+        writer.ask("SET a 1\nSET end 1").await;
+        assert_eq!(events(&mut listener).await, "a set");
+        {
+            let (store, mut loaded) = (
+                &mut member.state.lock().unwrap().store,
+                crate::KvStore::new(),
+            );
+            loaded.on_replace(store);
+            *store = loaded;
+        }
+        assert!(
+            listener
+                .rest()
+                .await
+                .starts_with("-OVERLOADED events are lost")
+        );
+    }
 }

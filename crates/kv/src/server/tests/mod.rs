@@ -4,6 +4,9 @@
 mod events;
 mod hostile;
 mod pipeline;
+mod reads;
+#[cfg(feature = "scripts")]
+mod scripts;
 mod transactions;
 mod unread;
 
@@ -15,9 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{
     ApplyContext, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection, RequestError,
-    SessionError, SessionId, StateMachine, Timestamp,
+    RoleKind, SessionError, SessionId, StateMachine, Timestamp,
 };
-use quorate_node::{Applied, Backup, OrderError, Promoted};
+use quorate_node::{Applied, Backup, Leadership, OrderError, Promoted};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -25,10 +28,11 @@ use tokio::task::JoinHandle;
 
 use super::{Limits, Server, ServerConfig};
 use crate::KvStore;
+use crate::server::admin::member::{Admin, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
-use crate::server::shard::{FaultOrder, Member};
-use crate::store::{KvSnapshot, Reply};
+use crate::server::shard::Shard;
+use crate::store::{KvSnapshot, Observer, Reply};
 
 /// Member that applies every write at once, but answers only when the test allows it.
 #[derive(Clone)]
@@ -48,11 +52,18 @@ struct State {
     places: Vec<(SessionId, u64)>,
     directed: Vec<DirectOrder>,
     leaderless: bool,
-    /// Every member knows version 2 of the stored commands.
-    updated: bool,
+    /// Version of the stored commands that every member knows, if it is later than 1.
+    version: u16,
+    /// Number of the commands that were proposed, and their size with that of their replies.
+    writes: u64,
+    bytes: usize,
+    /// Log time, less one.
+    time: u64,
+    /// Command of another member that is applied right after the next read.
+    after_read: Option<Bytes>,
 }
 
-const UNLIMITED: usize = Semaphore::MAX_PERMITS;
+const UNLIMITED: usize = Semaphore::MAX_PERMITS / 2;
 
 impl Fake {
     fn new(allowed: usize) -> Self {
@@ -89,7 +100,7 @@ async fn tell(
     outcome
 }
 
-impl Member for Fake {
+impl Shard for Fake {
     fn propose(
         &self,
         place: Option<(SessionId, u64)>,
@@ -98,24 +109,25 @@ impl Member for Fake {
         let allowed = self.allowed.clone();
         let outcome = {
             let mut state = self.state.lock().unwrap();
-            let common = if state.updated { 2 } else { 1 };
+            let common = state.version.max(1);
             if let Some(reply) = state.store.reject_above(&command, common) {
                 let position = Position(1);
                 return tell(allowed, 0, Ok(Applied { position, reply }));
             }
             state.seen.push('w');
             state.places.extend(place);
+            (state.writes, state.bytes) = (state.writes + 1, state.bytes + command.len());
             let at = ApplyContext {
-                position: Position(1),
-                time: Timestamp(1),
+                position: Position(state.writes),
+                time: Timestamp(state.time + 1),
             };
-            match state.failures.pop_front() {
-                Some(failure) => Err(failure),
-                None => Ok(Applied {
-                    position: at.position,
-                    reply: state.store.apply(at, &command),
-                }),
-            }
+            state.failures.pop_front().map_or(Ok(()), Err).map(|()| {
+                let (position, reply) = (Position(1), state.store.apply(at, &command));
+                if let Reply::Bulk(bytes) = &reply {
+                    state.bytes += bytes.len();
+                }
+                Applied { position, reply }
+            })
         };
         tell(allowed, 1, outcome)
     }
@@ -136,17 +148,28 @@ impl Member for Fake {
         self.state.lock().unwrap().seen.push('r');
         self.allowed.acquire().await.unwrap().forget();
         let mut state = self.state.lock().unwrap();
-        match state.failures.pop_front() {
-            Some(failure) => Err(failure),
-            None => Ok((
-                query(&state.store, state.store.time()),
-                ReadStamp {
-                    level: call.level,
-                    applied: Position(1).max(call.after),
-                    behind: None,
-                },
-            )),
+        if let Some(failure) = state.failures.pop_front() {
+            return Err(failure);
         }
+        let (time, applied) = (state.store.time(), Position(1).max(call.after));
+        let found = query(&state.store, time);
+        if let Some(command) = state.after_read.take() {
+            state.store.apply(
+                ApplyContext {
+                    position: applied,
+                    time,
+                },
+                &command,
+            );
+        }
+        Ok((
+            found,
+            ReadStamp {
+                level: call.level,
+                applied,
+                behind: None,
+            },
+        ))
     }
 
     fn is_leaderless(&self) -> bool {
@@ -155,6 +178,31 @@ impl Member for Fake {
 
     fn knows_leader(&self) -> bool {
         !self.is_leaderless()
+    }
+
+    async fn observe(&self, observer: Arc<dyn Observer>) -> Result<(), RequestError> {
+        self.state.lock().unwrap().store.observe(observer);
+        Ok(())
+    }
+}
+
+impl Admin for Fake {
+    fn id(&self) -> NodeId {
+        NodeId(1)
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        let (role, epoch) = (RoleKind::Leader, Epoch::default());
+        watch::channel(Leadership {
+            role,
+            epoch,
+            leader: Some(NodeId(1)),
+        })
+        .1
+    }
+
+    fn peer_address(&self, _: NodeId) -> Option<String> {
+        None
     }
 
     async fn fields(&self) -> Vec<(&'static str, String)> {
@@ -227,6 +275,15 @@ async fn serve(member: &Fake, config: ServerConfig) -> Running {
     run(member, server)
 }
 
+/// Starts a server whose members all know this version of the stored commands.
+async fn updated(version: u16, allowed: usize) -> (Fake, Running, Client) {
+    let member = Fake::new(allowed);
+    member.state.lock().unwrap().version = version;
+    let server = serve(&member, config()).await;
+    let client = Client::connect(&server).await;
+    (member, server, client)
+}
+
 fn run(member: &Fake, server: Server) -> Running {
     let address = server.local_addr().unwrap().to_string();
     let (close, closing) = watch::channel(false);
@@ -264,6 +321,41 @@ impl Client {
         let _ = tokio::time::timeout(Duration::from_secs(5), read).await;
         let said = said[..length].escape_ascii().to_string();
         assert_eq!(said, expected.as_bytes().escape_ascii().to_string());
+    }
+
+    /// Sends a request with these words, and returns the answer with spaces for line breaks.
+    async fn call(&mut self, words: &[&str]) -> String {
+        let bulks = words
+            .iter()
+            .map(|word| format!("${}\r\n{word}\r\n", word.len()));
+        let bulks = bulks.collect::<Vec<_>>().concat();
+        self.ask(&format!("*{}\r\n{bulks}", words.len())).await
+    }
+
+    /// Sends requests, and returns their answers with spaces for line breaks.
+    async fn ask(&mut self, requests: &str) -> String {
+        self.send(format!("{requests}\r\nECHO last\r\n")).await;
+        self.until("$4\r\nlast\r\n").await
+    }
+
+    /// Reads up to `end`, and returns what came before with spaces for line breaks.
+    async fn until(&mut self, end: &str) -> String {
+        let mut said = Vec::new();
+        while !said.ends_with(end.as_bytes()) {
+            let read = tokio::time::timeout(Duration::from_secs(60), self.0.read_buf(&mut said));
+            let last = |said: &[u8]| {
+                said[said.len().saturating_sub(200)..]
+                    .escape_ascii()
+                    .to_string()
+            };
+            assert!(
+                read.await.is_ok_and(|read| read.unwrap() > 0),
+                "{}",
+                last(&said)
+            );
+        }
+        let said = String::from_utf8_lossy(&said[..said.len() - end.len()]);
+        said.trim_end().replace("\r\n", " ")
     }
 
     /// Reads to the end of the connection.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::{Epoch, NodeId, RequestError, SessionId};
 
 use super::{Client, Fake, UNLIMITED, config, serve};
-use crate::server::shard::{FaultKind, FaultOrder};
+use crate::server::admin::member::{FaultKind, FaultOrder};
 
 #[tokio::test]
 async fn consecutive_writes_are_handed_in_together_and_answered_in_order() {

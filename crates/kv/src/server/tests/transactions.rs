@@ -2,19 +2,11 @@
 
 use quorate_core::RequestError;
 
-use super::{Client, Fake, Running, UNLIMITED, config, serve};
-
-async fn updated(allowed: usize) -> (Fake, Running, Client) {
-    let member = Fake::new(allowed);
-    member.state.lock().unwrap().updated = true;
-    let server = serve(&member, config()).await;
-    let client = Client::connect(&server).await;
-    (member, server, client)
-}
+use super::{Client, Fake, UNLIMITED, config, serve, updated};
 
 #[tokio::test]
 async fn a_transaction_is_one_command_of_the_log() {
-    let (member, _server, mut client) = updated(UNLIMITED).await;
+    let (member, _server, mut client) = updated(3, UNLIMITED).await;
     client
         .send("MULTI\nSET a 1\nINCR a\nGET a\nMGET a b\nPTTL a\nINCRBY a x\nDBSIZE\nPING\n")
         .await;
@@ -41,7 +33,7 @@ async fn a_transaction_is_one_command_of_the_log() {
 
 #[tokio::test]
 async fn transactions_in_a_row_do_not_wait_for_each_other() {
-    let (member, _server, mut client) = updated(0).await;
+    let (member, _server, mut client) = updated(3, 0).await;
     let transaction = "MULTI\nINCR a\nEXEC\n";
     client.send(transaction.repeat(3)).await;
     // The server asks once if all members know transactions.
@@ -57,7 +49,7 @@ async fn transactions_in_a_row_do_not_wait_for_each_other() {
 
 #[tokio::test]
 async fn nothing_of_a_discarded_transaction_is_applied() {
-    let (member, _server, mut client) = updated(UNLIMITED).await;
+    let (member, _server, mut client) = updated(3, UNLIMITED).await;
     client.send("MULTI\nINCR a\nNOSUCH\nINCR a\nEXEC\n").await;
     client
         .expect(
@@ -66,7 +58,7 @@ async fn nothing_of_a_discarded_transaction_is_applied() {
         )
         .await;
     client
-        .send("MULTI\nINCR a\nKEYS *\nEXEC\nMULTI\nINCR a\nDISCARD\nDISCARD\n")
+        .send("MULTI\nINCR a\nROLE\nEXEC\nMULTI\nINCR a\nDISCARD\nDISCARD\n")
         .await;
     client
         .expect(
@@ -89,7 +81,7 @@ async fn nothing_of_a_discarded_transaction_is_applied() {
 
 #[tokio::test]
 async fn a_watched_key_that_has_changed_ends_the_transaction() {
-    let (member, server, mut client) = updated(UNLIMITED).await;
+    let (member, server, mut client) = updated(3, UNLIMITED).await;
     let mut other = Client::connect(&server).await;
     client.send("WATCH a b\nMULTI\nSET c 1\n").await;
     client.expect("+OK\r\n+OK\r\n+QUEUED\r\n").await;
@@ -99,7 +91,7 @@ async fn a_watched_key_that_has_changed_ends_the_transaction() {
     client
         .expect("*-1\r\n+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n")
         .await;
-    member.saw("rwwww").await;
+    member.saw("wwwww").await;
     client.send("WATCH b\nUNWATCH\nWATCH b\n").await;
     client.expect("+OK\r\n+OK\r\n+OK\r\n").await;
     other.send("EXPIRE b 100\n").await;
@@ -145,8 +137,8 @@ async fn the_first_transaction_waits_until_every_member_is_known_to_know_it() {
     member.saw("w").await;
     let mut second = Client::connect(&server).await;
     second.send("SETRANGE b 1 x\n").await;
-    member.saw("wr").await;
-    member.state.lock().unwrap().updated = true;
+    member.saw("w").await;
+    member.state.lock().unwrap().version = 3;
     first
         .expect("+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n$1\r\n2\r\n")
         .await;
@@ -155,7 +147,7 @@ async fn the_first_transaction_waits_until_every_member_is_known_to_know_it() {
 
 #[tokio::test]
 async fn reads_among_writes_take_their_place_in_the_log() {
-    let (member, _server, mut client) = updated(0).await;
+    let (member, _server, mut client) = updated(3, 0).await;
     client
         .send("SET a 1\nGET a\nSET a 22\nSTRLEN a\nDEL a\nMGET a b\nKEYS *\n")
         .await;
@@ -180,21 +172,93 @@ async fn reads_among_writes_take_their_place_in_the_log() {
 }
 
 #[tokio::test]
-async fn a_command_that_is_worked_out_is_tried_again_when_another_was_faster() {
-    let (member, _server, mut client) = updated(0).await;
+async fn a_change_that_is_reversed_ends_a_watch_in_every_version_if_the_client_has_seen_it() {
+    for version in [2, 3] {
+        for (look, queued) in [
+            ("GET n", "SET n 0"),
+            ("SET x 1\nGET n", "SET n 0"),
+            ("GETEX n", "SETRANGE n 0 0"),
+        ] {
+            let (_member, server, mut client) = updated(version, UNLIMITED).await;
+            let mut other = Client::connect(&server).await;
+            other.ask("SET n 100").await;
+            client.ask("WATCH n").await;
+            other.ask("INCRBY n 50").await;
+            assert!(client.ask(look).await.ends_with("150"));
+            other.ask("DECRBY n 50").await;
+            let exec = format!("MULTI\n{queued}\nEXEC");
+            assert_eq!(
+                client.ask(&exec).await,
+                "+OK +QUEUED *-1",
+                "{version} {look}"
+            );
+            let again = client.ask(&format!("WATCH n\nGET n\n{exec}")).await;
+            assert!(again.starts_with("+OK $3 100 +OK +QUEUED *1 "), "{again}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_may_hold_commands_about_all_keys() {
+    let (_member, _server, mut client) = updated(3, UNLIMITED).await;
+    let said = client
+        .ask("SET a 1\nMULTI\nFLUSHALL\nSETBIT b 0 1\nKEYS *\nDBSIZE\nEXEC\nKEYS *")
+        .await;
+    assert!(said.ends_with("*4 +OK :0 *1 $1 b :1 *1 $1 b"), "{said}");
+}
+
+#[tokio::test]
+async fn an_evaluated_command_that_was_overtaken_runs_again_while_other_writes_to_its_key_wait() {
+    let (member, server, mut client) = updated(3, 3).await;
+    // Another member sets the key right behind the state that the command gets.
+    member.state.lock().unwrap().after_read = Some(crate::Command::set(b"a", b"12345").encode());
     client.send("SETRANGE a 0 xyz\n").await;
-    member.allowed.add_permits(1);
-    // It was worked out on an empty key. Before its effect is proposed, the server asks if all members know transactions.
-    member.saw("rw").await;
-    let set = crate::Command::set(b"a", b"12345").encode();
-    let other = super::Member::propose(&member, None, set);
-    member.allowed.add_permits(5);
-    other.await.unwrap();
+    member.saw("wrwr").await;
+    let mut other = Client::connect(&server).await;
+    other.send("SET b 1\nAPPEND a 6\n").await;
+    member.saw("wrwrw").await;
+    member.allowed.add_permits(UNLIMITED);
     client.expect(":5\r\n").await;
-    member.saw("rwwwrw").await;
-    client.send("GET a\n").await;
-    member.allowed.add_permits(1);
-    client.expect("$5\r\nxyz45\r\n").await;
+    other.expect("+OK\r\n:6\r\n").await;
+    assert_eq!(member.seen(), "wrwrwww");
+    assert_eq!(client.ask("GET a").await, "$6 xyz456");
+}
+
+#[tokio::test]
+async fn an_absolute_expiry_stays_absolute_however_late_the_result_is_applied() {
+    for version in [2, 3] {
+        let (member, _server, mut client) = updated(version, UNLIMITED).await;
+        for command in [
+            "GETEX a PXAT 9000",
+            "SET a 1 IFEQ 1 PXAT 9000",
+            "MULTI\nPEXPIREAT a 9000\nSETBIT b 0 1\nEXEC",
+        ] {
+            client.ask("SET a 1").await;
+            member.state.lock().unwrap().time += 100;
+            client.ask(command).await;
+            assert_eq!(client.ask("PEXPIRETIME a").await, ":9000", "{command}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_evaluated_command_is_unknown_only_once_its_result_is_proposed() {
+    for (permits, answer, applied) in [(1, "-TRYAGAIN", false), (2, "-UNKNOWN", true)] {
+        let member = Fake::new(permits);
+        member.state.lock().unwrap().version = 3;
+        let server = crate::server::Server::bind("127.0.0.1:0", config())
+            .await
+            .unwrap();
+        let server = super::run(
+            &member,
+            server.with_answer_time(std::time::Duration::from_millis(500)),
+        );
+        let mut client = Client::connect(&server).await;
+        assert!(client.ask("SETRANGE a 0 x").await.starts_with(answer));
+        member.allowed.add_permits(UNLIMITED);
+        // The evaluator takes this one only after it has finished with the first.
+        assert_eq!(client.ask("GETEX a").await == "$1 x", applied);
+    }
 }
 
 #[tokio::test]
@@ -231,9 +295,10 @@ async fn an_http_request_ends_the_connection_before_anything_is_carried_out() {
     assert!(!member.seen().contains('w'));
 }
 
+#[cfg(feature = "scripts")]
 #[tokio::test]
 async fn scripts_and_transactions_hold_a_limited_number_of_bytes() {
-    let (member, _server, mut client) = updated(UNLIMITED).await;
+    let (member, _server, mut client) = updated(3, UNLIMITED).await;
     let limit = crate::store::Trial::BYTES_MAX;
     let refusal = format!(
         "-ERR the keys and values of this script or transaction take more than {limit} bytes\r\n"
@@ -254,5 +319,5 @@ async fn scripts_and_transactions_hold_a_limited_number_of_bytes() {
     client.send(format!("MULTI\n{many}EXEC\n")).await;
     let queued = "+QUEUED\r\n".repeat(40);
     client.expect(&format!("+OK\r\n{queued}{refusal}")).await;
-    assert!(!member.seen().contains('w'), "{}", member.seen());
+    assert_eq!(member.state.lock().unwrap().store.dbsize(), 0);
 }

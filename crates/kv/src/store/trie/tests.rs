@@ -115,25 +115,6 @@ fn it_holds_what_a_sorted_map_holds_and_copies_stay_as_they_are() {
             }
             assert!(consumer.peek().is_none());
         }
-        #[cfg(feature = "server")]
-        for pair in copies.windows(2) {
-            let [(old, old_model), (new, new_model)] = pair else {
-                unreachable!("two")
-            };
-            let mut keys: Vec<_> = old_model.keys().chain(new_model.keys()).collect();
-            keys.sort();
-            keys.dedup();
-            let expected = keys.into_iter().filter_map(|at| {
-                let (old, new) = (old_model.get(at).copied(), new_model.get(at).copied());
-                (old != new).then_some((at.1[0], old, new))
-            });
-            let number = |entry: Option<&Entry>| entry.map(number);
-            let found = old.differences(new);
-            let found = found
-                .iter()
-                .map(|(key, old, new)| (key[0], number(*old), number(*new)));
-            assert!(found.eq(expected));
-        }
     }
 }
 
