@@ -257,7 +257,7 @@ fn clients_and_tools_find_their_way() {
         COMMAND COUNT -> :85\r\n
         COMMAND DOCS get nope -> *2\r\n$3\r\nget\r\n*4\r\n$7\r\nsummary\r\n$27\r\nReturns the value of a key.\r\n$5\r\ngroup\r\n$6\r\nstring\r\n
         COMMAND INFO get nope -> *2\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n*0\r\n*0\r\n*0\r\n*0\r\n$-1\r\n
-        HELLO 2 AUTH a b -> -ERR AUTH is not understood: this server has no passwords\r\n
+        HELLO 2 AUTH a b -> -WRONGPASS invalid username-password pair or user is disabled.\r\n
         NOPE a -> -ERR unknown command 'NOPE', with args beginning with: 'a'\r\n
         GET -> -ERR wrong number of arguments for 'get' command\r\n
         MSET a 1 b -> -ERR wrong number of arguments for 'mset' command\r\n

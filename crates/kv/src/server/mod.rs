@@ -86,7 +86,7 @@ pub struct Server {
     listener: TcpListener,
     config: ServerConfig,
     disk: SyncDelay,
-    users: Option<Arc<Users>>,
+    users: Option<Users>,
     tls: Option<ServerTls>,
     unread_max: Duration,
     answer_max: Duration,
@@ -143,7 +143,7 @@ impl Server {
 
     /// Asks clients for the password of one of these users. Without them, every client may do everything.
     pub fn with_users(self, users: Users) -> Self {
-        let users = Some(Arc::new(users));
+        let users = Some(users);
         Self { users, ..self }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-use crate::server::admin::users::{Right, Users};
+use crate::server::admin::users::Users;
 use crate::server::config::ServerConfig;
 use crate::server::connection::admission::AdmissionQueue;
 use crate::server::connection::budget::Budget;
@@ -26,17 +26,10 @@ pub(crate) struct Shared {
     pub(crate) shard: Arc<ShardState>,
     pub(crate) evaluator: Arc<Evaluator>,
     /// `None` if every client may do everything.
-    pub(crate) users: Option<Arc<Users>>,
+    pub(crate) users: Option<Users>,
     pub(crate) unread_max: Duration,
     pub(crate) answer_max: Duration,
     pub(crate) closing: watch::Receiver<bool>,
-}
-
-impl Shared {
-    /// Returns the right of a client before it has sent a password.
-    pub(crate) fn right_at_first(&self) -> Option<Right> {
-        self.users.is_none().then_some(Right::Admin)
-    }
 }
 
 /// Waits until the server closes.

@@ -13,7 +13,6 @@ pub(crate) mod users;
 use bytes::Bytes;
 use quorate_core::Durability;
 
-use self::users::Right;
 use crate::server::commands::answer::{Answer, Protocol};
 use crate::server::commands::arguments::{is_one_of, syntax_error};
 use crate::server::commands::table::{Access, COMMANDS, find};
@@ -38,23 +37,23 @@ pub(crate) struct Caller {
     pub(crate) name: Bytes,
     pub(crate) protocol: Protocol,
     /// `None` until the client has told its password.
-    pub(crate) right: Option<Right>,
+    pub(crate) user: Option<String>,
 }
 
 impl Caller {
-    pub(crate) fn new(id: u64, address: String, right: Option<Right>) -> Self {
+    pub(crate) fn new(id: u64, address: String) -> Self {
         Self {
             id,
             address,
             name: Bytes::new(),
             protocol: Protocol::default(),
-            right,
+            user: None,
         }
     }
 
-    /// Resets name, protocol version and rights.
+    /// Resets name, protocol version and user.
     pub(crate) fn reset(&mut self) {
-        (self.name, self.protocol) = (Bytes::new(), Protocol::default());
+        (self.name, self.protocol, self.user) = (Bytes::new(), Protocol::default(), None);
     }
 
     /// `HELLO [version [AUTH user password] [SETNAME name]]`
@@ -69,9 +68,6 @@ impl Caller {
             };
         }
         while let Some(word) = words.next() {
-            if word.eq_ignore_ascii_case(b"auth") {
-                return Answer::err("AUTH is not understood: this server has no passwords");
-            }
             match words.next() {
                 Some(value) if word.eq_ignore_ascii_case(b"setname") => name = Some(value),
                 _ => return syntax_error(),

@@ -1,16 +1,18 @@
 //! Users of the server, their passwords and their rights.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use argon2::password_hash::rand_core::OsRng;
 use argon2::password_hash::{PasswordHash, SaltString};
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use bytes::Bytes;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::spawn_blocking;
+
+use crate::server::shared::lock;
 
 /// Maximum number of simultaneous password checks. Each takes about 20 ms and 19 MiB.
 const CHECKS_MAX: usize = 2;
@@ -26,20 +28,22 @@ pub enum Right {
     Admin,
 }
 
-/// Users of a server: lines with a name, `read`, `write` or `admin`, and the hash of a password.
-#[derive(Debug)]
+/// Users of a server: lines with a name, `read`, `write` or `admin`, and the hashes of one or two
+/// passwords. Clones share the list, so [`Users::replace`] also reaches a running server.
+#[derive(Clone, Debug)]
 pub struct Users {
-    by_name: BTreeMap<String, User>,
-    checks: Arc<Semaphore>,
-    key: RandomState,
+    by_name: Arc<Mutex<BTreeMap<String, Arc<User>>>>,
+    permits: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct User {
     right: Right,
-    hash: Arc<str>,
-    /// Keyed hash of the right password, so that the slow hash is calculated only once.
-    known: Mutex<Option<u64>>,
+    hashes: Vec<String>,
+    /// Checks that run, and those that have succeeded, by a keyed hash of their password. So any
+    /// number of logins with the same password calculate the slow hash once.
+    checks: Mutex<HashMap<u64, Arc<OnceCell<bool>>>>,
+    key: RandomState,
 }
 
 /// Error for an invalid list of users.
@@ -64,17 +68,17 @@ impl Users {
     /// [`InvalidUsers`] with the first invalid line.
     pub fn parse(text: &str) -> Result<Self, InvalidUsers> {
         let mut users = BTreeMap::new();
-        for (index, line) in text.lines().enumerate() {
+        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
             let invalid = |why| InvalidUsers {
                 line: index + 1,
                 why,
             };
             let words: Vec<_> = line.split_whitespace().collect();
-            let [name, right, hash] = match words[..] {
+            let (name, right, hashes) = match words[..] {
                 [] => continue,
                 [first, ..] if first.starts_with('#') => continue,
-                [name, right, hash] => [name, right, hash],
-                _ => return Err(invalid("it needs a name, a right and a hash")),
+                [name, right, _] | [name, right, _, _] => (name, right, &words[2..]),
+                _ => return Err(invalid("it needs a name, a right, and one hash or two")),
             };
             let right = match right {
                 "read" => Right::Read,
@@ -82,44 +86,59 @@ impl Users {
                 "admin" => Right::Admin,
                 _ => return Err(invalid("the right is read, write or admin")),
             };
-            if PasswordHash::new(hash).is_err() {
+            if hashes.iter().any(|hash| PasswordHash::new(hash).is_err()) {
                 return Err(invalid("the hash is none of `quorate-kv password`"));
             }
             let user = User {
                 right,
-                hash: hash.into(),
-                known: Mutex::default(),
+                hashes: hashes.iter().map(ToString::to_string).collect(),
+                checks: Mutex::default(),
+                key: RandomState::new(),
             };
-            if users.insert(name.to_owned(), user).is_some() {
+            if users.insert(name.to_owned(), Arc::new(user)).is_some() {
                 return Err(invalid("this name comes twice"));
             }
         }
         Ok(Self {
-            by_name: users,
-            checks: Arc::new(Semaphore::new(CHECKS_MAX)),
-            key: RandomState::new(),
+            by_name: Arc::new(Mutex::new(users)),
+            permits: Arc::new(Semaphore::new(CHECKS_MAX)),
         })
     }
 
-    /// Returns the right of a user with this password, or `None` if there is no such user or it is wrong.
-    pub(crate) async fn check(&self, name: &[u8], password: &Bytes) -> Option<Right> {
-        let user = self.by_name.get(str::from_utf8(name).ok()?)?;
-        let seen = self.key.hash_one(password);
-        if *user.known.lock().unwrap_or_else(PoisonError::into_inner) == Some(seen) {
-            return Some(user.right);
+    /// Replaces the list by that of `new`. Clients that are logged in get the new right of their
+    /// user, or have to log in again if it is gone.
+    pub fn replace(&self, new: &Self) {
+        let new = lock(&new.by_name).clone();
+        *lock(&self.by_name) = new;
+    }
+
+    /// Returns the right of a user, or `None` if there is no such user.
+    pub(crate) fn right(&self, name: &str) -> Option<Right> {
+        lock(&self.by_name).get(name).map(|user| user.right)
+    }
+
+    /// Returns `true` if there is such a user, and this is one of its passwords.
+    pub(crate) async fn check(&self, name: &str, password: &Bytes) -> bool {
+        let Some(user) = lock(&self.by_name).get(name).cloned() else {
+            return false;
+        };
+        let seen = user.key.hash_one(password);
+        let check = Arc::clone(lock(&user.checks).entry(seen).or_default());
+        let verify = async || {
+            let permit = Arc::clone(&self.permits).acquire_owned().await;
+            let (user, password) = (Arc::clone(&user), password.clone());
+            let matches = spawn_blocking(move || {
+                let _permit = permit;
+                let mut hashes = user.hashes.iter().flat_map(|hash| PasswordHash::new(hash));
+                hashes.any(|hash| Argon2::default().verify_password(&password, &hash).is_ok())
+            });
+            matches.await.unwrap_or(false)
+        };
+        let is_right = *check.get_or_init(verify).await;
+        if !is_right {
+            lock(&user.checks).remove(&seen);
         }
-        let permit = Arc::clone(&self.checks).acquire_owned().await.ok()?;
-        let (hash, password) = (Arc::clone(&user.hash), password.clone());
-        let matches = spawn_blocking(move || {
-            let _permit = permit;
-            let hash = PasswordHash::new(&hash);
-            hash.is_ok_and(|hash| Argon2::default().verify_password(&password, &hash).is_ok())
-        });
-        if !matches.await.unwrap_or(false) {
-            return None;
-        }
-        *user.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(seen);
-        Some(user.right)
+        is_right
     }
 }
 
@@ -135,27 +154,58 @@ pub fn hash_password(password: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Hash of `secret`, with the smallest memory and time.
-    const QUICK: &str = "$argon2id$v=19$m=8,t=1,p=1$c29tZXNhbHQ$";
-
-    #[tokio::test]
-    async fn only_the_right_password_gives_a_right() {
+    /// Returns a hash with the smallest memory and time.
+    fn quick_hash(password: &str) -> String {
         let params = argon2::Params::new(8, 1, 1, None).unwrap();
         let quick = Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, params);
         let salt = SaltString::from_b64("c29tZXNhbHQ").unwrap();
-        let hash = quick.hash_password(b"secret", &salt).unwrap().to_string();
-        assert!(hash.starts_with(QUICK), "{hash}");
-        let users =
-            Users::parse(&format!("# people\n\nana read {hash}\nbob admin {hash}\n")).unwrap();
-        let secret = Bytes::from_static(b"secret");
+        quick
+            .hash_password(password.as_bytes(), &salt)
+            .unwrap()
+            .to_string()
+    }
+
+    #[tokio::test]
+    async fn logins_with_the_same_password_take_one_hash() {
+        let users = Users::parse(&format!("ana read {}", quick_hash("secret"))).unwrap();
+        let held = users.permits.acquire_many(CHECKS_MAX as u32).await.unwrap();
+        let mut logins = tokio::task::JoinSet::new();
+        for _ in 0..50 {
+            let users = users.clone();
+            logins.spawn(async move { users.check("ana", &"secret".into()).await });
+        }
+        tokio::task::yield_now().await;
+        // Each login that hashes waits for a permit by now, and takes one.
+        drop(held);
+        assert_eq!(users.permits.available_permits(), CHECKS_MAX - 1);
+        assert_eq!(logins.join_all().await, [true; 50]);
+        let _held = users.permits.try_acquire_many(CHECKS_MAX as u32).unwrap();
+        assert!(users.check("ana", &"secret".into()).await);
+    }
+
+    #[tokio::test]
+    async fn only_the_right_passwords_are_accepted() {
+        let (hash, second) = (quick_hash("secret"), quick_hash("second"));
+        let text = format!("\u{feff}ana read {hash}\r\n# people\n\nbob admin {hash} {second}\n");
+        let users = Users::parse(&text).unwrap();
+        assert_eq!(
+            ["ana", "bob", "eve"].map(|name| users.right(name)),
+            [Some(Right::Read), Some(Right::Admin), None]
+        );
         for _ in 0..2 {
-            assert_eq!(users.check(b"ana", &secret).await, Some(Right::Read));
-            assert_eq!(users.check(b"bob", &secret).await, Some(Right::Admin));
-            assert_eq!(
-                users.check(b"ana", &Bytes::from_static(b"other")).await,
-                None
-            );
-            assert_eq!(users.check(b"eve", &secret).await, None);
+            for (name, password, is_right) in [
+                ("ana", "secret", true),
+                ("ana", "second", false),
+                ("bob", "secret", true),
+                ("bob", "second", true),
+                ("eve", "secret", false),
+            ] {
+                assert_eq!(
+                    users.check(name, &password.into()).await,
+                    is_right,
+                    "{name} {password}"
+                );
+            }
         }
         let refused = |text: &str| Users::parse(text).unwrap_err().to_string();
         assert!(refused("ana").contains("line 1"));

@@ -68,7 +68,6 @@ impl<M: Member> Connection<M> {
                 self.multi.end(&self.shared.large_requests);
                 self.unsubscribe().await;
                 self.caller.reset();
-                self.caller.right = self.shared.right_at_first();
                 self.describe();
                 Answer::Simple("RESET")
             }

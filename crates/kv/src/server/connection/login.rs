@@ -13,10 +13,15 @@ use crate::server::shard::Member;
 impl<M: Member> Connection<M> {
     /// Replaces a request that this client may not make by a rejected one.
     pub(crate) fn permitted(&self, request: Request) -> Request {
-        if self.shared.users.is_none() {
+        let Some(users) = &self.shared.users else {
             return request;
-        }
-        let why = match (needed(&request), self.caller.right) {
+        };
+        let right = self
+            .caller
+            .user
+            .as_deref()
+            .and_then(|name| users.right(name));
+        let why = match (needed(&request), right) {
             (Some(_), None) => "NOAUTH Authentication required.",
             (Some(needed), Some(right)) if needed > right => {
                 "NOPERM this user has no right to run this command"
@@ -33,18 +38,30 @@ impl<M: Member> Connection<M> {
             [name, password] => (&name[..], password),
             _ => return syntax_error(),
         };
-        let Some(users) = self.shared.users.clone() else {
-            return Answer::err("AUTH is not understood: this server has no passwords");
+        let name = str::from_utf8(name).unwrap_or_default();
+        let is_right = match self.shared.users.clone() {
+            // Clients go on after exactly these words.
+            None if words.len() == 1 => {
+                return Answer::err(
+                    "AUTH <password> called without any password configured for the default user. \
+                     Are you sure your configuration is correct?",
+                );
+            }
+            // As in Redis, the user `default` then takes any password.
+            None => name == "default",
+            Some(users) => {
+                let begun = Instant::now();
+                let is_right = users.check(name, password).await;
+                // Later requests get their full time.
+                self.deadline += begun.elapsed();
+                is_right
+            }
         };
-        let begun = Instant::now();
-        let checked = users.check(name, password).await;
-        // Later requests get their full time.
-        self.deadline += begun.elapsed();
-        let Some(right) = checked else {
+        if !is_right {
             let why = "WRONGPASS invalid username-password pair or user is disabled.";
             return Answer::Error(why.into());
-        };
-        self.caller.right = Some(right);
+        }
+        self.caller.user = Some(name.to_owned());
         Answer::OK
     }
 
@@ -60,7 +77,7 @@ impl<M: Member> Connection<M> {
                 return refusal;
             }
         }
-        if self.shared.users.is_some() && self.caller.right.is_none() {
+        if self.shared.users.is_some() && self.caller.user.is_none() {
             return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
         }
         self.caller.hello(&words)

@@ -103,7 +103,7 @@ impl<M: Member> Connection<M> {
             stream,
             member,
             closing: shared.closing.clone(),
-            caller: Caller::new(id, address, shared.right_at_first()),
+            caller: Caller::new(id, address),
             shared,
             killed,
             seen: Position::ZERO,

@@ -43,8 +43,7 @@ const SLOW_MAX: usize = 4;
 const CLAIM_MILLIS: u32 = 500;
 
 /// Answer to an item whose time was over before its result could be proposed.
-const CONTENDED: &str =
-    "TRYAGAIN nothing was applied: other clients changed the same keys all the time, or sent too many scripts";
+const CONTENDED: &str = "TRYAGAIN nothing was applied: other clients changed the same keys all the time, or sent too many scripts";
 
 /// Evaluator of one shard.
 #[derive(Debug)]

@@ -272,3 +272,29 @@ async fn commands_of_a_session_are_handed_in_like_others_under_their_numbers() {
         .expect("-ERR only commands that write are numbered in a session\r\n")
         .await;
 }
+
+#[tokio::test]
+async fn a_server_without_users_answers_passwords_as_redis_does() {
+    let (_member, _server, mut client) = super::updated(1, UNLIMITED).await;
+    let said = client.ask("AUTH secret").await;
+    assert!(
+        said.starts_with("-ERR AUTH <password> called without any password configured"),
+        "{said}"
+    );
+    assert_eq!(
+        client.ask("AUTH default secret\nREADONLY\nREADWRITE").await,
+        "+OK +OK +OK"
+    );
+    assert!(
+        client
+            .ask("AUTH ana secret")
+            .await
+            .starts_with("-WRONGPASS")
+    );
+    assert!(
+        client
+            .ask("HELLO 3 AUTH default secret")
+            .await
+            .starts_with("%7")
+    );
+}
