@@ -1,24 +1,48 @@
 //! Users, and ports that are open to others.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use quorate_kv::config::{Options, Settings};
 use quorate_kv::server::Users;
 use quorate_transport::Network;
+use tokio::signal::unix::SignalKind;
 
-use crate::End;
+use crate::{End, Signals};
 
 /// Reads the users that these options name.
 pub(crate) fn users(options: &Options) -> Result<Option<Users>, End> {
-    let Some(path) = &options.users else {
-        return Ok(None);
-    };
+    options.users.as_deref().map(read_users).transpose()
+}
+
+fn read_users(path: &Path) -> Result<Users, End> {
     let refused = |why: &dyn std::fmt::Display| {
         End::new(78, format_args!("--users {}: {why}", path.display()))
     };
     let text = std::fs::read_to_string(path).map_err(|error| refused(&error))?;
-    let users = Users::parse(&text).map_err(|error| refused(&error))?;
-    Ok(Some(users))
+    Users::parse(&text).map_err(|error| refused(&error))
+}
+
+/// Reads the file of `users` again at each SIGHUP, which no longer ends the process. Certificates
+/// need no signal: each handshake looks whether their files have changed.
+pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Result<(), End> {
+    let (mut hangups, file) = (
+        Signals::take(SignalKind::hangup())?,
+        options.users.clone().zip(users),
+    );
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            match file
+                .as_ref()
+                .map(|(path, users)| read_users(path).map(|new| users.replace(&new)))
+            {
+                None => tracing::info!("SIGHUP: there are no --users to read again"),
+                Some(Ok(())) => tracing::info!("SIGHUP: the users were read again"),
+                Some(Err(End { why, .. })) => tracing::error!(why, "SIGHUP: the former users stay"),
+            }
+        }
+    });
+    Ok(())
 }
 
 /// Warns of each port that others can reach and that asks nobody who they are.

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use quorate_kv::config::{ConfigError, Options};
 use quorate_kv::server::Server;
 use quorate_transport::{Network, PeerTls, ServerTls, TlsError, TlsFiles, client_config};
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::client::verify_server_name;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::End;
@@ -52,8 +55,9 @@ impl ForClients {
     }
 }
 
-/// Returns the network for other members, encrypted if these options name certificates.
-pub(crate) fn network(options: &Options) -> Result<Network, End> {
+/// Returns the network for other members, encrypted if these options name certificates. The
+/// others reach this member at `address`, which is empty if it is not known.
+pub(crate) fn network(options: &Options, address: &str) -> Result<Network, End> {
     let Options {
         peer_tls_cert: cert,
         peer_tls_key: key,
@@ -67,9 +71,37 @@ pub(crate) fn network(options: &Options) -> Result<Network, End> {
         cert: needed("peer-tls-cert", cert.as_ref())?,
         key: needed("peer-tls-key", key.as_ref())?,
     };
-    PeerTls::open(files, needed("peer-tls-ca", ca.as_ref())?)
-        .map(Network::Tls)
-        .map_err(|error| unusable(&error))
+    let tls = PeerTls::open(files.clone(), needed("peer-tls-ca", ca.as_ref())?);
+    let tls = tls.map_err(|error| unusable(&error))?;
+    let host = host(address);
+    if is_for_host(&files.cert, host) == Some(false) {
+        let why = format!(
+            "the certificate is not for {host}, where other members reach this one: \
+             add that to its subjectAltName, or correct --address or --peers"
+        );
+        return Err(unusable(&TlsError {
+            file: files.cert,
+            why,
+        }));
+    }
+    Ok(Network::Tls(tls))
+}
+
+/// Returns whether the first certificate in a file names `host`. `None` if that cannot be told.
+fn is_for_host(file: &Path, host: &str) -> Option<bool> {
+    let text = std::fs::read_to_string(file).ok()?;
+    let first =
+        CertificateDer::from_pem_slice(text.trim_start_matches('\u{feff}').as_bytes()).ok()?;
+    let (first, host) = (
+        ParsedCertificate::try_from(&first).ok()?,
+        ServerName::try_from(host).ok()?,
+    );
+    Some(verify_server_name(&first, &host).is_ok())
+}
+
+fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
 }
 
 fn needed(name: &'static str, file: Option<&PathBuf>) -> Result<PathBuf, End> {
@@ -98,9 +130,7 @@ impl ToServer {
 
     /// Encrypts a connection to `address`.
     pub(crate) fn encrypt(self, address: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let host = ServerName::try_from(host).map_err(io::Error::other)?;
+        let host = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(self.0, host).map_err(io::Error::other)?;
         Ok(Box::new(StreamOwned::new(session, stream)))
     }

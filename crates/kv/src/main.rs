@@ -71,6 +71,7 @@ fn main() -> ExitCode {
 fn serve_once(options: &Options, settings: &Settings) -> Result<(), End> {
     let surroundings = Surroundings::open(options)?;
     let runtime = runtime(settings.threads)?;
+    runtime.block_on(async { access::reload_on_hangup(options, surroundings.users.clone()) })?;
     let end = runtime.block_on(run(settings, surroundings));
     // Frees all addresses.
     runtime.shutdown_timeout(EXIT_GRACE);
@@ -144,7 +145,7 @@ impl Surroundings {
 fn prepare() -> Result<(Options, Settings), End> {
     let options = Options::gather().map_err(|error| End::new(78, error))?;
     let mut settings = Settings::new(&options).map_err(|error| End::new(78, error))?;
-    settings.node.network = certificates::network(&options)?;
+    settings.node.network = certificates::network(&options, &settings.node.advertise)?;
     let Surroundings { users, tls, .. } = Surroundings::open(&options)?;
     let filter = options.log.as_deref().unwrap_or("info");
     let filter = EnvFilter::try_new(filter)

@@ -33,7 +33,7 @@ impl ForClients {
     }
 }
 
-pub(crate) fn network(options: &Options) -> Result<Network, End> {
+pub(crate) fn network(options: &Options, _: &str) -> Result<Network, End> {
     let Options {
         peer_tls_cert,
         peer_tls_key,

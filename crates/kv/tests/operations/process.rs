@@ -97,10 +97,19 @@ impl Member {
 
     /// Stops the member as an operator does.
     pub(crate) fn stop(mut self) {
-        let id = self.child.id().to_string();
-        let signalled = Command::new("kill").args(["-TERM", &id]).status().unwrap();
-        assert!(signalled.success());
+        self.signal("-TERM");
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
+    }
+
+    pub(crate) fn signal(&self, signal: &str) {
+        let id = self.child.id().to_string();
+        assert!(
+            Command::new("kill")
+                .args([signal, &id])
+                .status()
+                .unwrap()
+                .success()
+        );
     }
 }
 

@@ -108,3 +108,39 @@ fn a_member_does_not_start_with_an_expired_certificate_or_without_its_key() {
         }
     }
 }
+
+#[test]
+fn a_member_does_not_start_with_a_certificate_for_another_host() {
+    let authority = Authority::new();
+    let (files, ca) = (authority.sign("odd", |_| ()), authority.path());
+    let peer = flags(
+        ["--peer-tls-cert", "--peer-tls-key", "--peer-tls-ca"],
+        &files,
+        &ca,
+    );
+    // Without the check, the address for clients ends the start with another code.
+    let words = [
+        "--id",
+        "1",
+        "--durability",
+        "memory",
+        "--address",
+        "127.0.0.2:1",
+        "--peer-addr",
+        "127.0.0.1:0",
+    ];
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = [
+        "--metrics-addr",
+        "off",
+        "--client-addr",
+        &taken.local_addr().unwrap().to_string(),
+    ];
+    let refused = run(&[&words[..], &client, &peer].concat());
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(78), "{said}");
+    assert!(
+        said.contains(text(&files.cert)) && said.contains("not for 127.0.0.2"),
+        "{said}"
+    );
+}

@@ -1,6 +1,7 @@
 //! Passwords and rights of clients.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use crate::process::{Member, NEW, run};
@@ -48,6 +49,19 @@ fn users_have_the_rights_that_the_file_gives() {
             .ends_with("$1\r\n1\r\n")
     );
     assert!(member.ask("HELLO 2\n").starts_with("-NOAUTH"));
+
+    // A removed user loses its right, also on a connection that is open.
+    let mut open = BufReader::new(TcpStream::connect(&member.client).unwrap());
+    let mut ask = |request: &str| {
+        writeln!(open.get_mut(), "{request}").unwrap();
+        (&mut open).lines().next().unwrap().unwrap()
+    };
+    assert_eq!(ask("AUTH ana secret"), "+OK");
+    std::fs::write(&file, format!("bob read {hash}")).unwrap();
+    member.signal("-HUP");
+    member.until("AUTH bob secret\n", "+OK\r\n");
+    assert!(ask("EXISTS a").starts_with("-NOAUTH"));
+
     let refused = run(&["--id", "1", "--durability", "memory", "--users", "/nowhere"]);
     assert_eq!(refused.status.code(), Some(78));
 }
