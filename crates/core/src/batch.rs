@@ -12,7 +12,7 @@ use core::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Configuration, Life, NodeId, Timestamp, fields};
+use crate::{Configuration, Life, NodeId, Serial, Timestamp, fields};
 
 pub use self::builder::BatchBuilder;
 pub use self::hollow::BatchHeader;
@@ -92,7 +92,7 @@ impl Batch {
     }
 
     /// Creates a no-op that its origin can recognise.
-    pub(crate) fn noop_of(label: CommandId) -> Self {
+    fn noop_of(label: CommandId) -> Self {
         Self::whole(
             Whole {
                 label,
@@ -146,6 +146,16 @@ impl Batch {
         );
         Arc::make_mut(&mut self.whole).kind = kind;
         self
+    }
+
+    /// Creates the no-op with which `member` asks to be readmitted.
+    pub fn readmission(member: NodeId, attempt: Serial) -> Self {
+        Self::noop_of(CommandId {
+            origin: member,
+            life: attempt.life,
+            sequence: Self::READMISSIONS | attempt.number,
+            time: Timestamp::ZERO,
+        })
     }
 
     /// Returns the member whose readmission this no-op proves, if it does.

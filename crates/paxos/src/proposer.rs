@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 
 use crate::message::{Offer, Promise};
 use crate::paxos::{Out, Paxos};
-use crate::role::{Asked, Preparing, Proposer, Stop};
+use crate::role::{Asked, Preparing, Proposer, Returns, Stop};
 use crate::safe_value::{Slot, is_report, safe_values};
 use crate::{Ballot, Value, Vote};
 
@@ -54,6 +54,7 @@ impl Paxos {
             from,
             configured: self.members.configured(),
             released,
+            returns: Returns::new(),
             asked: asked.collect(),
             moved: now,
             begun: now,
@@ -149,11 +150,9 @@ impl Paxos {
     /// Becomes the leader if a quorum has promised the ballot and sent all its votes.
     fn finish_phase_1(&mut self, now: Instant, out: &mut Out) {
         let durable = self.acceptor.is_promise_durable();
-        let Proposer::Preparing(preparing) = &mut self.proposer else {
+        let Proposer::Preparing(preparing) = &self.proposer else {
             return;
         };
-        let own = self.acceptor.votes(preparing.from, u64::MAX);
-        preparing.drop_promises(&own.unwrap_or_default().0);
         let promised = |id| {
             let asked = preparing.asked.iter().find(|asked| asked.id == id);
             asked.map_or(durable, |asked| asked.at.is_none())
@@ -164,6 +163,10 @@ impl Paxos {
         let from = preparing.from;
         let own = self.acceptor.votes(from, u64::MAX);
         let (own, _) = own.expect("a proposer that prepares has accepted nothing yet");
+        let returns = preparing.returns_shown(&own);
+        if preparing.has_doubtful_promise(&returns) {
+            return self.bid_again(now, preparing.released, returns, out);
+        }
         let complete = preparing.asked.iter().filter(|asked| asked.at.is_none());
         let mut reports: Vec<&[Vote]> = complete.map(|asked| &asked.votes[..]).collect();
         reports.push(&own);
@@ -176,6 +179,23 @@ impl Paxos {
                 self.anomalies += 1;
                 self.step_down(now, out);
             }
+        }
+    }
+
+    /// Drops all promises and asks for new ones, which nobody can have given before `returns`.
+    ///
+    /// Only the ballot tells a new answer from a late one, so it has to be another.
+    fn bid_again(
+        &mut self,
+        now: Instant,
+        released: Option<Ballot>,
+        returns: Returns,
+        out: &mut Out,
+    ) {
+        self.step_down(now, out);
+        self.campaign(now, released, out);
+        if let Proposer::Preparing(preparing) = &mut self.proposer {
+            preparing.returns = returns;
         }
     }
 

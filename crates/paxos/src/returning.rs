@@ -3,9 +3,17 @@
 //! It may have lost promises and votes. While it is excluded, it answers no [`Prepare`](crate::Message::Prepare): silence is
 //! safe, but "nothing accepted" would not be. It accepts what a leader sends, and the leader counts none of it.
 //!
-//! A promise from before its return may still reach a proposer, or be counted there already, while the member accepts values in
-//! lower ballots again. But that proposer also needs the promise of a member that has accepted the no-op of the readmission.
-//! That no-op is among its votes, and makes the old promise void (`Preparing::drop_promises`).
+//! A promise from before its return may still reach a proposer, or be counted there already, while
+//! the member accepts values in lower ballots again (Michael, Ports, Sharma and Szekeres 2017,
+//! *Recovering Shared Objects Without Stable Storage*). The proposer notices that:
+//!
+//! 1. The member was readmitted by a no-op with its id and start number, which a phase 2 quorum of
+//!    the others has accepted. One of them is in the proposer's phase 1 quorum.
+//! 2. The no-op was proposed after the proposer had asked, so its slot is among those asked for.
+//!    That acceptor reports it as a vote, or names a snapshot, which ends the attempt. So the votes
+//!    are the paper's crash vector, and are as durable as the log.
+//! 3. If the proposer did not know of this start when it asked, it bids again. Promises of the new
+//!    ballot are given after the return.
 
 use quorate_core::{Instant, Participation};
 

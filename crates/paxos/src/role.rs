@@ -1,11 +1,11 @@
 //! The roles of a proposer, and the state of each.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use quorate_core::parts::{LeaderLease, ReadRounds};
-use quorate_core::{Instant, NodeId, Position, Proposals, Ticket};
-use smallvec::SmallVec;
+use quorate_core::{Instant, Life, NodeId, Position, Proposals, Ticket};
 
 use crate::peer::Peer;
 use crate::slots::Slots;
@@ -32,6 +32,9 @@ impl Proposer {
     }
 }
 
+/// The start number with which each member has last returned without its data.
+pub(crate) type Returns = BTreeMap<NodeId, Life>;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Preparing {
     pub(crate) ballot: Ballot,
@@ -41,6 +44,8 @@ pub(crate) struct Preparing {
     pub(crate) configured: Position,
     /// The ballot whose leader has asked this member to take over.
     pub(crate) released: Option<Ballot>,
+    /// The returns that were known before the first question of this ballot.
+    pub(crate) returns: Returns,
     /// All other voters.
     pub(crate) asked: Vec<Asked>,
     /// The time of the last new answer.
@@ -59,30 +64,28 @@ pub(crate) struct Asked {
     pub(crate) chosen: Option<Position>,
 }
 
-impl Asked {
-    /// Returns `true` if the voter had any value at `at` when it answered.
-    fn knows(&self, at: Position) -> bool {
-        let voted = |vote: &Vote| vote.first <= at && at < vote.end();
-        self.chosen.is_some_and(|chosen| chosen >= at) || self.votes.iter().any(voted)
-    }
-}
-
 impl Preparing {
-    /// Drops promises of members that have returned with less data since, and asks those again.
-    ///
-    /// The votes of others, or `own`, show that: they contain the no-op that readmitted the member, and its promise does not.
-    pub(crate) fn drop_promises(&mut self, own: &[Vote]) {
+    /// Returns the crash vector: the latest start with which each voter has asked to be readmitted,
+    /// as far as the complete promises and the `own` votes show it.
+    pub(crate) fn returns_shown(&self, own: &[Vote]) -> Returns {
         let complete = self.asked.iter().filter(|asked| asked.at.is_none());
-        let votes = complete.flat_map(|asked| &asked.votes).chain(own);
-        let proof = |vote: &Vote| Some((vote.value.batch.readmitted()?, vote.first));
-        let proofs: SmallVec<[(NodeId, Position); 2]> = votes.filter_map(proof).collect();
-        for (member, at) in proofs {
-            let asked = self.asked.iter_mut().find(|asked| asked.id == member);
-            if let Some(asked) = asked.filter(|asked| asked.at.is_none() && !asked.knows(at)) {
-                (asked.at, asked.chosen) = (Some(self.from), None);
-                asked.votes.clear();
+        let mut returns = self.returns.clone();
+        for vote in complete.flat_map(|asked| &asked.votes).chain(own) {
+            let batch = &vote.value.batch;
+            let is_asked = |id: &NodeId| self.asked.iter().any(|asked| asked.id == *id);
+            if let Some(member) = batch.readmitted().filter(is_asked) {
+                let latest = returns.entry(member).or_default();
+                *latest = batch.label().life.max(*latest);
             }
         }
+        returns
+    }
+
+    /// Returns `true` if a voter has promised, and `shown` has a later return of it than was known
+    /// when it was asked. It may have forgotten that promise.
+    pub(crate) fn has_doubtful_promise(&self, shown: &Returns) -> bool {
+        let mut complete = self.asked.iter().filter(|asked| asked.at.is_none());
+        complete.any(|asked| shown.get(&asked.id) > self.returns.get(&asked.id))
     }
 
     /// Returns the next question to every voter that has not answered all of them.

@@ -9,6 +9,7 @@ mod hostile;
 mod misfit;
 mod restore;
 mod retired;
+mod returns;
 mod scripts;
 
 /// Members with a simple disk.

@@ -11,6 +11,7 @@ mod draw;
 mod extra;
 mod leases;
 mod orders;
+mod promises;
 mod renames;
 mod returns;
 mod sessions;

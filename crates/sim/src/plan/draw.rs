@@ -9,7 +9,8 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, deposed, disks, distance, leases, orders, renames, returns, shortage, traps, votes,
+    damage, deposed, disks, distance, leases, orders, promises, renames, returns, shortage, traps,
+    votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -102,6 +103,8 @@ impl ExtendedPlan {
         let mut dice = Rng::new(seed ^ 0x766f_7465_7300);
         votes::draw(&mut dice, &mut extended, options.transfers);
         damage::draw(&mut Rng::new(seed ^ 0x6461_6d61_6765), &mut extended);
+        let mut rng = Rng::new(seed ^ 0x7072_6f6d_6973);
+        promises::draw(&mut rng, &mut extended, options.transfers);
         extended
     }
 }

@@ -10,7 +10,7 @@ use quorate_core::Rng;
 
 use super::draw::LEASE_PPM;
 use super::leases::{FAST, SLOW};
-use super::{Blow, Fault, Plan, Planned};
+use super::{Blow, ExtendedPlan, Fault, HOSTS_MAX, Plan, Planned};
 use crate::Moment;
 
 /// Time between two steps of a sequence.
@@ -97,4 +97,29 @@ pub(super) fn crowd(dice: &mut Rng, plan: &mut Plan, at: Duration, lasts: Durati
 pub(super) fn put(plan: &mut Plan, at: Duration, lasts: Duration, fault: Fault) {
     let at = Moment::START.after(at);
     plan.faults.push(Planned { at, lasts, fault });
+}
+
+/// Removes all faults, to make room for a sequence. Returns `false` and changes nothing if the
+/// members change, too many disks may fail, or the links are long.
+pub(super) fn clear(extended: &mut ExtendedPlan) -> bool {
+    let ExtendedPlan { plan, extra } = extended;
+    if plan.changes || plan.unsafe_disks || plan.is_far() {
+        return false;
+    }
+    plan.faults.clear();
+    extra.clear();
+    (plan.lost, plan.core) = (0, (1 << plan.members) - 1);
+    true
+}
+
+/// Returns the fault that cuts all links between two groups of members.
+pub(super) fn cut(some: &[usize], others: &[usize]) -> Fault {
+    let mut blocked = [0; HOSTS_MAX];
+    for one in some {
+        for other in others {
+            blocked[*one] |= 1 << other;
+            blocked[*other] |= 1 << one;
+        }
+    }
+    Fault::Cut(blocked)
 }

@@ -1,0 +1,79 @@
+//! A proposer does not count a promise that its acceptor may have forgotten.
+
+use std::time::Duration;
+
+use quorate_core::{
+    Batch, Input, Instant, Life, Mark, NodeId, Outbox, Output, PersistedState, Position,
+    ReplicatedLog, RoleKind, Serial, Timestamp,
+};
+use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig, Promise, Value, Vote};
+
+fn ballot(round: u64, node: u64) -> Ballot {
+    let node = NodeId(node);
+    Ballot { round, node }
+}
+
+/// Delivers a message, and makes all records durable.
+fn receive(paxos: &mut Paxos, from: u64, message: Message) {
+    let (now, from) = (Instant::ZERO + Duration::from_millis(1), NodeId(from));
+    let mut out = Outbox::new();
+    paxos.step(now, Input::Receive { from, message }, &mut out);
+    let written = out.drain().filter_map(|output| match output {
+        Output::Persist { mark, .. } => Some(mark),
+        _ => None,
+    });
+    if let Some(upto) = written.last() {
+        paxos.step(now, Input::Durable { upto }, &mut Outbox::new());
+    }
+}
+
+/// Returns a promise of this round to member 5, with a value that `leader` proposed in slot 1.
+fn promise(round: u64, leader: Ballot, batch: Batch) -> Message {
+    let vote = Vote {
+        first: Position(1),
+        ballot: leader,
+        value: Value {
+            born: leader,
+            batch,
+        },
+    };
+    Message::Promise(Box::new(Promise {
+        ballot: ballot(round, 5),
+        at: Position(1),
+        next: None,
+        votes: vec![vote],
+        chosen: Position::ZERO,
+        forgotten: None,
+    }))
+}
+
+#[test]
+fn only_a_promise_that_was_asked_for_after_a_return_counts() {
+    let memory = PersistedState {
+        records: &mut std::iter::empty(),
+        durable: Mark::ZERO,
+        snapshot: None,
+        configuration: None,
+    };
+    let config = PaxosConfig::new(NodeId(5), &[1, 2, 3, 4, 5].map(NodeId));
+    let mut paxos = Paxos::restore(config, Instant::ZERO, memory).unwrap();
+    let (ballot_of_4, chosen) = (ballot(1, 4), Position::ZERO);
+    let bid = Message::Bid {
+        ballot: ballot_of_4,
+        chosen,
+    };
+    receive(&mut paxos, 4, bid);
+    let (life, number) = (Life(7), 1);
+    let proof = Batch::readmission(NodeId(4), Serial { life, number });
+    let stale = |round| promise(round, ballot_of_4, Batch::noop(Timestamp::ZERO));
+    let shows_return = |round| promise(round, ballot(2, 1), proof.clone());
+
+    receive(&mut paxos, 4, stale(2));
+    receive(&mut paxos, 2, shows_return(2));
+    receive(&mut paxos, 4, stale(2));
+    receive(&mut paxos, 2, shows_return(3));
+    assert_eq!(paxos.status().role, RoleKind::Candidate);
+    // Member 4 need not have this no-op: it may have been readmitted by another one.
+    receive(&mut paxos, 4, stale(3));
+    assert_eq!(paxos.status().role, RoleKind::Leader);
+}
