@@ -368,6 +368,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         match output {
             Output::Persist { mark, record } => {
                 self.health.on_persist(now, mark);
+                self.returning.written = mark;
                 out.push(Effect::Persist { mark, record });
             }
             Output::Send { to, message } => self.notices.pass(now, to, message, |message| {

@@ -11,6 +11,7 @@ mod order;
 mod orders;
 mod overload;
 mod panics;
+mod readmission;
 mod reads;
 mod scroll;
 mod sessions;

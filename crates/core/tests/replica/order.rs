@@ -23,6 +23,8 @@ pub(crate) enum Order {
     Reconfigured(u64),
     /// Sets the size of the log in bytes.
     Weigh(u64),
+    /// Sets the last log index on disk.
+    Store(u64),
     /// Has the log write a record.
     Write,
     /// Answers the last leadership transfer.

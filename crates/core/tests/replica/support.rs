@@ -90,6 +90,10 @@ impl Scripted {
                 }));
             }
             Input::Receive {
+                message: Order::Store(upto),
+                ..
+            } => self.status.durable = Position(upto),
+            Input::Receive {
                 message: Order::Resign,
                 ..
             } => self.resigns = true,

@@ -18,7 +18,7 @@ use crate::replica::event::{Clock, Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
     Batch, CommandId, Committed, Input, Instant, NodeId, Participation, ReplicatedLog, Retention,
-    RoleKind, SenderInfo, StateMachine, Timestamp,
+    RoleKind, SenderInfo, StateMachine,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -102,7 +102,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         } = run.batch.label();
         let own = (origin, life) == (self.config.id, self.config.life);
         if own && run.batch.is_noop() && sequence >= self.returning.first {
-            self.returning.proof.get_or_insert(run.first);
+            let written = self.returning.written;
+            self.returning.proof.get_or_insert((run.first, written));
             self.returning.again = None;
         }
     }
@@ -118,8 +119,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.take_part(clock.now, Participation::Full);
         }
         self.ask_for_entries(clock.now, out);
-        if let Some(proof) = self.returning.proof {
-            if proof <= status.durable {
+        if let Some((proof, written)) = self.returning.proof {
+            // With Multi-Paxos, the durable value at a log index may still be one that has lost.
+            if proof <= status.durable && written <= self.returning.durable {
                 self.take_part(clock.now, Participation::Full);
             }
             return;
@@ -138,16 +140,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.tell_health(clock.now, &voters, out);
         };
         let attempt = self.writes.next_attempt();
-        let label = CommandId {
-            origin: self.config.id,
-            life: self.config.life,
-            sequence: Batch::READMISSIONS | attempt.number,
-            time: Timestamp::ZERO,
-        };
         let parcel = ReplicaMessage::Forward {
             epoch: status.epoch,
             attempt,
-            batch: Batch::noop_of(label),
+            batch: Batch::readmission(self.config.id, attempt),
         };
         out.push(Effect::Send { to: leader, parcel });
         let returning = &mut self.returning;

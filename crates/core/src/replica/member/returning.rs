@@ -16,8 +16,8 @@ pub(crate) struct Returning {
     pub(super) others: BTreeSet<NodeId>,
     /// Start number with which each member last returned. Messages of earlier processes are ignored.
     pub(super) since: BTreeMap<NodeId, Life>,
-    /// Log index of the proof.
-    pub(super) proof: Option<Position>,
+    /// Log index of the proof, and the last record that was written when it was committed.
+    pub(super) proof: Option<(Position, Mark)>,
     /// Number of the first no-op that can be the proof.
     pub(super) first: u64,
     /// Time of the next proposal or, without a leader, of the next message to the others.
@@ -31,6 +31,8 @@ pub(crate) struct Returning {
     pub(super) taken_back: Option<Mark>,
     /// `true` if the member takes part because of that, not because a quorum has readmitted it.
     pub(super) has_taken_back: bool,
+    /// Last record of this run.
+    pub(crate) written: Mark,
     /// Last durable record of this run.
     pub(crate) durable: Mark,
 }
@@ -50,6 +52,7 @@ impl Returning {
             taking_back: None,
             taken_back: None,
             has_taken_back: false,
+            written: Mark::ZERO,
             durable: Mark::ZERO,
         }
     }
