@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     Batch, ByteBudget, Change, Configuration, Epoch, Founders, Instant, LinkEvent, LinkStatus,
     Mark, NodeId, Participation, Position, ReplicationMode, Report, SenderInfo, SnapshotMeta,
-    Ticket, VisitBatches,
+    Ticket, VisitBatches, WriteAck,
 };
 
 pub use self::credit::{CommitInfo, Credit};
@@ -162,6 +162,16 @@ pub trait ReplicatedLog: Sized {
     /// Returns the progress of the other members. Empty if this member does not lead.
     fn peers(&self) -> Vec<PeerStatus> {
         Vec::new()
+    }
+
+    /// Returns the copies that a commit needs. The default is a quorum if leaders are elected, and
+    /// else only that of the leader.
+    fn write_ack(&self) -> WriteAck {
+        if Self::ELECTS {
+            WriteAck::Quorum
+        } else {
+            WriteAck::One
+        }
     }
 
     /// Returns the log index that a linearizable read starting now must see, if the leader's lease allows it without asking

@@ -25,8 +25,10 @@ pub(crate) struct Peer {
     /// Start number with which it last restarted with less data than it had confirmed.
     returned: Option<Life>,
     pub(crate) disk: PeerDisk,
-    /// The time of its last answer in this ballot.
+    /// The time of its last answer in this ballot, or at which the leader began to wait for one.
     pub(crate) heard: Instant,
+    /// `true` if it has answered in this ballot, and has not returned with less data since.
+    has_answered: bool,
     /// The newest round of reads that it has answered.
     pub(crate) round: u64,
     /// The last slot that it was told to be chosen.
@@ -72,6 +74,7 @@ impl Peer {
             returned: None,
             disk: PeerDisk::default(),
             heard: view.now,
+            has_answered: chosen.is_some(),
             round: 0,
             told: Position::ZERO,
             sending: None,
@@ -92,7 +95,11 @@ impl Peer {
         PeerStatus {
             id: self.id,
             matched: self.matched(),
-            heard: self.heard,
+            heard: if self.has_answered {
+                self.heard
+            } else {
+                Instant::ZERO
+            },
         }
     }
 
@@ -114,7 +121,7 @@ impl Peer {
         self.excluded = info.returning;
         if info.returning && self.returned != info.life {
             (self.taken, self.round, self.told) = (Ranges::new(), 0, Position::ZERO);
-            (self.sending, self.returned) = (None, info.life);
+            (self.sending, self.returned, self.has_answered) = (None, info.life, false);
         }
         self.disk.on_sender(info);
     }
@@ -122,7 +129,7 @@ impl Peer {
     /// Takes a report of accepted slots. It may be an old one, but what it lists is durable.
     pub(crate) fn on_accepted(&mut self, report: &Accepted, view: &View<'_>) {
         if !self.excluded {
-            self.heard = view.now;
+            (self.heard, self.has_answered) = (view.now, true);
             self.round = self.round.max(report.round);
             for (start, end) in &report.taken {
                 self.taken.insert(*start, *end);

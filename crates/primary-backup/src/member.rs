@@ -473,6 +473,10 @@ impl ReplicatedLog for PrimaryBackup {
         self.disproved_by
     }
 
+    fn write_ack(&self) -> WriteAck {
+        self.config.write_ack
+    }
+
     fn is_sound(&self) -> bool {
         match &self.role {
             Role::Backup(backup) => {

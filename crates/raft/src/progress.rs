@@ -23,8 +23,10 @@ pub(crate) struct Peer {
     pub(crate) excluded: bool,
     /// Start number with which it last returned without all confirmed data.
     returned: Option<Life>,
-    /// The time of its last answer in this term.
+    /// The time of its last answer in this term, or at which the leader began to wait for one.
     pub(crate) heard: Instant,
+    /// `true` if it has answered in this term, and has not returned with less data since.
+    pub(crate) has_answered: bool,
     /// Latest round of reads that it has answered.
     pub(crate) round: u64,
     /// Commit index that it was last told.
@@ -69,6 +71,7 @@ impl Peer {
             excluded: false,
             returned: None,
             heard: now,
+            has_answered: false,
             round: 0,
             told: Position::ZERO,
             lossy: false,
@@ -125,7 +128,7 @@ impl Peer {
         self.excluded = info.returning;
         if info.returning && self.returned != info.life {
             (self.held, self.matched, self.round) = (Position::ZERO, Position::ZERO, 0);
-            self.returned = info.life;
+            (self.returned, self.has_answered) = (info.life, false);
             self.probe(next);
         }
     }
@@ -133,7 +136,7 @@ impl Peer {
     /// Records an answer, unless the peer's answers do not count.
     pub(crate) fn hear(&mut self, now: Instant) {
         if !self.excluded {
-            self.heard = now;
+            (self.heard, self.has_answered) = (now, true);
         }
     }
 

@@ -414,7 +414,11 @@ impl ReplicatedLog for Raft {
             .map(|peer| PeerStatus {
                 id: peer.id,
                 matched: peer.matched,
-                heard: peer.heard,
+                heard: if peer.has_answered {
+                    peer.heard
+                } else {
+                    Instant::ZERO
+                },
             })
             .collect()
     }

@@ -15,6 +15,8 @@ pub(crate) struct Network {
     now: Conditions,
     /// Arrival time of the last message on each link, so that later ones do not overtake it.
     last: [[Moment; HOSTS_MAX]; HOSTS_MAX],
+    /// Latest arrival time of any message on each link, also of one that is still in flight.
+    latest: [[Moment; HOSTS_MAX]; HOSTS_MAX],
     /// Time before which all messages of a link are lost, because their connection has failed.
     dead: [[Moment; HOSTS_MAX]; HOSTS_MAX],
 }
@@ -39,6 +41,7 @@ impl Network {
             on: Vec::new(),
             now: Conditions::default(),
             last: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
+            latest: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
             dead: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
         }
     }
@@ -103,7 +106,14 @@ impl Network {
         let second = self
             .strikes(self.now.doubled)
             .then(|| self.arrival(now, from, to));
+        let latest = &mut self.latest[from][to];
+        *latest = first.max(second.unwrap_or(first)).max(*latest);
         [Some(first), second]
+    }
+
+    /// Returns the time after which no message that was sent so far arrives on this link.
+    pub(crate) const fn silent_from(&self, from: usize, to: usize) -> Moment {
+        self.latest[from][to]
     }
 
     fn arrival(&mut self, now: Moment, from: usize, to: usize) -> Moment {

@@ -9,7 +9,7 @@
 macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
-            too_far, describe, on_sender, participate, disproves, disproved_by);
+            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -32,6 +32,11 @@ macro_rules! forward_log {
     (@peers $log:tt) => {
         fn peers(&self) -> Vec<$crate::PeerStatus> {
             $crate::ReplicatedLog::peers(&self.$log)
+        }
+    };
+    (@write_ack $log:tt) => {
+        fn write_ack(&self) -> $crate::WriteAck {
+            $crate::ReplicatedLog::write_ack(&self.$log)
         }
     };
     (@lease $log:tt) => {

@@ -60,6 +60,6 @@ pub struct PeerStatus {
     pub id: NodeId,
     /// Last log index known to be on its disk and equal to the leader's.
     pub matched: Position,
-    /// Time of its last message in this term.
+    /// Time of its last answer in this term. [`Instant::ZERO`] if it has given none that counts.
     pub heard: Instant,
 }

@@ -63,14 +63,14 @@ fn a_change_that_needs_the_vote_of_who_does_not_answer_or_is_far_behind_is_not_b
     let mut young = Bench::new();
     let two = Configuration::founding(&[NodeId(1), NodeId(2)], &[NodeId(3)]);
     young.order(Order::Lead(1)).order(Order::Members(two));
-    young.order(Order::Matched(0)).seen();
+    young.after(1).order(Order::Matched(0)).seen();
     let seen = reconfigure(&mut young, 1, vote.clone());
     assert_eq!(
         seen,
         declined(1, behind),
         "it has just come, and has nothing"
     );
-    bench.order(Order::Matched(903)).seen();
+    bench.after(1).order(Order::Matched(903)).seen();
     let seen = reconfigure(&mut bench, 2, vote.clone());
     assert_eq!(seen, declined(2, behind), "4097 positions are missing");
     bench.order(Order::Matched(904)).seen();
@@ -86,7 +86,7 @@ fn voters_are_not_taken_away_where_too_few_of_the_others_answer() {
     let three = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
     let mut bench = Bench::new();
     bench.order(Order::Lead(1)).order(Order::Members(three));
-    bench.order(Order::Matched(0)).seen();
+    bench.after(1).order(Order::Matched(0)).seen();
     let without = |id| Change::Remove(NodeId(id));
     let seen = reconfigure(&mut bench, 1, without(2));
     assert!(seen[0].contains("Changed"), "1 and 3 are there: {seen:?}");

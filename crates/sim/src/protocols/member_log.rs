@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::{
     Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, LinkStatus, Mark,
     NodeId, Outbox, Output, Participation, PeerStatus, PersistedState, Position, ReplicatedLog,
-    RestoreError, SenderInfo, Status, SurvivingLog, VisitBatches,
+    RestoreError, SenderInfo, Status, SurvivingLog, VisitBatches, WriteAck,
 };
 use quorate_replication::{Frame, LearnedRecord, Learner, LearnerConfig, Linked, LinkedConfig};
 use serde::{Deserialize, Serialize};
@@ -191,6 +191,10 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
 
     fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
         either!(self, log => log.held(at, bytes_max))
+    }
+
+    fn write_ack(&self) -> WriteAck {
+        either!(self, log => log.write_ack())
     }
 
     fn is_sound(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Requests of operators: membership changes, leadership transfers and snapshots.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_core::{
     AutoPromotion, Change, ChangeError, Configuration, Epoch, LeadershipError, Member, NodeId,
@@ -13,6 +14,9 @@ use crate::{Act, Cluster, MEMBERS_MAX, Protocol, Workload};
 
 /// Rare state.
 pub(super) const WISH_GRANTED: &str = "a learner was promoted by its wish";
+
+/// Time for which an answer counts: a second on the slowest clock.
+const HEARD: Duration = Duration::from_millis(1200);
 
 /// First request id of this module.
 const FIRST: u64 = 1 << 40;
@@ -124,9 +128,34 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.trace.line(self.now, Some(host), || {
             format!("order {ticket}: {change:?}, members: {present}")
         });
+        let leads = self.leaders().any(|(_, leader)| leader == host);
+        let voters = present.changed(&change).map(|target| target.voters());
         self.turn(host, |process, clock, out| {
             process.replica.reconfigure(clock, ticket, change, out);
-        })
+        })?;
+        let is_begun = leads && self.orders.open.contains_key(&ticket);
+        match voters {
+            Ok(voters) if is_begun && voters != present.voters() => self.judge_heard(host, &voters),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a leader which has begun a change can have heard a majority of the new voters.
+    fn judge_heard(&self, leader: usize, voters: &[NodeId]) -> Verdict {
+        let may_be_heard = |host: &usize| {
+            // Messages for a paused process wait until it continues.
+            let last = self.network.silent_from(*host, leader);
+            *host == leader || last.max(self.hosts[leader].paused).after(HEARD) >= self.now
+        };
+        let hosts = voters.iter().map(|id| id.0 as usize - 1);
+        if self.checkers.is_lossy() || 2 * hosts.filter(may_be_heard).count() > voters.len() {
+            return Ok(());
+        }
+        let what = format!("member {} changes the voters to {voters:?}", leader + 1);
+        Err(Violation::new(
+            "a change begins only if a majority answers",
+            what,
+        ))
     }
 
     /// Returns `true` if enough of its voters have intact disks to continue without the others.

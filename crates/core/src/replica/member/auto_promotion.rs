@@ -8,7 +8,7 @@ use crate::replica::event::{Effect, Effects};
 use crate::replica::{AutoPromotionProgress, Replica};
 use crate::{
     AutoPromotion, Change, ChangeError, Input, Instant, NodeId, Position, Rejection, ReplicatedLog,
-    StateMachine, Ticket,
+    StateMachine, Ticket, WriteAck,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -68,8 +68,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns the reason why a change might never complete, or `None` if it can.
     ///
     /// New voters must have caught up. Present ones need not, because they may be the ones to be removed, but a majority of
-    /// the new configuration must answer. If leaders are appointed, the acknowledgement level decides which members must
-    /// answer.
+    /// the new configuration must answer, unless the leader commits alone.
     pub(crate) fn unready(&self, now: Instant, change: &Change) -> Option<ChangeError> {
         let present = self.log.configuration();
         let target = present.changed(change).ok().filter(|_| self.leads())?;
@@ -84,7 +83,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let heard = voters.iter().filter(|id| answers(**id, None)).count();
         let same = voters == present.voters();
-        (L::ELECTS && !same && 2 * heard <= voters.len()).then_some(ChangeError::Silent)
+        let needs_majority = self.log.write_ack() >= WriteAck::Quorum;
+        (needs_majority && !same && 2 * heard <= voters.len()).then_some(ChangeError::Silent)
     }
 
     /// Handles the answer to an automatic promotion. Returns `false` if `ticket` belongs to another request.

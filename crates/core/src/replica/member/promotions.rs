@@ -38,8 +38,6 @@ impl Promotions {
 }
 
 /// Returns `true` if a peer has answered recently and, with `upto`, has caught up with that log index.
-///
-/// A log may count a new member as heard before its first answer, but then nothing of its log is confirmed.
 pub(super) fn answers(
     peers: &[PeerStatus],
     now: Instant,
@@ -52,7 +50,7 @@ pub(super) fn answers(
             let lag = upto.0.saturating_sub(peer.matched.0);
             peer.matched > Position::ZERO && lag <= Promotions::LAG_MAX
         });
-        close && now.since(peer.heard) <= Promotions::AFTER
+        close && peer.heard > Instant::ZERO && now.since(peer.heard) <= Promotions::AFTER
     })
 }
 
