@@ -137,7 +137,8 @@ impl Offer {
             node: self.meta.epoch.node,
         };
         let configured = self.configuration.as_ref();
-        born.is_used()
+        // The snapshot with which a restored cluster begins is older than every ballot.
+        (born.is_used() || born == Ballot::ZERO)
             && (Position(1)..=POSITION_MAX).contains(&end)
             && configured.is_none_or(|(at, configuration)| {
                 (Position(1)..=end).contains(at) && configuration.is_sane()

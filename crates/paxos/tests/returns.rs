@@ -1,30 +1,45 @@
-//! A proposer does not count a promise that its acceptor may have forgotten.
+//! Members without data: those that have lost it, and new ones.
 
 use std::time::Duration;
 
 use quorate_core::{
     Batch, Input, Instant, Life, Mark, NodeId, Outbox, Output, PersistedState, Position,
-    ReplicatedLog, RoleKind, Serial, Timestamp,
+    ReplicatedLog, RoleKind, Serial, SnapshotMeta, Timestamp,
 };
-use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig, Promise, Value, Vote};
+use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Promise, Record, Value, Vote};
 
 fn ballot(round: u64, node: u64) -> Ballot {
     let node = NodeId(node);
     Ballot { round, node }
 }
 
-/// Delivers a message, and makes all records durable.
-fn receive(paxos: &mut Paxos, from: u64, message: Message) {
+/// Returns member 5 of five, with an empty journal.
+fn empty_member() -> Paxos {
+    let memory = PersistedState {
+        records: &mut std::iter::empty(),
+        durable: Mark::ZERO,
+        snapshot: None,
+        configuration: None,
+    };
+    let config = PaxosConfig::new(NodeId(5), &[1, 2, 3, 4, 5].map(NodeId));
+    Paxos::restore(config, Instant::ZERO, memory).unwrap()
+}
+
+/// Delivers a message, and makes all records durable. Returns the outputs.
+fn receive(paxos: &mut Paxos, from: u64, message: Message) -> Vec<Output<Message, Record>> {
     let (now, from) = (Instant::ZERO + Duration::from_millis(1), NodeId(from));
     let mut out = Outbox::new();
     paxos.step(now, Input::Receive { from, message }, &mut out);
-    let written = out.drain().filter_map(|output| match output {
-        Output::Persist { mark, .. } => Some(mark),
+    let mut outputs: Vec<_> = out.drain().collect();
+    let written = outputs.iter().rev().find_map(|output| match output {
+        Output::Persist { mark, .. } => Some(*mark),
         _ => None,
     });
-    if let Some(upto) = written.last() {
-        paxos.step(now, Input::Durable { upto }, &mut Outbox::new());
+    if let Some(upto) = written {
+        paxos.step(now, Input::Durable { upto }, &mut out);
     }
+    outputs.extend(out.drain());
+    outputs
 }
 
 /// Returns a promise of this round to member 5, with a value that `leader` proposed in slot 1.
@@ -49,14 +64,7 @@ fn promise(round: u64, leader: Ballot, batch: Batch) -> Message {
 
 #[test]
 fn only_a_promise_that_was_asked_for_after_a_return_counts() {
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
-    let config = PaxosConfig::new(NodeId(5), &[1, 2, 3, 4, 5].map(NodeId));
-    let mut paxos = Paxos::restore(config, Instant::ZERO, memory).unwrap();
+    let mut paxos = empty_member();
     let (ballot_of_4, chosen) = (ballot(1, 4), Position::ZERO);
     let bid = Message::Bid {
         ballot: ballot_of_4,
@@ -76,4 +84,26 @@ fn only_a_promise_that_was_asked_for_after_a_return_counts() {
     // Member 4 need not have this no-op: it may have been readmitted by another one.
     receive(&mut paxos, 4, stale(3));
     assert_eq!(paxos.status().role, RoleKind::Leader);
+}
+
+#[test]
+fn a_new_member_fetches_the_snapshot_that_a_restored_cluster_began_with() {
+    let mut paxos = empty_member();
+    let config = PaxosConfig::new(NodeId(1), &[NodeId(1)]);
+    let (epoch, _) = Paxos::first_record(&config, Position(100)).unwrap();
+    let meta = SnapshotMeta {
+        position: Position(100),
+        epoch,
+        bytes: 1,
+        checksum: 0,
+    };
+    let offer = Box::new(Offer {
+        meta,
+        configuration: None,
+    });
+    let ballot = ballot(1, 1);
+    let outputs = receive(&mut paxos, 1, Message::Snapshot { ballot, offer });
+    let fetches =
+        |output: &_| matches!(output, Output::Fetch { snapshot, .. } if *snapshot == meta);
+    assert!(outputs.iter().any(fetches), "{outputs:?}");
 }
