@@ -159,6 +159,14 @@ pub trait ReplicatedLog: Sized {
     /// uncommitted configuration can be replaced by another one at the same position.
     fn configuration(&self) -> &Configuration;
 
+    /// Returns the last configuration in the log or its snapshot, in force or not. `None` if the
+    /// members come from the settings.
+    ///
+    /// After a start, Multi-Paxos may not know yet that this configuration is chosen.
+    fn last_configuration(&self) -> Option<Configuration> {
+        (self.status().configured > Position::ZERO).then(|| self.configuration().clone())
+    }
+
     /// Returns the progress of the other members. Empty if this member does not lead.
     fn peers(&self) -> Vec<PeerStatus> {
         Vec::new()

@@ -74,10 +74,12 @@ impl<D: Disk> Founding<D> {
         let met: Vec<_> = met.map(|(id, _)| id).collect();
         let recorded = file.as_ref().and_then(FoundersFile::founders);
         let configured = log.status().configured > Position::ZERO;
+        // Without a record, `given` would become the founders, which no open change can justify.
+        let last = log.last_configuration();
         let known = KnownMembers {
             id,
             recorded,
-            in_force: configured.then(|| log.configuration()),
+            in_force: last.as_ref().filter(|_| configured || recorded.is_some()),
             met: &met,
         };
         let confirmed = given.map(|given| known.confirm(&given)).transpose();

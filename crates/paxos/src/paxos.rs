@@ -269,31 +269,6 @@ impl Paxos {
         }
     }
 
-    /// Returns a message that tells which members this one hears, and whether there is a leader.
-    pub(crate) fn gossip(&self, now: Instant) -> Message {
-        let beat = self.config.heartbeat_interval;
-        let configured = self.members.configured();
-        let follows = match &self.proposer {
-            Proposer::Leading(_) => Some(self.acceptor.promised()),
-            Proposer::Preparing(_) => None,
-            Proposer::Idle => self.elector.follows(now, beat),
-        };
-        Message::Gossip {
-            promised: self.acceptor.durable_promise(),
-            configured,
-            // Nobody may count on an excluded member.
-            hears: if self.is_excluded() {
-                Vec::new()
-            } else {
-                self.elector.hears(now, beat, configured)
-            },
-            follows: follows.filter(|_| self.acceptor.is_promise_durable()),
-            bids: matches!(self.proposer, Proposer::Preparing(_))
-                && self.acceptor.is_promise_durable(),
-            answer: false,
-        }
-    }
-
     fn on_durable(&mut self, now: Instant, upto: Mark, out: &mut Out) {
         let durable = self.acceptor.is_promise_durable();
         if let Some(below) = self.disk.on_durable(upto) {
@@ -447,6 +422,12 @@ impl ReplicatedLog for Paxos {
 
     fn configuration(&self) -> &Configuration {
         self.members.configuration()
+    }
+
+    fn last_configuration(&self) -> Option<Configuration> {
+        let in_force = || self.members.at(self.members.configured()).cloned();
+        let open = self.acceptor.slots.open_configuration();
+        open.or_else(|| Some(in_force()?.1))
     }
 
     fn peers(&self) -> Vec<PeerStatus> {

@@ -367,6 +367,12 @@ impl Slots {
         }
     }
 
+    /// Returns the last configuration that is not delivered yet.
+    pub(crate) fn open_configuration(&self) -> Option<Configuration> {
+        let open = self.runs.range(self.index_from(self.settled.next())..);
+        open.rev().find_map(|held| held.value.batch.configured())
+    }
+
     /// Calls `visit` with every run.
     pub(crate) fn held(&self, mut visit: impl FnMut(u64, u64)) {
         for held in &self.runs {

@@ -1,5 +1,7 @@
 //! Decides whether this member still belongs to the cluster, and which messages about leaders it believes.
 
+use alloc::vec::Vec;
+
 use quorate_core::{Instant, NodeId, Position};
 
 use crate::paxos::{Out, Paxos};
@@ -11,6 +13,31 @@ use crate::{Ballot, Message};
 const SILENCE: u32 = 20;
 
 impl Paxos {
+    /// Returns a message that tells which members this one hears, and whether there is a leader.
+    pub(crate) fn gossip(&self, now: Instant) -> Message {
+        let beat = self.config.heartbeat_interval;
+        let configured = self.members.configured();
+        let follows = match &self.proposer {
+            Proposer::Leading(_) => Some(self.acceptor.promised()),
+            Proposer::Preparing(_) => None,
+            Proposer::Idle => self.elector.follows(now, beat),
+        };
+        Message::Gossip {
+            promised: self.acceptor.durable_promise(),
+            configured,
+            // Nobody may count on an excluded member.
+            hears: if self.is_excluded() {
+                Vec::new()
+            } else {
+                self.elector.hears(now, beat, configured)
+            },
+            follows: follows.filter(|_| self.acceptor.is_promise_durable()),
+            bids: matches!(self.proposer, Proposer::Preparing(_))
+                && self.acceptor.is_promise_durable(),
+            answer: false,
+        }
+    }
+
     /// Returns `true` if this member believes what a peer says about leaders. `answer` says that the peer does not count this
     /// member as one.
     ///

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, CommandId, Epoch, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
-    Position, ReplicatedLog, RestoreError, SnapshotMeta,
+    Batch, CommandId, Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox, Output,
+    PersistedState, Position, ReplicatedLog, RestoreError, SnapshotMeta,
 };
 use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Record, Value};
 
@@ -145,4 +145,21 @@ fn a_snapshot_is_fetched_only_when_the_leader_was_told_what_the_disk_has() {
             .any(|output| matches!(output, Output::Fetch { .. }))
     };
     assert_eq!([fetches(), fetches()], [false, true]);
+}
+
+#[test]
+fn a_start_knows_the_last_configuration_before_it_is_known_to_be_chosen() {
+    let mut records = vec![promise(1), accept(1, 1, 1, 0)];
+    assert_eq!(restore(1, &records, 0).unwrap().last_configuration(), None);
+    let members = Configuration::founding(&[1, 2, 4].map(NodeId), &[]);
+    let (born, batch) = (ballot(1), Batch::configuration(&members));
+    records.push(Record::Accept {
+        ballot: born,
+        chosen: Position(1),
+        first: Position(2),
+        values: [Value { born, batch }].into_iter().collect(),
+    });
+    let paxos = restore(1, &records, 0).unwrap();
+    assert_ne!(*paxos.configuration(), members);
+    assert_eq!(paxos.last_configuration(), Some(members));
 }

@@ -9,7 +9,7 @@
 macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
-            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack);
+            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -27,6 +27,11 @@ macro_rules! forward_log {
     (@configuration $log:tt) => {
         fn configuration(&self) -> &$crate::Configuration {
             $crate::ReplicatedLog::configuration(&self.$log)
+        }
+    };
+    (@last_configuration $log:tt) => {
+        fn last_configuration(&self) -> Option<$crate::Configuration> {
+            $crate::ReplicatedLog::last_configuration(&self.$log)
         }
     };
     (@peers $log:tt) => {

@@ -193,6 +193,10 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.held(at, bytes_max))
     }
 
+    fn last_configuration(&self) -> Option<Configuration> {
+        either!(self, log => log.last_configuration())
+    }
+
     fn write_ack(&self) -> WriteAck {
         either!(self, log => log.write_ack())
     }
