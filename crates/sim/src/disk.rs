@@ -159,6 +159,11 @@ impl SimDisk {
         self.medium.borrow_mut().rot_watched(rng)
     }
 
+    /// Flips a bit of a file at this offset, or else in its middle.
+    pub(crate) fn flip(&self, name: &str, offset: Option<u64>) {
+        self.medium.borrow_mut().flip(name, offset);
+    }
+
     /// Returns a copy of what the disk would hold after a loss of power now.
     pub(crate) fn image(&self) -> DiskCopy {
         let mut medium = self.medium.borrow().clone();

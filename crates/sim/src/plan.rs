@@ -13,6 +13,7 @@ mod leases;
 mod orders;
 mod promises;
 mod renames;
+mod repairs;
 mod returns;
 mod sessions;
 mod shortage;

@@ -75,6 +75,14 @@ impl Medium {
         Some(format!("Flip of {name} at {offsets:?}"))
     }
 
+    /// Implements [`SimDisk::flip`](super::SimDisk::flip).
+    pub(super) fn flip(&mut self, name: &str, offset: Option<u64>) {
+        let file = &mut self.inodes[self.names[name]];
+        let at = offset.map_or(file.durable.len() / 2, |offset| offset as usize);
+        file.durable[at] ^= 1;
+        file.cached[at] ^= 1;
+    }
+
     /// Returns all segments, or all other complete files.
     fn candidates(&self, segments: bool) -> Vec<Candidate> {
         let candidate = |(name, inode): (&String, &usize)| {

@@ -9,8 +9,8 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, deposed, disks, distance, leases, orders, promises, renames, returns, shortage, traps,
-    votes,
+    damage, deposed, disks, distance, leases, orders, promises, renames, repairs, returns,
+    shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -103,6 +103,7 @@ impl ExtendedPlan {
         let mut dice = Rng::new(seed ^ 0x766f_7465_7300);
         votes::draw(&mut dice, &mut extended, options.transfers);
         damage::draw(&mut Rng::new(seed ^ 0x6461_6d61_6765), &mut extended);
+        repairs::draw(&mut Rng::new(seed ^ 0x7265_7061_6972), &mut extended);
         let mut rng = Rng::new(seed ^ 0x7072_6f6d_6973);
         promises::draw(&mut rng, &mut extended, options.transfers);
         extended
@@ -335,7 +336,7 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 29, "{on:?}");
+        assert_eq!(on.len(), 30, "{on:?}");
         let rare = [
             "decay",
             "wipe",
@@ -345,6 +346,7 @@ mod tests {
             "leader cut off from voters",
             "damaged state",
             "damaged records",
+            "damaged snapshots",
         ];
         for (class, seeds) in on {
             assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");

@@ -60,6 +60,8 @@ pub enum ExtraFaultKind {
         /// Member.
         member: usize,
     },
+    /// A bit flips in every snapshot of every running member.
+    DamageSnapshots,
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -88,6 +90,7 @@ impl ExtraFaultKind {
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } => "damaged state",
             Self::DamageRecords { .. } => "damaged records",
+            Self::DamageSnapshots => "damaged snapshots",
         }
     }
 }
@@ -133,6 +136,7 @@ impl ExtendedPlan {
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::DamageState { .. }
+            | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageRecords { .. } => 0,
         });
         returning.fold(0, |all, one| all | one)

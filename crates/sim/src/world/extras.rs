@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{NodeId, Position, ReplicatedLog};
-use quorate_journal::Keep;
+use quorate_journal::{Disk, Keep};
 
 use super::old_disk::OldDisk;
 use super::{Happening, World};
@@ -28,6 +28,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::ReplaceVoters => return self.replace_voters(),
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
+            ExtraFaultKind::DamageSnapshots => self.damage_snapshots(),
             ExtraFaultKind::DamageState { member } => {
                 if let Some(process) = &self.hosts[member].process {
                     process.replica.machine().damage();
@@ -46,7 +47,19 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 self.decay(member, SimDisk::rot_watched);
                 self.agenda.put(self.now, Happening::Start { host: member });
             }
-            ExtraFaultKind::ReplaceVoters | ExtraFaultKind::DamageState { .. } => {}
+            ExtraFaultKind::ReplaceVoters
+            | ExtraFaultKind::DamageState { .. }
+            | ExtraFaultKind::DamageSnapshots => {}
+        }
+    }
+
+    fn damage_snapshots(&mut self) {
+        for machine in self.hosts.iter_mut().filter(|host| host.process.is_some()) {
+            let names = machine.disk.list().unwrap_or_default();
+            for name in names.iter().filter(|name| name.ends_with(".snapshot")) {
+                machine.disk.flip(name, None);
+                machine.spoilt = true;
+            }
         }
     }
 

@@ -35,6 +35,8 @@ pub(crate) struct Snapshots {
     newest: Option<SnapshotMeta>,
     /// `true` if the newest snapshot does not contain the whole state.
     lacks_state: bool,
+    /// `true` if the newest snapshot could not be read from disk.
+    is_unreadable: bool,
     /// `true` if snapshots may hold only entries, and [`joined`](super::joined) ones can be loaded.
     joins: bool,
     recent: RecentEntries,
@@ -67,6 +69,7 @@ impl Snapshots {
             copy_wanted: None,
             newest,
             lacks_state,
+            is_unreadable: false,
             joins: false,
             recent: RecentEntries::new(sizes),
             configured,
@@ -101,6 +104,15 @@ impl Snapshots {
     pub(crate) fn demand(&mut self, from: Position) {
         let is_there = self.copy().is_some_and(|newest| newest.position >= from);
         self.copy_wanted = (!is_there).then_some(from);
+    }
+
+    /// Records that `snapshot` could not be read. The newest one is never deleted, so it is
+    /// damaged, and a copy of the state has to replace it.
+    pub(crate) fn on_unreadable(&mut self, snapshot: SnapshotMeta) {
+        if self.newest == Some(snapshot) {
+            self.is_unreadable = true;
+            self.demand(self.copy_wanted.unwrap_or_default().max(snapshot.position));
+        }
     }
 
     /// Requests such a snapshot of the state at `applied` for an operator. Returns its log index, or `None` if nothing is applied.
@@ -169,8 +181,8 @@ impl Snapshots {
         let is_copy = self.taking.take().unwrap_or(true);
         let position = |newest: SnapshotMeta| newest.position;
         let newest = self.newest.map_or(Position::ZERO, position);
-        // A copy replaces a snapshot without the state at the same log index.
-        let is_better = is_copy && self.lacks_state && newest == snapshot.position;
+        // A copy replaces a snapshot at the same log index that does not give the state.
+        let is_better = is_copy && self.copy().is_none() && newest == snapshot.position;
         if newest >= snapshot.position && !is_better {
             return None;
         }
@@ -178,6 +190,7 @@ impl Snapshots {
         self.wanted = self.wanted.filter(is_open);
         if is_copy {
             self.copy_wanted = self.copy_wanted.filter(is_open);
+            self.is_unreadable = false;
         }
         self.recent.on_stored(is_copy.then_some(snapshot.bytes));
         (self.configured, self.lacks_state) = (self.taken, !is_copy);
@@ -219,7 +232,7 @@ impl Snapshots {
     pub(crate) fn on_installed(&mut self, snapshot: SnapshotMeta) {
         (self.newest, self.since, self.fetch) = (Some(snapshot), 0, None);
         (self.seeking, self.substitute_failed) = (None, None);
-        self.covered = Position::ZERO;
+        (self.covered, self.is_unreadable) = (Position::ZERO, false);
         (self.wanted, self.copy_wanted, self.lacks_state) = (None, None, false);
     }
 
@@ -238,7 +251,7 @@ impl Snapshots {
     /// whole state, or the receiver reads [`joined`](super::joined) ones.
     pub(crate) fn held(&self, reads_joined: bool) -> Option<(SnapshotMeta, Position)> {
         let is_suitable = !self.lacks_state || reads_joined && self.joins;
-        let newest = self.newest.filter(|_| is_suitable);
+        let newest = self.newest.filter(|_| is_suitable && !self.is_unreadable);
         newest.map(|newest| (newest, self.configured))
     }
 
@@ -247,9 +260,10 @@ impl Snapshots {
         self.joins
     }
 
-    /// Returns the newest durable snapshot, if it contains the whole state.
+    /// Returns the newest durable snapshot, if it contains the whole state and is readable.
     fn copy(&self) -> Option<SnapshotMeta> {
-        self.newest.filter(|_| !self.lacks_state)
+        self.newest
+            .filter(|_| !self.lacks_state && !self.is_unreadable)
     }
 
     /// Ends the fetch. The log will offer a snapshot again.

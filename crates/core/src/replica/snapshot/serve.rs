@@ -59,7 +59,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Sends a chunk that was read from disk. `data` is `None` if the snapshot was deleted.
+    /// Sends a chunk that was read from disk. `data` is `None` if the snapshot is deleted or damaged.
     ///
     /// If the snapshot does not contain the whole state, or the receiver could not read it, this member takes one that does. The
     /// receiver asks again, and is then offered that one.
@@ -94,7 +94,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         });
     }
 
-    /// Handles a request for a deleted snapshot.
+    /// Handles a request for a snapshot that is deleted or damaged.
     ///
     /// The log is no longer kept for this receiver. It may be kept for others and still reach back to that snapshot, so the
     /// log must be told not to offer it again.
@@ -106,6 +106,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         self.serving.lack(to, snapshot);
+        self.snapshots.on_unreadable(snapshot);
         let newest = self.snapshots.newest();
         if let Some(newest) = newest.filter(|newest| newest.position > snapshot.position) {
             self.compact(now, (self.snapshots.covered(), newest), out);
