@@ -46,6 +46,10 @@ pub struct SenderInfo {
     pub disproves: bool,
     /// `true` if it asks for a snapshot, and can load one that comes with those that it continues.
     pub reads_joined: bool,
+    /// `true` if its state is a copy of another member's, on which no majority has agreed.
+    pub copied: bool,
+    /// Last log index at which its state was that of a majority.
+    pub confirmed: Option<Position>,
 }
 
 const WALL: u8 = 1;
@@ -63,6 +67,8 @@ const AGREED: [u8; 3] = [15, 16, 17];
 const DISPUTED: u8 = 18;
 const DISPROVES: u8 = 19;
 const READS_JOINED: u8 = 20;
+const COPIED: u8 = 21;
+const CONFIRMED: u8 = 22;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -82,6 +88,8 @@ impl SenderInfo {
             (DISPUTED, self.disputed.map(Position::get)),
             (DISPROVES, self.disproves.then_some(1)),
             (READS_JOINED, self.reads_joined.then_some(1)),
+            (COPIED, self.copied.then_some(1)),
+            (CONFIRMED, self.confirmed.map(Position::get)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -105,7 +113,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; READS_JOINED as usize + 1];
+        let mut facts = [None; CONFIRMED as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -140,6 +148,8 @@ impl SenderInfo {
             disputed: fact(DISPUTED).map(Position),
             disproves: holds(DISPROVES),
             reads_joined: holds(READS_JOINED),
+            copied: holds(COPIED),
+            confirmed: fact(CONFIRMED).map(Position),
         })
     }
 }
@@ -173,6 +183,8 @@ mod tests {
             disputed: Some(Position(7)),
             disproves: true,
             reads_joined: true,
+            copied: true,
+            confirmed: Some(Position(6)),
         }
     }
 
@@ -199,6 +211,8 @@ mod tests {
             &[18, 1, 7],
             &[19, 1, 1],
             &[20, 1, 1],
+            &[21, 1, 1],
+            &[22, 1, 6],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

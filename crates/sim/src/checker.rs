@@ -10,6 +10,7 @@ mod freshness;
 mod log_times;
 mod losses;
 mod members;
+mod opinions;
 mod states;
 mod value;
 mod verdict;
@@ -24,6 +25,7 @@ use choices::Choices;
 use disks::{DiskView, Said, having};
 use losses::Losses;
 use members::{Camp, Members};
+use opinions::Opinions;
 use states::States;
 
 pub(crate) use freshness::Freshness;
@@ -41,6 +43,7 @@ pub(crate) struct Checkers {
     choices: Choices,
     applied: Applied,
     states: States,
+    opinions: Opinions,
     /// Checker for protocols that may lose committed entries. Most others do not apply to them.
     losses: Option<Losses>,
 }
@@ -61,6 +64,7 @@ impl Checkers {
             choices: Choices::new(rules, Camp::founders(voters, rules.choosing)),
             applied: Applied::default(),
             states: States::new(hosts),
+            opinions: Opinions::new(hosts),
             losses: Losses::new(hosts, guarantee),
         }
     }
@@ -123,6 +127,7 @@ impl Checkers {
     /// Records that a disk has lost data which its member had confirmed.
     pub(crate) fn on_loss(&mut self, host: usize) {
         self.states.on_loss(host);
+        self.opinions.on_loss(host);
         self.disks[host].on_loss();
     }
 
@@ -158,6 +163,7 @@ impl Checkers {
         records: Vec<(Mark, u64, Vec<Remembered>)>,
     ) -> Verdict {
         self.states.on_restart(host);
+        self.opinions.on_restart(host);
         if let Some(losses) = &mut self.losses {
             losses.on_restart(host);
         }
@@ -359,6 +365,7 @@ impl Checkers {
             committed: upto,
             ..
         } = shown.status;
+        self.opinions.on_state(host, shown)?;
         if role == RoleKind::Leader {
             self.on_leader(host, epoch)?;
         }
@@ -376,6 +383,11 @@ impl Checkers {
             }
         }
         self.states.on_state(host, shown)
+    }
+
+    /// Returns `true` if this member has computed its state itself, and has the right one.
+    pub(crate) fn is_witness(&self, host: usize) -> bool {
+        self.opinions.is_witness(host)
     }
 
     /// Returns the number of committed positions.

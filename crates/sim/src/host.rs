@@ -19,7 +19,7 @@ use crate::Moment;
 use crate::clock::MemberClock;
 use crate::disk::{DiskCopy, SimDisk};
 use crate::plan::Loss;
-use crate::tap::{TappedLog, TappedMachine};
+use crate::tap::{TappedLog, TappedMachine, TappedSnapshot};
 
 pub(crate) use start::{StartConfig, Started};
 pub(crate) use store::Back;
@@ -135,7 +135,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
 pub(crate) struct Taking<S: StateMachine> {
     pub(crate) position: Position,
     pub(crate) epoch: quorate_core::Epoch,
-    pub(crate) image: SnapshotStream<S::Snapshot>,
+    pub(crate) image: SnapshotStream<TappedSnapshot<S::Snapshot>>,
 }
 
 /// Reason for the end of a process.

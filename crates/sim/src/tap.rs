@@ -1,4 +1,5 @@
-//! Wrappers that record the commits of a log and the commands applied by a state machine. They change nothing else.
+//! Wrappers that record the commits of a log and the commands applied by a state machine. They change nothing else,
+//! unless the state is damaged.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -6,8 +7,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_core::{
     ApplyContext, ByteBudget, Committed, Founders, Input, Instant, MalformedSnapshot, Mark, NodeId,
-    Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError, StateMachine,
-    SurvivingLog, Timestamp, forward_log,
+    Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError, SnapshotSource,
+    StateMachine, SurvivingLog, Timestamp, forward_log,
 };
 
 use crate::checker::fingerprint;
@@ -101,7 +102,32 @@ impl<L: ReplicatedLog> TappedLog<L> {
 pub(crate) struct TappedMachine<S> {
     machine: S,
     applied: RefCell<Vec<(Position, u64, Timestamp)>>,
-    damaged: Cell<bool>,
+    damage: Cell<Option<Damage>>,
+}
+
+/// Change of a state that no command has caused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    /// Snapshots have the right state.
+    InMemory,
+    /// Snapshots have the wrong state, too.
+    Lasting,
+}
+
+/// Snapshot of a machine, behind one byte that is 1 if its state is wrong.
+pub(crate) struct TappedSnapshot<P> {
+    is_wrong: Option<bool>,
+    machine: P,
+}
+
+impl<P: SnapshotSource> SnapshotSource for TappedSnapshot<P> {
+    fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
+        let first = self
+            .is_wrong
+            .take()
+            .map(|is_wrong| vec![u8::from(is_wrong)].into());
+        first.or_else(|| self.machine.next_chunk(bytes_max))
+    }
 }
 
 impl<S> TappedMachine<S> {
@@ -109,7 +135,7 @@ impl<S> TappedMachine<S> {
         Self {
             machine,
             applied: RefCell::default(),
-            damaged: Cell::default(),
+            damage: Cell::default(),
         }
     }
 
@@ -118,12 +144,17 @@ impl<S> TappedMachine<S> {
     }
 
     /// Makes the digest wrong, as a changed state would.
-    pub(crate) fn damage(&self) {
-        self.damaged.set(true);
+    pub(crate) fn damage(&self, damage: Damage) {
+        self.damage.set(Some(damage));
     }
 
     pub(crate) fn is_damaged(&self) -> bool {
-        self.damaged.get()
+        self.damage.get().is_some()
+    }
+
+    /// Returns `true` if rebuilding the state from a snapshot need not repair it.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.damage.get() == Some(Damage::Lasting)
     }
 
     pub(crate) fn take_applied(&self) -> Vec<(Position, u64, Timestamp)> {
@@ -133,7 +164,7 @@ impl<S> TappedMachine<S> {
 
 impl<S: StateMachine> StateMachine for TappedMachine<S> {
     type Reply = S::Reply;
-    type Snapshot = S::Snapshot;
+    type Snapshot = TappedSnapshot<S::Snapshot>;
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> S::Reply {
         self.applied
@@ -174,15 +205,21 @@ impl<S: StateMachine> StateMachine for TappedMachine<S> {
         self.machine.wakeup()
     }
 
-    fn snapshot(&self) -> S::Snapshot {
-        self.machine.snapshot()
+    fn snapshot(&self) -> Self::Snapshot {
+        TappedSnapshot {
+            is_wrong: Some(self.is_lost()),
+            machine: self.machine.snapshot(),
+        }
     }
 
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
-        S::restore(chunks).map(Self::new)
+        let is_wrong = chunks.next().is_some_and(|first| first[..] == [1]);
+        let this = Self::new(S::restore(chunks)?);
+        this.damage.set(is_wrong.then_some(Damage::Lasting));
+        Ok(this)
     }
 
     fn digest(&self) -> u64 {
-        self.machine.digest() ^ u64::from(self.damaged.get())
+        self.machine.digest() ^ u64::from(self.is_damaged())
     }
 }

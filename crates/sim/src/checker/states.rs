@@ -14,6 +14,10 @@ pub(crate) struct Shown {
     pub(crate) snapshot: Position,
     /// `None` if the state is damaged.
     pub(crate) digest: Option<u64>,
+    /// `true` if a majority has overruled the state.
+    pub(crate) differs: bool,
+    /// `true` if the state is disputed, and the log is at most half full.
+    pub(crate) keeps_log: bool,
 }
 
 pub(super) struct States {

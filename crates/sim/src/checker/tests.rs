@@ -186,6 +186,8 @@ fn a_command_applied_twice_or_differently_is_seen() {
 
 fn shown(round: u64, committed: u64, digest: u64) -> Shown {
     Shown {
+        differs: false,
+        keeps_log: false,
         status: Status {
             role: RoleKind::Follower,
             epoch: epoch(round),

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_core::Rng;
 
-use super::{ExtendedPlan, ExtraFault, ExtraFaultKind};
+use super::traps::{clear, put};
+use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault};
 use crate::Moment;
 
 /// Applies this to one run in three, beside its other faults.
@@ -33,4 +34,36 @@ pub(super) fn draw(dice: &mut Rng, extended: &mut ExtendedPlan) {
         kind,
     ));
     plan.core = ((1 << plan.members) - 1) & !plan.lost;
+}
+
+/// Draws a wrong state that gets into snapshots while the only member that could decide is down.
+///
+/// Applies this to one in five runs with three permanent voters, in place of their other faults.
+pub(super) fn draw_dispute(rng: &mut Rng, extended: &mut ExtendedPlan) {
+    let second = Duration::from_secs(1);
+    let begin = second + extended.plan.limits.election_timeout * 3;
+    let fits = Moment::START.after(begin + second * 14) < extended.plan.heals;
+    if extended.plan.voters() != 3 || !fits || !rng.one_in(5) || !clear(extended) {
+        return;
+    }
+    let ExtendedPlan { plan, extra } = extended;
+    let absent = rng.below(3) as usize;
+    let member = (absent + 1 + rng.below(2) as usize) % 3;
+    put(plan, begin, second * 11, Fault::Kill(absent));
+    // If it is late, the log of the absent member is compacted before.
+    let at = Moment::START.after(begin + rng.duration(Duration::ZERO, second * 4));
+    let kind = ExtraFaultKind::CorruptState { member };
+    extra.push(ExtraFault::new(at, Duration::ZERO, kind));
+    for later in 1..=10 {
+        for member in 0..plan.members {
+            put(
+                plan,
+                begin + second * later,
+                Duration::ZERO,
+                Fault::Snapshot(member),
+            );
+        }
+    }
+    // A member that is a copy has to know that after a restart, too.
+    put(plan, begin + second * 12, second / 2, Fault::Kill(absent));
 }

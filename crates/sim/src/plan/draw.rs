@@ -104,6 +104,7 @@ impl ExtendedPlan {
         votes::draw(&mut dice, &mut extended, options.transfers);
         damage::draw(&mut Rng::new(seed ^ 0x6461_6d61_6765), &mut extended);
         repairs::draw(&mut Rng::new(seed ^ 0x7265_7061_6972), &mut extended);
+        damage::draw_dispute(&mut Rng::new(seed ^ 0x6469_7370_7574), &mut extended);
         let mut rng = Rng::new(seed ^ 0x7072_6f6d_6973);
         promises::draw(&mut rng, &mut extended, options.transfers);
         extended
@@ -336,7 +337,7 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 30, "{on:?}");
+        assert_eq!(on.len(), 31, "{on:?}");
         let rare = [
             "decay",
             "wipe",
@@ -347,6 +348,7 @@ mod tests {
             "damaged state",
             "damaged records",
             "damaged snapshots",
+            "wrong state in snapshots",
         ];
         for (class, seeds) in on {
             assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");

@@ -62,6 +62,11 @@ pub enum ExtraFaultKind {
     },
     /// A bit flips in every snapshot of every running member.
     DamageSnapshots,
+    /// Like [`Self::DamageState`], but later snapshots of the member have the wrong state, too.
+    CorruptState {
+        /// Member.
+        member: usize,
+    },
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -91,6 +96,7 @@ impl ExtraFaultKind {
             Self::DamageState { .. } => "damaged state",
             Self::DamageRecords { .. } => "damaged records",
             Self::DamageSnapshots => "damaged snapshots",
+            Self::CorruptState { .. } => "wrong state in snapshots",
         }
     }
 }
@@ -127,10 +133,12 @@ impl ExtendedPlan {
         }
     }
 
-    /// Returns the members that return without some confirmed data, one bit each. The others form a quorum without them.
+    /// Returns the members that lose some confirmed data, one bit each. The others form a quorum without them.
     fn returning(&self) -> u16 {
         let returning = self.extra.iter().map(|fault| match fault.kind {
-            ExtraFaultKind::Forget { member, .. } => 1 << member,
+            ExtraFaultKind::Forget { member, .. } | ExtraFaultKind::CorruptState { member } => {
+                1 << member
+            }
             // The member is chosen at the start of the fault. Any one stands for it here.
             ExtraFaultKind::OldDisk => 1,
             ExtraFaultKind::ReplaceVoters

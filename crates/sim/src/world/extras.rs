@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{NodeId, Position, ReplicatedLog};
+use quorate_core::{Halted, NodeId, Position, ReplicatedLog};
 use quorate_journal::{Disk, Keep};
 
 use super::old_disk::OldDisk;
@@ -10,6 +10,7 @@ use super::{Happening, World};
 use crate::checker::{Verdict, Violation};
 use crate::disk::SimDisk;
 use crate::plan::{ExtraFaultKind, Loss};
+use crate::tap::Damage;
 use crate::{Fault, Protocol, Workload};
 
 impl<P: Protocol, W: Workload> World<'_, P, W> {
@@ -29,11 +30,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
             ExtraFaultKind::DamageSnapshots => self.damage_snapshots(),
-            ExtraFaultKind::DamageState { member } => {
-                if let Some(process) = &self.hosts[member].process {
-                    process.replica.machine().damage();
-                }
-            }
+            ExtraFaultKind::DamageState { member } => self.damage_state(member, Damage::InMemory),
+            ExtraFaultKind::CorruptState { member } => self.damage_state(member, Damage::Lasting),
         }
         Ok(())
     }
@@ -49,8 +47,32 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             }
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::DamageState { .. }
+            | ExtraFaultKind::CorruptState { .. }
             | ExtraFaultKind::DamageSnapshots => {}
         }
+    }
+
+    fn damage_state(&self, host: usize, damage: Damage) {
+        if let Some(process) = &self.hosts[host].process {
+            process.replica.machine().damage(damage);
+        }
+    }
+
+    /// Handles a member that cannot go on. Only a wrong snapshot may cause that, and the member
+    /// stays down.
+    pub(super) fn on_halted(&mut self, host: usize, halted: &Halted) -> Verdict {
+        let machine = &mut self.hosts[host];
+        let process = machine.process.as_ref();
+        if !halted.differs || !process.is_some_and(|one| one.replica.machine().is_lost()) {
+            let what = halted.to_string();
+            return Err(Violation::new("a damaged state is rebuilt", what));
+        }
+        machine.refused = true;
+        machine.kill();
+        self.core &= !(1 << host);
+        self.trace
+            .mark("a member with a wrong snapshot was outvoted");
+        Ok(())
     }
 
     fn damage_snapshots(&mut self) {

@@ -233,11 +233,18 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         one * last.get().saturating_sub(durable.get()) as u32
     }
 
+    /// Returns `true` if a majority can overrule a wrong state. Copies are no second opinion.
+    fn has_witnesses(&self) -> bool {
+        let voters = self.plan.voters();
+        let is_witness = |host: &usize| self.is_core(*host) && self.checkers.is_witness(*host);
+        2 * (0..voters).filter(is_witness).count() > voters
+    }
+
     /// Checks that all members have applied all chosen commands, and that no work or memory is left over. Returns the digest
     /// of the state machine.
     fn equal(&self) -> Result<u64, Violation> {
         self.settled_members()?;
-        let mut first = None;
+        let (mut first, mut right) = (None, None);
         let mut digest = 0;
         for host in self.core() {
             let Some(process) = &self.hosts[host].process else {
@@ -246,12 +253,21 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             };
             self.has_what_was_ordered(host)?;
             let replica = &process.replica;
-            digest = replica.machine().digest();
             let status = replica.status();
-            let state = (replica.applied(), replica.digest(), status.committed);
+            let state = (replica.applied(), status.committed);
             if *first.get_or_insert(state) != state {
                 let what = format!("member {}: {state:?}, another: {first:?}", host + 1);
                 return Err(Violation::new("all are caught up (L3)", what));
+            }
+            if !replica.machine().is_damaged() {
+                digest = replica.machine().digest();
+                if *right.get_or_insert(replica.digest()) != replica.digest() {
+                    let what = format!("member {} differs in the end", host + 1);
+                    return Err(Violation::new("equal states at equal positions (A3)", what));
+                }
+            } else if self.has_witnesses() {
+                let what = format!("member {} keeps it", host + 1);
+                return Err(Violation::new("a damaged state is rebuilt", what));
             }
             // If positions are decided one by one, a vote that no quorum knows may remain after the last chosen position. No
             // member is ever asked to withdraw it, only to replace it.

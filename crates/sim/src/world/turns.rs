@@ -73,10 +73,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             }
         }
         if let Some(halted) = replica.halted() {
-            return Err(Violation::new(
-                "a damaged state is rebuilt",
-                halted.to_string(),
-            ));
+            return self.on_halted(host, &halted);
         }
         if replica.differs_since().is_some() {
             self.checkers.on_rebuild(host);
@@ -89,6 +86,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             applied: replica.applied(),
             snapshot,
             digest: Some(replica.digest()).filter(|_| !replica.machine().is_damaged()),
+            differs: replica.differs_since().is_some(),
+            keeps_log: replica.disputed_since().is_some()
+                && replica.status().bytes <= self.plan.limits.log_bytes / 2,
         };
         self.hosts[host].configured = Some(configured);
         self.checkers.on_state(host, &shown, committed)

@@ -47,8 +47,10 @@ pub(super) struct Digests {
     own: Latest,
     /// Digests of a majority.
     agreed: Latest,
-    /// Digests of the other members, if this one leads.
+    /// Digests of the other members if this one leads, and else of the leader.
     others: BTreeMap<NodeId, Latest>,
+    /// Those among them whose states are no copies.
+    witnessed: BTreeMap<NodeId, Latest>,
 }
 
 impl Digests {
@@ -58,8 +60,9 @@ impl Digests {
     }
 
     /// Adds a digest of another member. Returns `false` if it is known.
-    pub(super) fn report(&mut self, from: NodeId, digest: StateDigest) -> bool {
-        add(self.others.entry(from).or_default(), digest)
+    pub(super) fn report(&mut self, from: NodeId, digest: StateDigest, is_copy: bool) -> bool {
+        let counts = !is_copy && add(self.witnessed.entry(from).or_default(), digest);
+        add(self.others.entry(from).or_default(), digest) || counts
     }
 
     /// Adds a digest of a majority. Returns `false` if it is known.
@@ -68,22 +71,29 @@ impl Digests {
     }
 
     /// Looks for a newer digest on which a quorum agrees. `own` is the id of this member.
-    pub(super) fn count(&mut self, own: NodeId, quorum: &Quorum) {
+    ///
+    /// Copies do not count, unless all voters agree: then there is no other opinion to wait for.
+    pub(super) fn count(&mut self, own: NodeId, is_copy: bool, quorum: &Quorum) {
         let last = self
             .agreed
             .back()
             .map_or(Position::ZERO, |agreed| agreed.at);
         let all = self.others.values().flatten().chain(&self.own);
-        let has = |id: NodeId, digest: &StateDigest| {
-            let latest = if id == own {
-                Some(&self.own)
-            } else {
-                self.others.get(&id)
+        let voters = quorum.members();
+        let is_agreed = |digest: &StateDigest| {
+            let has = |id, others: &BTreeMap<NodeId, Latest>| {
+                let latest = if id == own {
+                    Some(&self.own)
+                } else {
+                    others.get(&id)
+                };
+                latest.is_some_and(|latest| latest.contains(digest))
             };
-            latest.is_some_and(|latest| latest.contains(digest))
+            quorum.reached(|id| has(id, &self.witnessed) && !(id == own && is_copy))
+                || voters.iter().all(|id| has(*id, &self.others))
         };
         let newest = all
-            .filter(|digest| digest.at > last && quorum.reached(|id| has(id, digest)))
+            .filter(|digest| digest.at > last && is_agreed(digest))
             .max_by_key(|digest| digest.at);
         if let Some(newest) = newest.copied() {
             self.agree(newest);
@@ -110,18 +120,22 @@ impl Digests {
     /// Returns a log index at which members differ, if there has been no majority for as long as digests are kept.
     pub(super) fn disputed(&self) -> Option<Position> {
         let oldest = self.own.front().filter(|_| self.own.len() == KEPT)?;
-        if self
-            .agreed
-            .back()
-            .is_some_and(|agreed| agreed.at >= oldest.at)
-        {
-            return None;
-        }
+        self.contradicted().filter(|_| self.is_open(oldest.at))
+    }
+
+    /// Returns the first log index at which another member differs from this one, if no majority
+    /// has agreed since.
+    pub(super) fn contradicted(&self) -> Option<Position> {
         let contradicted = |own: &&StateDigest| {
             let mut others = self.others.values().flatten();
-            others.any(|other| other.contradicts(own))
+            self.is_open(own.at) && others.any(|other| other.contradicts(own))
         };
         self.own.iter().find(contradicted).map(|own| own.at)
+    }
+
+    /// Returns `true` if no majority has agreed on the state at this log index or a later one.
+    pub(super) fn is_open(&self, at: Position) -> bool {
+        self.agreed.back().is_none_or(|agreed| agreed.at < at)
     }
 
     /// Returns the last digest of this member.
@@ -147,6 +161,7 @@ impl Digests {
     /// Removes the digests of the other members, because the leader has changed.
     pub(super) fn clear_others(&mut self) {
         self.others.clear();
+        self.witnessed.clear();
     }
 }
 
@@ -177,7 +192,7 @@ mod tests {
 
     fn count(digests: &mut Digests) -> Option<StateDigest> {
         let quorum = Quorum::majority(&MEMBERS).expect("three members");
-        digests.count(NodeId(1), &quorum);
+        digests.count(NodeId(1), false, &quorum);
         digests.agreed()
     }
 
@@ -186,9 +201,9 @@ mod tests {
         let mut leader = Digests::default();
         leader.take(digest(10, 7));
         assert_eq!(count(&mut leader), None);
-        leader.report(NodeId(2), digest(10, 8));
+        leader.report(NodeId(2), digest(10, 8), false);
         assert_eq!(count(&mut leader), None);
-        leader.report(NodeId(3), digest(10, 8));
+        leader.report(NodeId(3), digest(10, 8), false);
         assert_eq!(count(&mut leader), Some(digest(10, 8)));
         assert_eq!(leader.compare(), Some((Position(10), false)));
         assert!(leader.has_dissenter());
@@ -206,13 +221,30 @@ mod tests {
         for at in 1..=KEPT as u64 {
             assert_eq!(leader.disputed(), None);
             leader.take(digest(at, 1));
-            leader.report(NodeId(2), digest(at, 2));
+            leader.report(NodeId(2), digest(at, 2), false);
             assert_eq!(count(&mut leader), None);
         }
         assert_eq!(leader.disputed(), Some(Position(1)));
-        leader.report(NodeId(3), digest(3, 1));
+        leader.report(NodeId(3), digest(3, 1), false);
         count(&mut leader);
         assert_eq!(leader.disputed(), None);
+    }
+
+    #[test]
+    fn a_copy_counts_only_if_all_voters_agree() {
+        let mut leader = Digests::default();
+        leader.take(digest(10, 7));
+        leader.report(NodeId(2), digest(10, 8), false);
+        leader.report(NodeId(3), digest(10, 8), true);
+        assert_eq!(count(&mut leader), None);
+        assert_eq!(leader.contradicted(), Some(Position(10)));
+
+        leader.take(digest(11, 7));
+        leader.report(NodeId(3), digest(11, 7), true);
+        assert_eq!(count(&mut leader), None);
+        leader.report(NodeId(2), digest(11, 7), true);
+        assert_eq!(count(&mut leader), Some(digest(11, 7)));
+        assert_eq!(leader.contradicted(), None);
     }
 
     #[test]
@@ -234,8 +266,8 @@ mod tests {
         };
         for at in 1..=KEPT as u64 {
             leader.take(digest(at, 1));
-            leader.report(NodeId(2), newer(at));
-            leader.report(NodeId(3), newer(at));
+            leader.report(NodeId(2), newer(at), false);
+            leader.report(NodeId(3), newer(at), false);
         }
         assert_eq!(count(&mut leader), Some(newer(KEPT as u64)));
         assert_eq!((leader.compare(), leader.disputed()), (None, None));

@@ -7,11 +7,16 @@
 //!    ([`Replica::compare_states`]). Until its digest agrees, it answers no reads, takes no commands and gives up leadership.
 //! 4. If the state differs again, the member ends. Either its snapshot is damaged, too, or the state machine is not
 //!    deterministic.
+//!
+//! A received state is no second opinion (`copies`). So while members differ without a majority,
+//! they keep their log, from which a member that returns computes a state of its own.
 
+mod copies;
 mod digests;
 
 use alloc::format;
 
+use self::copies::Copies;
 use self::digests::Digests;
 pub use self::digests::StateDigest;
 use super::Replica;
@@ -29,6 +34,7 @@ const UNSEEN_MAX: core::time::Duration = core::time::Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     digests: Digests,
+    pub(super) copies: Copies,
     /// `true` if there are digests that were not compared yet.
     due: bool,
     /// Digest of a wrong state. It is sent until there is a newer one, so that also a later leader adds an entry for the next
@@ -40,7 +46,9 @@ pub(super) struct Comparison {
     pub(super) lost: Option<Position>,
     /// `true` while the state is rebuilt for that reason.
     pub(super) rebuilding: bool,
-    /// Log index at which the members differ without a majority.
+    /// Log index at which another member differs from this one, until a majority agrees again.
+    contested: Option<Position>,
+    /// Log index at which the members differ, if there has been no majority for some time.
     disputed: Option<Position>,
     /// `true` if this member leads, and the last digest of some member contradicts the majority.
     contradicted: bool,
@@ -58,6 +66,11 @@ impl Comparison {
     /// Returns `true` while the state must not be used.
     pub(super) const fn blocks(&self) -> bool {
         self.rebuilding || self.differs.is_some()
+    }
+
+    /// Returns `true` while members differ, and no majority has decided which is right.
+    pub(super) const fn is_undecided(&self) -> bool {
+        self.contested.is_some() || self.disputed.is_some()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -137,6 +150,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let is_newer = |own: &StateDigest| wrong.is_none_or(|wrong| own.at >= wrong.at);
         let own = digests.own().filter(is_newer).or(*wrong);
         info.state = own.filter(|_| self.log.is_sound());
+        (info.copied, info.confirmed) = (self.is_copy(), self.comparison.copies.confirmed);
         if self.leads() {
             (info.agreed, info.disputed) = (digests.agreed(), *disputed);
         }
@@ -144,20 +158,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Processes the digests that `from` sends.
     pub(super) fn on_digests(&mut self, from: NodeId, info: &SenderInfo) {
+        if !self.log.configuration().contains(from) && self.leading.status.leader != Some(from) {
+            return;
+        }
         let comparison = &mut self.comparison;
-        let news = if self.leading.status.leader == Some(self.config.id) {
-            let state = info
-                .state
-                .filter(|_| self.log.configuration().contains(from));
-            state.is_some_and(|state| comparison.digests.report(from, state))
-        } else if self.leading.status.leader == Some(from) {
+        if let Some(confirmed) = info.confirmed {
+            comparison.copies.others.insert(from, confirmed);
+        }
+        let leader = self.leading.status.leader;
+        if let Some(state) = info.state
+            && [Some(self.config.id), Some(from)].contains(&leader)
+        {
+            comparison.due |= comparison.digests.report(from, state, info.copied);
+        }
+        if leader == Some(from) {
             comparison.disputed = info.disputed;
-            info.agreed
-                .is_some_and(|agreed| comparison.digests.agree(agreed))
-        } else {
-            false
-        };
-        comparison.due |= news;
+            comparison.due |= info
+                .agreed
+                .is_some_and(|agreed| comparison.digests.agree(agreed));
+        }
     }
 
     /// Compares the states after new digests, and repairs this member's if it differs from that of the majority.
@@ -175,14 +194,25 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.leads()
             && let Ok(quorum) = self.log.configuration().quorum()
         {
+            let is_copy = self.is_copy();
             let digests = &mut self.comparison.digests;
-            digests.count(self.config.id, &quorum);
+            digests.count(self.config.id, is_copy, &quorum);
             self.comparison.disputed = digests.disputed();
             self.comparison.contradicted = digests.has_dissenter();
         }
+        let Comparison {
+            digests, contested, ..
+        } = &mut self.comparison;
+        // It outlasts the digests that have shown it, which a new leader has to collect again.
+        *contested = contested
+            .filter(|at| digests.is_open(*at))
+            .or_else(|| digests.contradicted());
         let compared = self.comparison.digests.compare();
         match compared.filter(|_| self.log.is_sound()) {
-            Some((_, true)) => (self.comparison.differs, self.comparison.wrong) = (None, None),
+            Some((at, true)) => {
+                (self.comparison.differs, self.comparison.wrong) = (None, None);
+                self.confirm_state(at);
+            }
             Some((at, false)) if self.comparison.differs.is_none() => {
                 self.comparison.differs = Some(at);
                 self.comparison.wrong = self.comparison.digests.own_at(at);

@@ -80,6 +80,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     fn begin_fetch(&mut self, fetch: Fetch, out: &mut Effects<L, S>) {
         let snapshot = fetch.snapshot;
+        self.comparison.copies.fetched = Some((snapshot, fetch.from));
         self.snapshots.fetch = Some(fetch);
         out.push(Effect::Receive { snapshot });
     }

@@ -34,7 +34,7 @@ pub(crate) struct Fetch {
     pub(crate) snapshot: SnapshotMeta,
     /// Offered snapshot that this one replaces.
     pub(super) instead_of: Option<SnapshotMeta>,
-    from: NodeId,
+    pub(super) from: NodeId,
     /// `true` once the disk has reported the part that is already stored.
     ready: bool,
     /// Length of the stored part without gaps, in bytes.

@@ -27,8 +27,8 @@ use crate::replica::digest::mix;
 use crate::replica::session::table::{Session, SessionLimits, Sessions};
 use crate::replica::write::origins::Origins;
 use crate::{
-    Committed, Configuration, Epoch, MalformedSnapshot, Position, SnapshotMeta, SnapshotSource,
-    StateMachine, Timestamp, fields,
+    Committed, Configuration, Epoch, MalformedSnapshot, NodeId, Position, SnapshotMeta,
+    SnapshotSource, StateMachine, Timestamp, fields,
 };
 
 /// Replicated state of the replica itself, in addition to the state machine.
@@ -43,6 +43,10 @@ pub(crate) struct Bookkeeping {
     /// Latest version of commands that every member knows, and the log index of that record. Stored as fields.
     #[serde(skip)]
     pub(crate) version: Option<(Position, u16)>,
+    /// Member that has computed this state, or has seen a majority agree on it. On any other, it is
+    /// a copy. Stored as a field, and not part of the digest.
+    #[serde(skip)]
+    pub(crate) author: Option<NodeId>,
     /// Client sessions. They have their own frames, because there may be many.
     #[serde(skip)]
     pub(crate) sessions: Sessions,
@@ -50,6 +54,7 @@ pub(crate) struct Bookkeeping {
 
 const VERSION: u8 = 1;
 const VERSION_AT: u8 = 2;
+const AUTHOR: u8 = 3;
 
 impl Bookkeeping {
     /// Returns a fingerprint of this and the state machine.
@@ -70,6 +75,9 @@ impl Bookkeeping {
             fields::push(&mut bytes, VERSION, version.into());
             fields::push(&mut bytes, VERSION_AT, at.get());
         }
+        if let Some(author) = self.author {
+            fields::push(&mut bytes, AUTHOR, author.get());
+        }
         bytes.into()
     }
 
@@ -80,6 +88,7 @@ impl Bookkeeping {
             match tag {
                 VERSION => version = u16::try_from(fields::number(value)?).ok(),
                 VERSION_AT => at = Position(fields::number(value)?),
+                AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
                 _ => return Some(false),
             }
             Some(true)
@@ -449,5 +458,8 @@ mod tests {
         let later = |tag| [&grown[..], &[tag, 1, 7]].concat();
         assert_eq!(read(&later(99)), Some(book.version));
         assert_eq!(read(&later(fields::REQUIRED)), None);
+        book.author = Some(NodeId(7));
+        assert_eq!(book.encode(), later(3));
+        assert_eq!(Bookkeeping::decode(&later(3)).unwrap().author, book.author);
     }
 }

@@ -34,13 +34,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // A rebuilt state can only be compared after further entries, which a full log does not take.
         let is_rebuilt = self.state.loading.is_none() && !self.is_rebuilding();
         let may_take = self.is_usable() || is_rebuilt && self.snapshots.is_hastened();
-        if !may_take || !self.save(self.snapshots.is_due(applied)) {
+        // The newest snapshot may be the last one on which a majority has agreed.
+        let waits = self.comparison.is_undecided() && !self.snapshots.is_wanted(applied);
+        if !may_take || waits || !self.save(self.snapshots.is_due(applied)) {
             return;
         }
         let on_disk = self.state.machine.disk_state().is_some();
         let Some(content) = self.snapshots.begin(applied, configured, on_disk) else {
             return;
         };
+        self.state.bookkeeping.author.get_or_insert(self.config.id);
         let book = &self.state.bookkeeping;
         let image = match content {
             SnapshotContent::State => {
@@ -153,6 +156,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let held = self.serving.held();
         let held = held.iter().map(|snapshot| snapshot.position).min();
         let upto = held.map_or(upto, |held| held.min(upto));
+        // A member that returns needs the log for an opinion of its own. A log that fills up drops
+        // what the snapshot covers all the same.
+        let upto = if self.comparison.is_undecided() {
+            Position::ZERO
+        } else {
+            upto
+        };
         self.step_log(now, Input::Compact { upto, snapshot }, out);
     }
 
@@ -173,15 +183,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.state.loading != restored.snapshot {
             return;
         }
-        if restored.snapshot.is_none() {
+        let Some(snapshot) = restored.snapshot else {
             return;
-        }
+        };
         let (lacks_state, sizes) = (restored.lacks_state, restored.sizes);
         restored.machine.on_replace(&mut self.state.machine);
         self.state = State::of(restored);
         let configured = self.state.configured();
         self.snapshots.on_loaded(configured, lacks_state, sizes);
         self.snapshots.on_rebuilding();
+        self.note_author(snapshot);
         // The snapshot includes some of this member's own commands, but not their replies.
         let ReplicaConfig { id, life, .. } = self.config;
         let origins = &self.state.bookkeeping.origins;

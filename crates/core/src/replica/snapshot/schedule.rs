@@ -135,11 +135,21 @@ impl Snapshots {
         self.wanted.is_some()
     }
 
+    /// Returns `true` if a snapshot at `applied` was requested.
+    pub(crate) fn is_wanted(&self, applied: Position) -> bool {
+        let mut wanted = [self.wanted, self.copy_wanted].into_iter().flatten();
+        wanted.any(|from| from <= applied)
+    }
+
     /// Returns `true` if a snapshot at `applied` is due.
     pub(crate) fn is_due(&self, applied: Position) -> bool {
-        let mut wanted = [self.wanted, self.copy_wanted].into_iter().flatten();
         let is_idle = self.taking.is_none() && self.again.is_none();
-        is_idle && (wanted.any(|from| from <= applied) || self.since >= self.every)
+        is_idle && (self.is_wanted(applied) || self.since >= self.every)
+    }
+
+    /// Lets the next snapshot continue no other.
+    pub(crate) fn complete_next(&mut self) {
+        self.recent.restart(None);
     }
 
     /// Returns the content of a snapshot at `applied`, which then counts as started. `None` if none is due.
