@@ -120,8 +120,8 @@ pub use link::{
     ActiveMode, LinkEvent, LinkReason, LinkStatus, ReplicationMode, UnknownReplicationMode,
 };
 pub use log::{
-    CommitInfo, Committed, Credit, Input, Message, Outbox, Output, PeerStatus, PersistedState,
-    Record, Rejection, ReplicatedLog, RestoreError, RoleKind, Status, SurvivingLog,
+    Appended, CommitInfo, Committed, Credit, Input, Message, Outbox, Output, PeerStatus,
+    PersistedState, Record, Rejection, ReplicatedLog, RestoreError, RoleKind, Status, SurvivingLog,
 };
 pub use machine::{ApplyContext, Halted, MalformedSnapshot, SnapshotSource, StateMachine};
 pub use participation::{Participation, Retention};

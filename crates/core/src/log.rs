@@ -1,6 +1,7 @@
 //! The trait that every protocol implements.
 
 mod credit;
+mod encoded;
 mod forward;
 mod memory;
 mod outbox;
@@ -11,17 +12,15 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
 use crate::{
     Batch, ByteBudget, Change, Configuration, Epoch, Founders, Instant, LinkEvent, LinkStatus,
     Mark, NodeId, Participation, Position, ReplicationMode, Report, SenderInfo, SnapshotMeta,
-    Ticket, VisitBatches, WriteAck,
+    Ticket, WriteAck,
 };
 
 pub use self::credit::{CommitInfo, Credit};
-pub use self::memory::{PersistedState, RestoreError, SurvivingLog};
+pub use self::encoded::{Message, Record};
+pub use self::memory::{Appended, PersistedState, RestoreError, SurvivingLog};
 pub use self::outbox::Outbox;
 pub use self::rejection::Rejection;
 pub use self::status::{PeerStatus, RoleKind, Status};
@@ -128,6 +127,16 @@ pub trait ReplicatedLog: Sized {
     fn take_back(&mut self, now: Instant, log: SurvivingLog, out: &mut Outbox<Self>) -> bool {
         let _ = (now, log, out);
         false
+    }
+
+    /// Lets this excluded member install a snapshot that no leader has offered, once it is
+    /// [fetched](Input::Fetched). `configured` is the last configuration in it.
+    fn expect_snapshot(
+        &mut self,
+        snapshot: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) {
+        let _ = (snapshot, configured);
     }
 
     /// Processes one input and appends the outputs to `out`.
@@ -251,40 +260,6 @@ pub trait ReplicatedLog: Sized {
     fn disproved_by(&self) -> Option<NodeId> {
         None
     }
-}
-
-/// A message between members.
-pub trait Message:
-    VisitBatches + Serialize + DeserializeOwned + Clone + Debug + Send + 'static
-{
-    /// Returns `true` if the message carries entries or state. Such messages must not delay votes and heartbeats in a queue.
-    fn is_bulk(&self) -> bool;
-
-    /// Returns the log index of the first command, if all batches of the message are consecutive from there.
-    ///
-    /// `None` if there is no command, or they are not. Then the message is always sent with its bodies.
-    fn first(&self) -> Option<Position> {
-        None
-    }
-
-    /// Returns what the message says about the commit index.
-    fn news(&self) -> CommitInfo {
-        CommitInfo::Nothing
-    }
-
-    /// Returns the kind of a heartbeat or of its answer, or `None` for other messages.
-    ///
-    /// A member that applies a slow command sends nothing new. The driver may then repeat its last heartbeat of each kind, so
-    /// that the others do not take it for failed.
-    fn heartbeat_kind(&self) -> Option<u8> {
-        None
-    }
-}
-
-/// A record in the journal.
-pub trait Record:
-    VisitBatches + Serialize + DeserializeOwned + Clone + Debug + Send + 'static
-{
 }
 
 /// Event for a member.

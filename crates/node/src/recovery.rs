@@ -103,7 +103,8 @@ where
     log_recovery(opened.as_ref(), newest);
     let mut replica = Replica::new(limits, log, restored);
     replica.retain(clocks.read().now, own.retention());
-    if let Some(log) = surviving {
+    if let Some((log, records)) = surviving {
+        records.iter().for_each(|record| replica.salvage(record));
         replica.take_back(log);
     }
     replica.split_batches();
@@ -299,24 +300,28 @@ fn restore_log<D: Disk, L: ReplicatedLog>(
     restored.map_err(|source| StartError::Restore { dir: dir(), source })
 }
 
+/// Log of a damaged journal, and its undamaged records.
+type Surviving<L> = (SurvivingLog, Vec<<L as ReplicatedLog>::Record>);
+
 /// Reads the journal that a repair has set aside. Returns `None` if it does not show everything that the member had confirmed.
 fn surviving_log<D: Disk, L: ReplicatedLog>(
     disk: Option<&D>,
     config: &L::Config,
-) -> Result<Option<SurvivingLog>, JournalError> {
+) -> Result<Option<Surviving<L>>, JournalError> {
     let Some(disk) = disk else { return Ok(None) };
     let records = surviving_records(disk)?.unwrap_or_default();
     let all = records.len();
     let records = records.into_iter();
-    let mut readable = records.map_while(|(mark, payload)| Some((mark, decode(payload).ok()?)));
-    let mut read = 0;
-    let log = L::surviving(config, &mut readable.by_ref().inspect(|_| read += 1));
-    let log = log.filter(|_| read == all);
+    let readable = records.map_while(|(mark, payload)| Some((mark, decode(payload).ok()?)));
+    let readable: Vec<(_, L::Record)> = readable.collect();
+    let log = L::surviving(config, &mut readable.iter().cloned());
+    let log = log.filter(|_| readable.len() == all);
     let entries = log
         .as_ref()
         .map(|log| log.runs.iter().map(|(_, batch)| batch.len()).sum::<u64>());
     tracing::info!(records = all, entries, "read the damaged journal");
-    Ok(log)
+    let records = readable.into_iter().map(|(_, record)| record);
+    Ok(log.map(|log| (log, records.collect())))
 }
 
 /// Draws a random disk id. The standard library seeds its hashers from the operating system.

@@ -274,10 +274,16 @@ impl PrimaryBackup {
         if self.log.holds(Point::from(snapshot)) {
             self.state.learn(snapshot);
         }
-        let Some(offer) = self.offered(snapshot) else {
-            return self.state.keep(snapshot);
-        };
-        self.put_in_place(offer, out);
+        if let Some(offer) = self.offered(snapshot) {
+            return self.put_in_place(offer, out);
+        }
+        self.state.keep(snapshot);
+        // A member that takes back its log cannot wait for a primary, which may need its answer.
+        let last = Point::from(snapshot);
+        let is_alone = matches!(self.role, Role::Backup(Backup { leader: None, .. }));
+        if self.is_excluded() && is_alone && last.is_ahead_of(self.log.last().into()) {
+            self.take_spare(last, out);
+        }
     }
 
     /// Puts a snapshot in place that the primary has not offered, if it ends at `prev`: the primary's log goes through
@@ -313,8 +319,16 @@ impl PrimaryBackup {
             }
             out.push(Output::Install { snapshot });
         }
-        self.verify(last.position);
-        self.acknowledge(out);
+        if matches!(
+            self.role,
+            Role::Backup(Backup {
+                leader: Some(_),
+                ..
+            })
+        ) {
+            self.verify(last.position);
+            self.acknowledge(out);
+        }
     }
 
     /// Returns the last offer by the primary of this very epoch, or the one that can replace it, if it is this snapshot.

@@ -7,7 +7,8 @@ use quorate_core::parts::{ChainedLog, DiskCursor, MemberList, RoundTrips};
 use quorate_core::{
     Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, LeadershipError,
     Mark, NodeId, Outbox, Output, Participation, PeerStatus, PersistedState, Position,
-    ReplicatedLog, RestoreError, RoleKind, SenderInfo, Status, SurvivingLog, WriteAck,
+    ReplicatedLog, RestoreError, RoleKind, SenderInfo, SnapshotMeta, Status, SurvivingLog,
+    WriteAck,
 };
 
 use crate::restore::{State, on_disk};
@@ -322,6 +323,14 @@ impl ReplicatedLog for PrimaryBackup {
 
     fn take_back(&mut self, _: Instant, log: SurvivingLog, out: &mut Outbox<Self>) -> bool {
         self.take_back_log(log, out)
+    }
+
+    fn expect_snapshot(
+        &mut self,
+        meta: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) {
+        self.expect_offer(meta, configured.map(Into::into));
     }
 
     fn step(&mut self, now: Instant, input: Input<Message>, out: &mut Outbox<Self>) {

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use quorate_core::{Batch, Epoch, VisitBatches};
+use quorate_core::{Appended, Batch, Epoch, VisitBatches};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -60,7 +60,15 @@ pub struct Standing {
     pub appointed: bool,
 }
 
-impl quorate_core::Record for Record {}
+impl quorate_core::Record for Record {
+    fn appended(&self) -> Option<Appended> {
+        let Self::Append { prev, runs } = self else {
+            return None;
+        };
+        let runs = runs.iter().map(|run| (run.epoch, run.batch.clone()));
+        Some(Appended::new((prev.position, prev.epoch), runs))
+    }
+}
 
 impl VisitBatches for Record {
     fn batches(&self, visit: &mut dyn FnMut(&Batch)) {

@@ -4,11 +4,12 @@
 //! records, and each append names the entry before it.
 
 use quorate_core::parts::lost_entries;
-use quorate_core::{Mark, SurvivingLog};
+use quorate_core::{Mark, SnapshotMeta, SurvivingLog};
 
 use crate::member::{Out, PrimaryBackup};
 use crate::restore::Journal;
-use crate::{PrimaryBackupConfig, Record, Run, Standing};
+use crate::role::Offer;
+use crate::{Configured, Point, PrimaryBackupConfig, Record, Run, Standing};
 
 /// Number of records with entries after which the epoch is written again.
 ///
@@ -44,6 +45,17 @@ impl PrimaryBackup {
             return;
         }
         self.persist(Record::Epoch(self.agreed.standing), out);
+    }
+
+    /// Records a snapshot that is about to be fetched without a primary.
+    pub(crate) fn expect_offer(&mut self, meta: SnapshotMeta, configured: Option<Configured>) {
+        if Point::from(meta).is_sane() {
+            self.state.seek(&Offer {
+                meta,
+                configured,
+                lost: false,
+            });
+        }
     }
 
     /// Takes back epoch and entries from before the damage. Returns `false` if the entries do not follow those of this log.

@@ -7,7 +7,7 @@ use quorate_core::parts::{ChainedLog, DiskCursor, MemberList, RoundTrips, VoteHo
 use quorate_core::{
     Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, Mark, NodeId,
     Outbox, Output, Participation, PeerStatus, PersistedState, Position, Rejection, ReplicatedLog,
-    RestoreError, RoleKind, SenderInfo, Status, SurvivingLog,
+    RestoreError, RoleKind, SenderInfo, SnapshotMeta, Status, SurvivingLog,
 };
 
 use crate::role::{Role, Timer, Transfer};
@@ -311,6 +311,16 @@ impl ReplicatedLog for Raft {
 
     fn take_back(&mut self, _: Instant, log: SurvivingLog, out: &mut Outbox<Self>) -> bool {
         self.take_back_log(log, out)
+    }
+
+    fn expect_snapshot(
+        &mut self,
+        snapshot: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) {
+        if Point::from(snapshot).is_sane() {
+            self.snapshots.expect(snapshot, configured.map(Into::into));
+        }
     }
 
     fn step(&mut self, now: Instant, input: Input<Message>, out: &mut Outbox<Self>) {

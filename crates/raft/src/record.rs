@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use quorate_core::{Batch, NodeId, VisitBatches};
+use quorate_core::{Appended, Batch, NodeId, VisitBatches};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -59,7 +59,15 @@ pub enum Record {
     },
 }
 
-impl quorate_core::Record for Record {}
+impl quorate_core::Record for Record {
+    fn appended(&self) -> Option<Appended> {
+        let Self::Append { prev, runs } = self else {
+            return None;
+        };
+        let runs = runs.iter().map(|run| (run.term.epoch(), run.batch.clone()));
+        Some(Appended::new((prev.position, prev.term.epoch()), runs))
+    }
+}
 
 impl VisitBatches for Record {
     fn batches(&self, visit: &mut dyn FnMut(&Batch)) {

@@ -1,6 +1,7 @@
 //! Event loop of a run.
 
 mod clients;
+mod damage;
 mod disks;
 mod effects;
 mod extras;

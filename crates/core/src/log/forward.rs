@@ -9,7 +9,8 @@
 macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
-            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration);
+            too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
+            expect_snapshot);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -32,6 +33,15 @@ macro_rules! forward_log {
     (@last_configuration $log:tt) => {
         fn last_configuration(&self) -> Option<$crate::Configuration> {
             $crate::ReplicatedLog::last_configuration(&self.$log)
+        }
+    };
+    (@expect_snapshot $log:tt) => {
+        fn expect_snapshot(
+            &mut self,
+            snapshot: $crate::SnapshotMeta,
+            configured: Option<($crate::Position, $crate::Configuration)>,
+        ) {
+            $crate::ReplicatedLog::expect_snapshot(&mut self.$log, snapshot, configured);
         }
     };
     (@peers $log:tt) => {

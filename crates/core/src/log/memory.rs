@@ -40,6 +40,21 @@ pub struct SurvivingLog {
     pub runs: Vec<(Epoch, Batch)>,
 }
 
+/// Consecutive entries, and the one before them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Appended {
+    pub(crate) after: (Position, Epoch),
+    pub(crate) runs: Vec<(Epoch, Batch)>,
+}
+
+impl Appended {
+    /// Creates the runs that follow the entry with this log index and epoch.
+    pub fn new(after: (Position, Epoch), runs: impl IntoIterator<Item = (Epoch, Batch)>) -> Self {
+        let runs = runs.into_iter().collect();
+        Self { after, runs }
+    }
+}
+
 /// Error for a journal from which a member cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {

@@ -28,6 +28,9 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 /// Cluster, member and disk id.
 type Owner = (ClusterId, NodeId, Incarnation);
 
+/// Log of a damaged journal, and its undamaged records.
+type Surviving<L> = (SurvivingLog, Vec<<L as ReplicatedLog>::Record>);
+
 fn limits() -> JournalConfig {
     JournalConfig {
         segment_bytes: SEGMENT_BYTES,
@@ -98,7 +101,7 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
         &self,
         owner: Owner,
         config: &L::Config,
-    ) -> Result<Option<SurvivingLog>, Exit> {
+    ) -> Result<Option<Surviving<L>>, Exit> {
         if !self.returns.repaired || !run_record(&self.disk, owner)?.has_surviving_records() {
             return Ok(None);
         }
@@ -107,7 +110,10 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
             let record = decode(payload);
             (mark, record.expect("an undamaged record is decoded"))
         });
-        Ok(L::surviving(config, &mut { records }))
+        let records: Vec<(_, L::Record)> = records.collect();
+        let log = L::surviving(config, &mut records.iter().cloned());
+        let records = records.into_iter().map(|(_, record)| record);
+        Ok(log.map(|log| (log, records.collect())))
     }
 
     /// Records that the member takes part again.
@@ -161,7 +167,8 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
         }
         let mut replica = Replica::new(replica_config(id, &recovery, plan), log, restored);
         replica.retain(local, self.retention(recovery.is_new));
-        if let Some(log) = surviving {
+        if let Some((log, records)) = surviving {
+            records.iter().for_each(|record| replica.salvage(record));
             replica.take_back(log);
         }
         if let Some(percent) = plan.entries_percent(id) {

@@ -337,7 +337,7 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 31, "{on:?}");
+        assert_eq!(on.len(), 32, "{on:?}");
         let rare = [
             "decay",
             "wipe",
@@ -348,6 +348,7 @@ mod tests {
             "damaged state",
             "damaged records",
             "damaged snapshots",
+            "damage on most members",
             "wrong state in snapshots",
         ];
         for (class, seeds) in on {

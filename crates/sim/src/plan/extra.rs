@@ -62,6 +62,15 @@ pub enum ExtraFaultKind {
     },
     /// A bit flips in every snapshot of every running member.
     DamageSnapshots,
+    /// All running voters restart, each with other old records corrupted.
+    ///
+    /// This and the next fault are skipped unless members take back their logs.
+    DamageJournals,
+    /// All voters but one restart with all their snapshots corrupted.
+    LoseSnapshots {
+        /// Member whose snapshots stay.
+        except: usize,
+    },
     /// Like [`Self::DamageState`], but later snapshots of the member have the wrong state, too.
     CorruptState {
         /// Member.
@@ -96,6 +105,7 @@ impl ExtraFaultKind {
             Self::DamageState { .. } => "damaged state",
             Self::DamageRecords { .. } => "damaged records",
             Self::DamageSnapshots => "damaged snapshots",
+            Self::DamageJournals | Self::LoseSnapshots { .. } => "damage on most members",
             Self::CorruptState { .. } => "wrong state in snapshots",
         }
     }
@@ -145,6 +155,8 @@ impl ExtendedPlan {
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots
+            | ExtraFaultKind::DamageJournals
+            | ExtraFaultKind::LoseSnapshots { .. }
             | ExtraFaultKind::DamageRecords { .. } => 0,
         });
         returning.fold(0, |all, one| all | one)

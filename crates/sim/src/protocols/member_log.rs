@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, LinkStatus, Mark,
-    NodeId, Outbox, Output, Participation, PeerStatus, PersistedState, Position, ReplicatedLog,
-    RestoreError, SenderInfo, Status, SurvivingLog, VisitBatches, WriteAck,
+    Appended, Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant,
+    LinkStatus, Mark, NodeId, Outbox, Output, Participation, PeerStatus, PersistedState, Position,
+    ReplicatedLog, RestoreError, SenderInfo, SnapshotMeta, Status, SurvivingLog, VisitBatches,
+    WriteAck,
 };
 use quorate_replication::{Frame, LearnedRecord, Learner, LearnerConfig, Linked, LinkedConfig};
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,14 @@ pub enum MemberRecord<R> {
     Learned(LearnedRecord),
 }
 
-impl<R: quorate_core::Record> quorate_core::Record for MemberRecord<R> {}
+impl<R: quorate_core::Record> quorate_core::Record for MemberRecord<R> {
+    fn appended(&self) -> Option<Appended> {
+        match self {
+            Self::Log(record) => record.appended(),
+            Self::Learned(_) => None,
+        }
+    }
+}
 
 impl<R: VisitBatches> VisitBatches for MemberRecord<R> {
     fn batches(&self, visit: &mut dyn FnMut(&Batch)) {
@@ -195,6 +203,14 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
 
     fn last_configuration(&self) -> Option<Configuration> {
         either!(self, log => log.last_configuration())
+    }
+
+    fn expect_snapshot(
+        &mut self,
+        snapshot: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) {
+        either!(self, log => log.expect_snapshot(snapshot, configured));
     }
 
     fn write_ack(&self) -> WriteAck {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Halted, NodeId, Position, ReplicatedLog};
-use quorate_journal::{Disk, Keep};
+use quorate_journal::Keep;
 
 use super::old_disk::OldDisk;
 use super::{Happening, World};
@@ -30,6 +30,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
             ExtraFaultKind::DamageSnapshots => self.damage_snapshots(),
+            ExtraFaultKind::DamageJournals => self.damage_journals(),
+            ExtraFaultKind::LoseSnapshots { except } => self.lose_snapshots(except),
             ExtraFaultKind::DamageState { member } => self.damage_state(member, Damage::InMemory),
             ExtraFaultKind::CorruptState { member } => self.damage_state(member, Damage::Lasting),
         }
@@ -48,7 +50,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::CorruptState { .. }
-            | ExtraFaultKind::DamageSnapshots => {}
+            | ExtraFaultKind::DamageSnapshots
+            | ExtraFaultKind::DamageJournals
+            | ExtraFaultKind::LoseSnapshots { .. } => {}
         }
     }
 
@@ -73,16 +77,6 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.trace
             .mark("a member with a wrong snapshot was outvoted");
         Ok(())
-    }
-
-    fn damage_snapshots(&mut self) {
-        for machine in self.hosts.iter_mut().filter(|host| host.process.is_some()) {
-            let names = machine.disk.list().unwrap_or_default();
-            for name in names.iter().filter(|name| name.ends_with(".snapshot")) {
-                machine.disk.flip(name, None);
-                machine.spoilt = true;
-            }
-        }
     }
 
     /// Restarts a member with the disk content from the start of the fault, or with an empty disk.

@@ -2,14 +2,14 @@
 
 use alloc::vec::Vec;
 
-use crate::{Batch, Epoch, Instant, Mark, Position, SnapshotMeta, SurvivingLog};
+use crate::{Appended, Batch, Epoch, Instant, Position, SnapshotMeta, SurvivingLog};
 
 /// Log from before the damage, and the entries before it that others have sent.
 #[derive(Debug)]
 pub(crate) struct TakingBack {
     pub(super) log: SurvivingLog,
-    /// Record of the promises, once the log has them.
-    pub(super) promised: Option<Mark>,
+    /// `true` once the log has the promises.
+    pub(super) promised: bool,
     /// Entry at the end of this member's snapshot.
     pub(super) after: (Position, Epoch),
     /// Entries from that one on.
@@ -18,19 +18,45 @@ pub(crate) struct TakingBack {
     pub(super) next: Position,
     /// Time of the next question.
     pub(super) again: Instant,
+    /// Number of questions since the last entries arrived.
+    pub(super) unanswered: u32,
+}
+
+/// Returns the description of missing entries in requests and answers: a snapshot without bytes that
+/// ends with the last of them. Version 0.1.0 answers that it does not have it.
+pub(super) const fn missing_up_to((position, epoch): (Position, Epoch)) -> SnapshotMeta {
+    SnapshotMeta {
+        position,
+        epoch,
+        bytes: 0,
+        checksum: 0,
+    }
 }
 
 impl TakingBack {
-    /// Returns the description of the missing entries in requests and answers: a snapshot without bytes that ends with the last of them.
-    /// Members of earlier versions answer that they do not have it.
     pub(super) const fn missing(&self) -> SnapshotMeta {
-        let (position, epoch) = self.log.after;
-        SnapshotMeta {
-            position,
-            epoch,
-            bytes: 0,
-            checksum: 0,
+        missing_up_to(self.log.after)
+    }
+
+    /// Begins to ask for entries at the end of this member's snapshot.
+    pub(super) fn begin_at(&mut self, after: (Position, Epoch)) {
+        (self.after, self.next) = (after, after.0.max(Position(1)));
+        (self.sent, self.unanswered) = (Vec::new(), 0);
+    }
+
+    /// Puts entries before those of the log. Returns `false` unless they end with the last missing
+    /// one.
+    pub(super) fn prepend(&mut self, Appended { after, runs }: Appended) -> bool {
+        let count = runs.iter().map(|(_, batch)| batch.len()).sum();
+        let last = after.0.get().checked_add(count).map(Position);
+        if last.zip(runs.last().map(|(epoch, _)| *epoch)) != Some(self.log.after) {
+            return false;
         }
+        self.log.runs.splice(..0, runs);
+        self.log.after = after;
+        // Those that were sent from the other end might overlap.
+        self.begin_at(self.after);
+        true
     }
 
     /// Returns the time of the next question.

@@ -8,11 +8,13 @@
 //! vote again that has returned without all of its data, and `taking_back` gets back what it had confirmed.
 
 mod auto_promotion;
+mod lending;
 mod lost_entries;
 pub(crate) mod orders;
 pub(crate) mod promotions;
 mod readmission;
 pub(crate) mod returning;
+mod salvage;
 mod taking_back;
 
 use self::orders::{Asked, MemberOrder, Order, OrderAnswer, Orders, Sent};

@@ -14,6 +14,7 @@
 //! held are lost. Then a returning member participates again with its remaining data, but lets others campaign first. A
 //! repaired one never does: its disk had promised to keep everything. But it may [take back](super::taking_back) what it had confirmed.
 
+use super::salvage::Salvage;
 use crate::replica::event::{Clock, Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
@@ -111,6 +112,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Works towards the readmission of an excluded member.
     pub(crate) fn seek_readmission(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         if self.returning.participation != Participation::Excluded {
+            if self.leading.status.leader.is_some() {
+                self.returning.salvage = Salvage::default();
+            }
             return;
         }
         let status = self.leading.status;

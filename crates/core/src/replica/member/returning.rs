@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use super::lost_entries::TakingBack;
+use super::salvage::Salvage;
 use crate::time::earlier;
 use crate::{Instant, Life, Mark, NodeId, Participation, Position, Retention, SenderInfo};
 
@@ -29,6 +30,8 @@ pub(crate) struct Returning {
     pub(super) taking_back: Option<TakingBack>,
     /// Last record of that. The member takes part again once it is durable.
     pub(super) taken_back: Option<Mark>,
+    /// Entries of the damaged journal. Others may need them until there is a leader.
+    pub(super) salvage: Salvage,
     /// `true` if the member takes part because of that, not because a quorum has readmitted it.
     pub(super) has_taken_back: bool,
     /// Last record of this run.
@@ -38,7 +41,7 @@ pub(crate) struct Returning {
 }
 
 impl Returning {
-    pub(crate) const fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             retention: Retention::Complete,
             participation: Participation::Full,
@@ -51,6 +54,7 @@ impl Returning {
             disproved_by: None,
             taking_back: None,
             taken_back: None,
+            salvage: Salvage::default(),
             has_taken_back: false,
             written: Mark::ZERO,
             durable: Mark::ZERO,

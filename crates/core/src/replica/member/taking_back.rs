@@ -5,22 +5,25 @@
 //! or not.
 //!
 //! 1. The log takes back the promises before anything else happens (`take_back_promises`), so that it follows no earlier leader.
-//! 2. The member asks all voters for the missing entries (`ask_for_entries`, `on_entries_request`, `on_entries`).
+//! 2. The member asks all voters for the missing entries (`ask_for_entries`, `on_entries`), which
+//!    [send](super::lending) them, or offer a snapshot that includes them (`on_snapshot_offer`).
 //! 3. The log takes back all entries. Once they are durable, the member holds everything that it had confirmed, and takes part again.
 //!
-//! So a cluster goes on even if most members were damaged, as long as each entry is left on some member that runs. If a leader readmits
-//! the member earlier, this ends.
+//! So a cluster goes on even if most members were damaged, as long as each entry is left on some member
+//! that runs: in its log, in its damaged journal or in its snapshot. If a leader readmits the member
+//! earlier, this ends.
 
 use alloc::vec::Vec;
 
+use super::lending::SnapshotOffer;
 use super::lost_entries::TakingBack;
 use crate::replica::event::{Effect, Effects};
 use crate::replica::snapshot::entries::Runs;
-use crate::replica::snapshot::send_queue::Asked;
+use crate::replica::snapshot::fetch_progress::Fetch;
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Batch, CommandId, Instant, Mark, NodeId, Output, Participation, Position, ReplicatedLog,
-    SnapshotMeta, StateMachine, SurvivingLog, decode, encode,
+    Appended, Batch, Instant, NodeId, Participation, Position, Record, ReplicatedLog, SnapshotMeta,
+    StateMachine, SurvivingLog, Timestamp, decode,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -31,12 +34,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let after = after.unwrap_or_default();
         self.returning.taking_back = Some(TakingBack {
             log,
-            promised: None,
+            promised: false,
             after,
             sent: Vec::new(),
             next: after.0.max(Position(1)),
             again: Instant::ZERO,
+            unanswered: 0,
         });
+    }
+
+    /// Keeps the entries of an undamaged record of the damaged journal, for this member and for
+    /// others. Call this with each such record, before the first event.
+    pub fn salvage(&mut self, record: &L::Record) {
+        if let Some(appended) = record.appended() {
+            self.returning.salvage.add(appended);
+        }
     }
 
     /// Returns `true` if this repaired member holds everything that it had confirmed before the damage.
@@ -47,18 +59,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Takes back the promises, unless that is done.
     pub(crate) fn take_back_promises(&mut self, now: Instant, out: &mut Effects<L, S>) {
         let due = self.returning.taking_back.as_mut();
-        let Some(one) = due.filter(|one| one.promised.is_none()) else {
+        let Some(one) = due.filter(|one| !one.promised) else {
             return;
         };
-        one.promised = Some(Mark::ZERO);
+        one.promised = true;
         let promises = SurvivingLog {
             runs: Vec::new(),
             ..one.log
         };
-        let (_, written) = self.take_back_log(now, promises, out);
-        if let Some(one) = &mut self.returning.taking_back {
-            one.promised = Some(written);
-        }
+        self.take_back_log(now, promises, out);
     }
 
     /// Asks for the missing entries. If there are none, the log takes back the others.
@@ -82,7 +91,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if one.again > now {
             return;
         }
+        let own = self
+            .returning
+            .salvage
+            .up_to(one.log.after, one.next, u64::MAX);
+        if own.is_some_and(|own| one.prepend(own)) && one.is_complete() {
+            return self.take_back_entries(now, out);
+        }
         one.again = now + self.config.retry_interval / 4;
+        one.unanswered = one.unanswered.saturating_add(1);
         let voters = self.log.configuration().voters();
         let others = voters.into_iter().filter(|id| *id != self.config.id);
         let asked: Vec<_> = others.collect();
@@ -102,35 +119,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
-    /// Sends entries to a member that lacks all up to the last one in `asked.snapshot`, if this log holds that one.
-    pub(crate) fn on_entries_request(&self, asked: &Asked, out: &mut Effects<L, S>) {
-        let (missing, first) = (asked.snapshot, Position(asked.offset));
-        let last = self.log.held(missing.position, 1);
-        let is_same = last.is_some_and(|(epoch, _)| epoch == missing.epoch);
-        let (mut at, mut left) = (first, u64::from(asked.length));
-        let mut runs = Vec::new();
-        while is_same && at <= missing.position && left > 0 {
-            let Some((epoch, batch)) = self.log.held(at, left) else {
-                break;
-            };
-            let count = batch.len().min(missing.position.get() + 1 - at.get());
-            let batch = batch.slice(0, count);
-            left = left.saturating_sub(batch.weight());
-            at = at.plus(count);
-            runs.push((epoch, batch));
-        }
-        let data = (!runs.is_empty()).then(|| encode(&Runs { first, runs }).to_bytes());
-        let parcel = ReplicaMessage::Chunk {
-            snapshot: missing,
-            offset: first.get(),
-            data: data.map(|data| Batch::one(CommandId::default(), data)),
-        };
-        out.push(Effect::Send {
-            to: asked.to,
-            parcel,
-        });
-    }
-
     /// Stores entries that `from` has sent, and asks it for the next ones.
     pub(crate) fn on_entries(
         &mut self,
@@ -145,23 +133,82 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Ok(Runs { first, runs }) = decode::<Runs>(data.body()) else {
             return;
         };
-        if missing != one.missing() || first != one.next || one.is_complete() {
+        if one.is_complete() {
             return;
         }
-        for (epoch, batch) in runs {
-            one.next = one.next.plus(batch.len());
-            one.sent.push((epoch, batch));
+        if missing == one.missing() && first == one.next {
+            for (epoch, batch) in runs {
+                one.next = one.next.plus(batch.len());
+                one.sent.push((epoch, batch));
+            }
+        } else {
+            let after = (missing.position, missing.epoch);
+            if first.prev() != after.0 || !one.prepend(Appended { after, runs }) {
+                return;
+            }
         }
-        one.again = now + self.config.retry_interval / 4;
+        (one.again, one.unanswered) = (now + self.config.retry_interval / 4, 0);
         if !one.is_complete() {
             self.ask_member(from, out);
+        }
+    }
+
+    /// Fetches the snapshot that `from` offers, if nobody has sent entries for a retry interval.
+    pub(crate) fn on_snapshot_offer(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        data: &Batch,
+        out: &mut Effects<L, S>,
+    ) {
+        let Ok(offer) = postcard::from_bytes::<SnapshotOffer>(&data.body()) else {
+            return;
+        };
+        let (snapshot, configured) = (offer.snapshot, offer.configured);
+        if let Some(one) = &mut self.returning.taking_back
+            && offer.is_continued
+            && (snapshot.position, snapshot.epoch) == one.after
+            && one.sent.is_empty()
+        {
+            // This member has such a snapshot. Only the epoch of its last entry is compared.
+            one.sent
+                .push((snapshot.epoch, Batch::noop(Timestamp::ZERO)));
+            one.next = snapshot.position.next();
+            return self.ask_member(from, out);
+        }
+        let status = self.leading.status;
+        let is_idle = self.snapshots.fetch.is_none() && self.state.loading.is_none();
+        let helps = status.leader.is_none() && snapshot.position > status.committed;
+        let is_sane = configured.as_ref().is_none_or(|(at, members)| {
+            (Position(1)..=snapshot.position).contains(at) && members.is_sane()
+        });
+        let stuck = self.returning.taking_back.as_ref();
+        let Some(one) = stuck.filter(|one| one.unanswered > 4 && is_idle && helps && is_sane)
+        else {
+            return;
+        };
+        // The log must not end in an epoch that this member has not entered.
+        let promises = SurvivingLog {
+            epoch: snapshot.epoch,
+            vote: None,
+            after: one.log.after,
+            runs: Vec::new(),
+        };
+        self.take_back_log(now, promises, out);
+        self.log.expect_snapshot(snapshot, configured);
+        self.begin_fetch(Fetch::new(snapshot, from), out);
+    }
+
+    /// Asks only for the entries behind a snapshot that was installed.
+    pub(crate) fn skip_entries(&mut self, snapshot: SnapshotMeta) {
+        if let Some(one) = &mut self.returning.taking_back {
+            one.begin_at((snapshot.position, snapshot.epoch));
         }
     }
 
     fn take_back_entries(&mut self, now: Instant, out: &mut Effects<L, S>) {
         let Some(TakingBack {
             mut log,
-            promised,
             after,
             mut sent,
             ..
@@ -179,28 +226,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             };
             log.runs = sent;
         }
-        let (follows, written) = self.take_back_log(now, log, out);
-        self.returning.taken_back = follows.then_some(written.max(promised.unwrap_or_default()));
+        let follows = self.take_back_log(now, log, out);
+        self.returning.taken_back = follows.then_some(self.returning.written);
     }
 
-    /// Returns the answer of the log, and the last record that it has written.
-    fn take_back_log(
-        &mut self,
-        now: Instant,
-        log: SurvivingLog,
-        out: &mut Effects<L, S>,
-    ) -> (bool, Mark) {
+    /// Returns the answer of the log.
+    fn take_back_log(&mut self, now: Instant, log: SurvivingLog, out: &mut Effects<L, S>) -> bool {
         let mut outbox = core::mem::take(&mut self.outbox);
         let follows = self.log.take_back(now, log, &mut outbox);
-        let mut written = Mark::ZERO;
         for output in outbox.drain() {
-            if let Output::Persist { mark, .. } = &output {
-                written = *mark;
-            }
             self.on_output(now, output, out);
         }
         self.outbox = outbox;
         self.on_status(out);
-        (follows, written)
+        follows
     }
 }

@@ -78,7 +78,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         });
     }
 
-    fn begin_fetch(&mut self, fetch: Fetch, out: &mut Effects<L, S>) {
+    pub(crate) fn begin_fetch(&mut self, fetch: Fetch, out: &mut Effects<L, S>) {
         let snapshot = fetch.snapshot;
         self.comparison.copies.fetched = Some((snapshot, fetch.from));
         self.snapshots.fetch = Some(fetch);
@@ -126,6 +126,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(data) = data else {
             return self.on_lack(from, snapshot);
         };
+        if snapshot.bytes == 0 && offset == 0 {
+            return self.on_snapshot_offer(now, from, &data, out);
+        }
         if snapshot.bytes == 0 {
             return self.on_entries(now, from, (snapshot, &data), out);
         }

@@ -173,6 +173,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // Another member has applied the command that panicked here, if there was one.
         (self.panics.initial, self.panics.failed) = (None, None);
         self.comparison.on_install();
+        self.skip_entries(snapshot);
         self.snapshots.on_installed(snapshot);
         self.state.loading = Some(snapshot);
         out.push(Effect::Load { snapshot });
