@@ -13,10 +13,10 @@ use super::traps::{clear, cut, put, transfer};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, Loss};
 use crate::Moment;
 
-/// Applies this to one in eight runs with enough permanent members, in place of their other faults.
+/// Applies this to one in twelve runs with enough permanent members, in place of their other faults.
 pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, transfers: bool) {
     let voters = extended.plan.voters();
-    if voters < 5 || !transfers || !rng.one_in(8) || !clear(extended) {
+    if voters < 5 || !transfers || !rng.one_in(12) || !clear(extended) {
         return;
     }
     let ExtendedPlan { plan, extra } = extended;

@@ -8,10 +8,10 @@ use super::traps::{clear, put};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault};
 use crate::Moment;
 
-/// Applies this to one in ten runs with enough permanent members, in place of their other faults.
+/// Applies this to one in 16 runs with enough permanent members, in place of their other faults.
 pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan) {
     let voters = extended.plan.voters();
-    if voters < 3 || !rng.one_in(10) || !clear(extended) {
+    if voters < 3 || !rng.one_in(16) || !clear(extended) {
         return;
     }
     let ExtendedPlan { plan, extra } = extended;

@@ -10,7 +10,7 @@ use quorate_core::Rng;
 
 use super::draw::LEASE_PPM;
 use super::leases::{FAST, SLOW};
-use super::{Blow, ExtendedPlan, Fault, HOSTS_MAX, Plan, Planned};
+use super::{Blow, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, HOSTS_MAX, Plan, Planned};
 use crate::Moment;
 
 /// Time between two steps of a sequence.
@@ -100,10 +100,16 @@ pub(super) fn put(plan: &mut Plan, at: Duration, lasts: Duration, fault: Fault) 
 }
 
 /// Removes all faults, to make room for a sequence. Returns `false` and changes nothing if the
-/// members change, too many disks may fail, or the links are long.
+/// members change, too many disks may fail, the links are long, or the run has a rare fault.
 pub(super) fn clear(extended: &mut ExtendedPlan) -> bool {
     let ExtendedPlan { plan, extra } = extended;
-    if plan.changes || plan.unsafe_disks || plan.is_far() {
+    let is_usual = |fault: &ExtraFault| {
+        matches!(
+            fault.kind,
+            ExtraFaultKind::Forget { .. } | ExtraFaultKind::DamageState { .. }
+        )
+    };
+    if plan.changes || plan.unsafe_disks || plan.is_far() || !extra.iter().all(is_usual) {
         return false;
     }
     plan.faults.clear();
