@@ -353,8 +353,9 @@ mod tests {
         ];
         for (class, seeds) in on {
             assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");
+            // A sequence replaces the usual faults in about a fifth of the runs.
             assert!(
-                rare.contains(&class) || seeds > 400,
+                rare.contains(&class) || seeds > 350,
                 "{class} in {seeds} of 1000"
             );
         }

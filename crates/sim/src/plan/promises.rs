@@ -34,12 +34,12 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, transfers: bool) 
         put(plan, at, Duration::ZERO, transfer(rng, member));
         at += timeout;
         let bids = timeout * 3 / 4;
-        let (lost, reached) = (bids + timeout / 4, bids + timeout * 3 / 2);
+        let (wiped, reached) = (bids + timeout / 4, bids + timeout * 3 / 2);
         let reached = rng.duration(reached, reached + timeout / 4);
-        put(plan, at, lost, cut(&[member], &others));
+        put(plan, at, wiped, cut(&[member], &others));
         put(plan, at, reached, cut(&[candidate], first));
         put(plan, at, timeout * 4, cut(&[candidate], rest));
-        put(plan, at + lost, timeout * 3, cut(&[candidate], &[member]));
+        put(plan, at + wiped, timeout * 3, cut(&[candidate], &[member]));
         put(plan, at, Duration::ZERO, Fault::Burst { count: 30, member });
         put(plan, at + bids, Duration::ZERO, transfer(rng, candidate));
         // A late promise makes the candidate wait longer for the others.
@@ -48,7 +48,7 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, transfers: bool) 
         put(plan, slow, timeout / 4, Fault::SlowLink { from, to, by });
         let loss = Loss::Everything;
         let kind = ExtraFaultKind::Forget { member, loss };
-        extra.push(ExtraFault::new(Moment::START.after(at), lost, kind));
+        extra.push(ExtraFault::new(Moment::START.after(at), wiped, kind));
         at += timeout * 8;
     }
     plan.faults.sort_by_key(|planned| planned.at);

@@ -460,6 +460,7 @@ mod tests {
         assert_eq!(read(&later(fields::REQUIRED)), None);
         book.author = Some(NodeId(7));
         assert_eq!(book.encode(), later(3));
-        assert_eq!(Bookkeeping::decode(&later(3)).unwrap().author, book.author);
+        let author = Bookkeeping::decode(&later(3)).map(|read| read.author);
+        assert_eq!(author, Some(book.author));
     }
 }
