@@ -337,7 +337,7 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 32, "{on:?}");
+        assert_eq!(on.len(), 30, "{on:?}");
         let rare = [
             "decay",
             "wipe",
@@ -347,9 +347,7 @@ mod tests {
             "leader cut off from voters",
             "damaged state",
             "damaged records",
-            "damaged snapshots",
             "damage on most members",
-            "wrong state in snapshots",
         ];
         for (class, seeds) in on {
             assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");

@@ -102,11 +102,11 @@ impl ExtraFaultKind {
             Self::OldDisk => "old disk",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
-            Self::DamageState { .. } => "damaged state",
+            Self::DamageState { .. } | Self::CorruptState { .. } => "damaged state",
             Self::DamageRecords { .. } => "damaged records",
-            Self::DamageSnapshots => "damaged snapshots",
-            Self::DamageJournals | Self::LoseSnapshots { .. } => "damage on most members",
-            Self::CorruptState { .. } => "wrong state in snapshots",
+            Self::DamageSnapshots | Self::DamageJournals | Self::LoseSnapshots { .. } => {
+                "damage on most members"
+            }
         }
     }
 }
