@@ -104,7 +104,9 @@ where
     let mut replica = Replica::new(limits, log, restored);
     replica.retain(clocks.read().now, own.retention());
     if let Some((log, records)) = surviving {
-        records.iter().for_each(|record| replica.salvage(record));
+        for record in &records {
+            replica.salvage(record);
+        }
         replica.take_back(log);
     }
     replica.split_batches();

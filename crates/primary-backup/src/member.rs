@@ -178,13 +178,6 @@ impl PrimaryBackup {
         self.take(now, (from, slot), message, out);
     }
 
-    /// Returns `true` if a message from an unlisted peer is taken: that one may be primary, or become it, by a
-    /// configuration that is not known here yet.
-    fn is_heard(&self, from: NodeId, message: &Message) -> bool {
-        let answers = matches!(message, Message::Position { .. });
-        message.is_of_owner() || (answers && self.is_handed_over_by(from))
-    }
-
     /// Takes a message of the present epoch, or one that asks for a later.
     fn take(
         &mut self,

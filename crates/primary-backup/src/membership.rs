@@ -15,15 +15,15 @@
 use alloc::vec::Vec;
 
 use quorate_core::{
-    Batch, Change, ChangeError, Configuration, Instant, Output, PeerStatus, Rejection, Report,
-    Ticket,
+    Batch, Change, ChangeError, Configuration, Instant, NodeId, Output, PeerStatus, Rejection,
+    Report, Ticket,
 };
 use smallvec::smallvec;
 
-use crate::Run;
 use crate::member::{Out, PrimaryBackup};
 use crate::peer::Peer;
 use crate::role::Role;
+use crate::{Message, Run};
 
 impl PrimaryBackup {
     pub(crate) fn on_reconfigure(
@@ -129,6 +129,13 @@ impl PrimaryBackup {
         if !self.members.stands() {
             self.leave(now, out);
         }
+    }
+
+    /// Returns `true` if a message from an unlisted peer is taken: that one may be primary, or become it, by a
+    /// configuration that is not known here yet.
+    pub(crate) fn is_heard(&self, from: NodeId, message: &Message) -> bool {
+        let answers = matches!(message, Message::Position { .. });
+        message.is_of_owner() || (answers && self.is_handed_over_by(from))
     }
 
     /// Returns the state of the other members, if this one is primary.

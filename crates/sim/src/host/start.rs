@@ -168,7 +168,9 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
         let mut replica = Replica::new(replica_config(id, &recovery, plan), log, restored);
         replica.retain(local, self.retention(recovery.is_new));
         if let Some((log, records)) = surviving {
-            records.iter().for_each(|record| replica.salvage(record));
+            for record in &records {
+                replica.salvage(record);
+            }
             replica.take_back(log);
         }
         if let Some(percent) = plan.entries_percent(id) {
