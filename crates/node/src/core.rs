@@ -142,7 +142,8 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         self.replica.flush(clock, &mut self.scratch.effects);
         self.perform_effects(clock);
         self.flush(clock);
-        self.report_inline_durable(&mut clock);
+        // Reads that have waited for this commit only go on with the next flush.
+        let resumes = self.report_inline_durable(&mut clock) && self.replica.open().2 > 0;
         let more = self.apply(clock);
         self.answer_backups();
         self.perform_effects(clock);
@@ -154,7 +155,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
         self.follow_comparison();
         let settled = self.report_inline_durable(&mut clock);
-        self.state.busy = more || settled || !self.scratch.effects.is_empty();
+        self.state.busy = more || resumes || settled || !self.scratch.effects.is_empty();
         self.follow_participation()?;
         self.publish(clock);
         self.warn_of_short_timeout();
