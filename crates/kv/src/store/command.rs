@@ -192,6 +192,12 @@ impl<'a> Command<'a> {
         }
     }
 
+    /// Returns `true` if its reply may be the former value.
+    #[cfg(feature = "server")]
+    pub(crate) const fn returns_value(&self) -> bool {
+        matches!(self, Self::Set { get: true, .. } | Self::Take { .. })
+    }
+
     /// Returns the keys that it may write, or `None` for all.
     #[cfg(feature = "server")]
     pub(crate) fn keys(&self) -> Option<Vec<&'a [u8]>> {

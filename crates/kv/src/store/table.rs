@@ -259,6 +259,12 @@ impl Table {
         self.change(key, |entry, flat| flat.append(entry, more));
     }
 
+    /// Overwrites the value of a key from `offset` on.
+    #[cfg(feature = "server")]
+    pub(super) fn write(&mut self, key: &[u8], offset: usize, bytes: &[u8]) {
+        self.change(key, |entry, _| entry.write(offset, bytes));
+    }
+
     /// Changes only the expiry of a key.
     pub(crate) fn set_expiry(&mut self, key: &[u8], expiry: Timestamp) {
         self.change(key, |entry, _| entry.set_expiry(expiry));

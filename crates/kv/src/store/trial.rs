@@ -198,16 +198,18 @@ impl Trial {
                 self.cleared = true;
             }
         }
-        let mut before = Vec::with_capacity(values.len());
-        for (key, len, changed) in values {
-            self.reserve(key, len, changed)?;
-            before.push((key, self.store.live(key).cloned()));
+        for (key, len, changed) in &values {
+            self.reserve(key, *len, *changed)?;
         }
+        let holds = match &command {
+            Command::Set { key, only, .. } if *only != SetCondition::Always => {
+                self.store.exists(key.0) == (*only == SetCondition::Present)
+            }
+            _ => true,
+        };
         let reply = self.store.execute(command);
-        for (key, former) in before {
-            // A condition may not hold: then the entry stays.
-            let now = self.store.live(key);
-            if now.is_some_and(|now| former.is_none_or(|former| !former.is_same(now))) {
+        if holds && !matches!(reply, Reply::Refused(_)) {
+            for (key, ..) in values {
                 self.on_written(key);
             }
         }
@@ -223,10 +225,12 @@ impl Trial {
     ) -> Result<(), NotTried> {
         let (former, end) = (self.len(key), offset + bytes.len());
         self.reserve(key, former.max(end), end - offset.min(former))?;
-        let former = self.store.live(key);
-        let mut entry = Entry::copy(key, former, former.map_or(NEVER, Entry::expiry));
-        entry.write(offset, bytes);
-        self.put(key, entry);
+        if !self.store.exists(key) {
+            self.store.execute(Command::set(key, b""));
+        }
+        self.store.table.write(key, offset, bytes);
+        self.store.watches.on_write(key);
+        self.on_written(key);
         Ok(())
     }
 
@@ -235,17 +239,14 @@ impl Trial {
         self.look([&from[..]])?;
         self.reserve(to, self.len(from), usize::MAX)?;
         if let Some(source) = self.store.live(from) {
-            self.put(to, Entry::copy(to, Some(source), source.expiry()));
+            let expiry = source.expiry();
+            let entry = HashedEntry::of(Entry::copy(to, Some(source), expiry));
+            self.store.put_entry(to, entry, expiry);
+            self.on_written(to);
         }
         let source = self.used[from].source.clone().unwrap_or(from.clone());
         self.used.get_mut(to).expect("it is reserved").source = Some(source);
         Ok(())
-    }
-
-    fn put(&mut self, key: &[u8], entry: Entry) {
-        let expiry = entry.expiry();
-        self.store.put_entry(key, HashedEntry::of(entry), expiry);
-        self.on_written(key);
     }
 
     fn len(&self, key: &[u8]) -> usize {

@@ -45,12 +45,20 @@ impl Block {
         }
     }
 
-    pub(crate) fn plan(&self) -> Plan {
+    /// Chooses the way. With `has_updates`, a busy key cannot keep an evaluated block from succeeding.
+    pub(crate) fn plan(&self, has_updates: bool) -> Plan {
         let (mut writes, mut reads) = (false, 0);
         for item in &self.items {
             match item {
                 Item::Ready(_) => {}
-                Item::Write(..) => writes = true,
+                Item::Write(command, _) => {
+                    writes = true;
+                    // Every member copies a former value into its reply, however large it is.
+                    if has_updates && Command::decode(command).is_some_and(|it| it.returns_value())
+                    {
+                        reads += READS_MAX / 2;
+                    }
+                }
                 Item::Read(read) if read.names_keys() => reads += 1,
                 // It counts the keys that have expired and are not removed yet.
                 Item::Read(read) if read.is_dbsize() => reads += READS_MAX / 8,
@@ -108,6 +116,7 @@ impl Block {
         let (mut steps, mut taken, time) = (outcomes.steps.iter(), taken.iter(), outcomes.time);
         self.collect(bytes_max, |item| {
             if let Item::Ready(answer) = item {
+                work.spend(8 * answer.weight())?;
                 return Some(answer.clone());
             }
             let (read, entries) = match (item, steps.next()) {
@@ -160,7 +169,7 @@ impl Block {
             Item::Read(read) if Instant::now() < until => {
                 read.answer(store, now, bytes_max, &mut work)
             }
-            Item::Ready(answer) => Some(answer.clone()),
+            Item::Ready(answer) => work.spend(8 * answer.weight()).map(|()| answer.clone()),
             _ => None,
         });
         answer.or_else(|| (Instant::now() >= until).then(|| Answer::Error(BUSY.into())))

@@ -20,10 +20,7 @@ impl Write {
             command: command.encode(),
             place: None,
             shape,
-            answers_value: matches!(
-                command,
-                Command::Set { get: true, .. } | Command::Take { .. }
-            ),
+            answers_value: command.returns_value(),
         }
     }
 }

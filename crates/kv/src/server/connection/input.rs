@@ -101,7 +101,8 @@ impl Input {
                 answers_value: true,
                 ..
             }) => self.sizes.value_bytes_max.min(ANSWER_WEIGHT_MAX),
-            Request::Ready(ref answer) => answer.weight(),
+            // Making such an answer takes longer than copying as many bytes.
+            Request::Ready(ref answer) => 8 * answer.weight(),
             _ => 0,
         };
         (request, weight + answer)

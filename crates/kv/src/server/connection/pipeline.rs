@@ -213,6 +213,7 @@ impl<M: Member> Connection<M> {
         if mode.leaderless && self.needs_leader(&request) {
             return Step::Leaderless;
         }
+        let has_updates = self.shared.shard.version.has_updates();
         let is_small = |read: &Read, terms: Terms| {
             terms.is_plain() && (1..=KEYS_MAX).contains(&read.keys().len())
         };
@@ -244,7 +245,7 @@ impl<M: Member> Connection<M> {
                 Step::Evaluate(item)
             }
             Request::Alone(Alone::Exec) => {
-                match self.multi.exec(budget).map(|it| (it.plan(), it)) {
+                match self.multi.exec(budget).map(|it| (it.plan(has_updates), it)) {
                     Err(answer) => Step::Answer(answer),
                     Ok((Plan::Read, block)) => Step::ReadBlock(block),
                     Ok((Plan::Propose, block)) => Step::Propose {

@@ -48,3 +48,14 @@ async fn a_change_to_a_large_value_begins_version_3_and_plain_writes_do_not() {
     client.ask("EXPIRE large 9").await;
     assert_eq!(version(), 3);
 }
+
+#[tokio::test]
+async fn a_transaction_that_returns_many_former_values_copies_none_into_a_reply() {
+    let (member, _server, mut client) = updated(3, UNLIMITED).await;
+    client.ask("SETRANGE a 20000 3").await;
+    let said = client
+        .ask(&format!("MULTI\n{}EXEC", "SET a 1 NX GET\n".repeat(3)))
+        .await;
+    assert_eq!(said.matches("$20001 ").count(), 3);
+    assert!(member.state.lock().unwrap().bytes < 1000);
+}

@@ -57,8 +57,19 @@ local function less(one, other)
     return one < other
 end
 function table.sort(values, before)
-    return sort(values, before or less)
+    return sort(values, before and function(one, other) return before(one, other) end or less)
 end
+for _, name in ipairs({ "insert", "remove" }) do
+    local shift, with_position = table[name], name == "insert" and 2 or 1
+    table[name] = function(values, ...)
+        -- No table has so many values, but one with gaps may have such a length.
+        if select("#", ...) == with_position and #values - (... or #values) > 2 ^ 22 then
+            error("bad argument #2 to '" .. name .. "' (position out of bounds)", 2)
+        end
+        return shift(values, ...)
+    end
+end
+table.foreach, table.foreachi = nil, nil
 function string.rep(text, count)
     return rep(text, text == "" and 0 or count)
 end
