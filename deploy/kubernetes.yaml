@@ -1,4 +1,5 @@
-# Three members. Pod quorate-N is member N + 1. After a lost volume, --repair gets its data back from the others.
+# Three members on three hosts. Pod quorate-N is member N + 1. The first start waits until all three run.
+# After a lost volume, --repair gets its data back from the others. After a change of members, name the present ones in --peers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,6 +50,13 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext: {fsGroup: 65532}
+      # Two members on one host would fail together.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: quorate}
       containers:
         - name: quorate
           # Build it with deploy/Dockerfile, and put the name that it has in your registry here.

@@ -12,10 +12,10 @@ const PROTOCOLS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-bac
 const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication"];
 #[rustfmt::skip]
 const SIMULATED: Names = &[
-    "quorate-core", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication",
+    "quorate-core", "quorate-host", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication",
 ];
 #[rustfmt::skip]
-const RUNTIME: Names = &["quorate-core", "quorate-handoff", "quorate-journal", "quorate-transport"];
+const RUNTIME: Names = &["quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
 /// Crates that nobody embeds.
 const TOOLS: Names = &["quorate-benches", "quorate-lab", "quorate-load", "xtask"];
 
@@ -26,6 +26,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         protocol if PROTOCOLS.contains(&protocol) => (CORE, &[]),
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS),
+        // It decides for the node and for the simulator, so it knows no runtime.
+        "quorate-host" => (&["quorate-core", "quorate-journal"], &[]),
         "quorate-node" => (RUNTIME, PROTOCOLS),
         // The simulated disk lies below the real journal, and all protocols can be run.
         "quorate-sim" => (SIMULATED, &[]),

@@ -3,13 +3,15 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Configuration, NodeId};
 
 /// The members with which a log begins, until the log itself names others.
 ///
 /// A member takes them from its config at its first start and records them. Started on the same disk with another list, it
 /// would count other quorums than before, and found a second cluster on old data.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Founders {
     /// Voters, sorted.
@@ -104,7 +106,7 @@ impl KnownMembers<'_> {
     }
 
     /// Returns `true` if `given` names all members in force or all that vote, with or without this one.
-    fn is_in_force(&self, given: &Founders) -> bool {
+    pub fn is_in_force(&self, given: &Founders) -> bool {
         let others = |ids: &[NodeId]| -> Vec<_> {
             let others = ids.iter().filter(|id| **id != self.id);
             others.copied().collect()

@@ -1,6 +1,6 @@
 //! Small files that belong to one log, are written as a whole and end with a checksum.
 
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::ops::RangeInclusive;
 
 use crate::disk::read_full;
@@ -86,7 +86,11 @@ impl<D: Disk> ChecksummedFile<D> {
         let name = self.format.name;
         // A process that was killed may have renamed the file without syncing the directory. A power failure would then
         // remove what this process relies on.
-        self.disk.sync_dir().at("sync directory of", name)?;
+        match self.disk.sync_dir() {
+            // Whoever only inspects the directory relies on nothing.
+            Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => {}
+            synced => synced.at("sync directory of", name)?,
+        }
         let file = self.disk.open(name).at("open", name)?;
         let length = file.bytes().at("measure", name)? as usize;
         self.format.check_length(length)?;

@@ -117,6 +117,11 @@ pub fn recorded_founders(dir: &Path) -> Result<Option<Founders>, JournalError> {
     }
 }
 
+/// Returns `true` if these fields of the record name more than one member.
+pub(crate) fn names_several(fields: &[u8]) -> bool {
+    decode(fields).is_ok_and(|record| record.founders.members().len() > 1)
+}
+
 fn encode(record: &Record) -> Writer {
     let Founders {
         voters, learners, ..

@@ -10,6 +10,7 @@ use crate::format::{Owner, PAGE, segment_generation, segment_name};
 use crate::former_disks::FORMER;
 use crate::founders::FOUNDERS;
 use crate::head::{HEAD, Head, HeadFile};
+use crate::history_file::HISTORY;
 use crate::journal::Store;
 use crate::peer_disks::PEERS;
 use crate::records::Records;
@@ -108,6 +109,7 @@ fn refuse_orphans(names: &[String]) -> Result<(), JournalError> {
             || *name == FOUNDERS.name
             || *name == FORMER.name
             || *name == RUN.name
+            || *name == HISTORY
             || segment_generation(name).is_some()
             || is_snapshot(name)
     });

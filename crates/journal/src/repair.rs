@@ -11,8 +11,9 @@ use crate::disk::read_full;
 use crate::error::At;
 use crate::format::{Owner, Writer, segment_generation};
 use crate::former_disks::{self, FORMER};
-use crate::founders::FOUNDERS;
+use crate::founders::{self, FOUNDERS};
 use crate::head::{HEAD, HEAD_TEMP, Head, HeadFile};
+use crate::history_file::HISTORY_TEMP;
 use crate::peer_disks::PEERS;
 use crate::run_record::{self, RUN};
 use crate::segments::SEGMENT_TEMP;
@@ -63,6 +64,19 @@ pub fn repair<D: Disk>(
         }
     }
     start_over(disk, identity, keep)
+}
+
+/// Returns `true` if the directory holds the log of a member that founded its cluster alone, and has
+/// met no other. This works on a damaged directory, too.
+///
+/// # Errors
+/// [`JournalError`] if the disk failed.
+pub fn has_run_alone<D: Disk>(disk: &D) -> Result<bool, JournalError> {
+    let names = disk.list().at("list", "the directory")?;
+    let has_log = names.iter().any(|name| segment_generation(name).is_some());
+    let founders = fields_of(disk, &FOUNDERS)?;
+    let has_others = founders.is_some_and(|fields| founders::names_several(&fields));
+    Ok(has_log && !has_others && !exists(disk, PEERS.name)?)
 }
 
 /// Opens everything as a start does. Returns the owner of the directory.
@@ -219,8 +233,9 @@ fn set_aside<D: Disk>(disk: &D, kept: &[String]) -> Result<usize, JournalError> 
 }
 
 /// Names of files that were not finished.
-pub(crate) const TEMPS: [&str; 6] = [
+pub(crate) const TEMPS: [&str; 7] = [
     HEAD_TEMP,
+    HISTORY_TEMP,
     SEGMENT_TEMP,
     PEERS.temp,
     FOUNDERS.temp,

@@ -100,6 +100,27 @@ impl<D: Disk> RunRecord<D> {
         Ok(this)
     }
 
+    /// Returns `true` if the directory of a stopped member may lack writes that it had confirmed.
+    /// Changes nothing.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed.
+    pub fn was_returning(
+        disk: &D,
+        (cluster, member, incarnation): (ClusterId, NodeId, Incarnation),
+    ) -> Result<bool, JournalError> {
+        let owner = Owner {
+            cluster,
+            member,
+            incarnation,
+        };
+        match ChecksummedFile::new(disk.clone(), &RUN, &owner).read() {
+            Ok(fields) => Ok(fields.is_some_and(|fields| !survives(&fields, true))),
+            Err(JournalError::Corrupt { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns `true` if the member may have lost confirmed writes and was not readmitted since.
     pub const fn is_returning(&self) -> bool {
         self.state.returning
@@ -118,6 +139,14 @@ impl<D: Disk> RunRecord<D> {
     /// Returns the member that knows that this directory held more data.
     pub fn disproved_by(&self) -> Option<NodeId> {
         Some(self.state.disproved_by).filter(|by| *by != NodeId::ZERO)
+    }
+
+    /// Records that the member has to be readmitted by a quorum, as a [repair](crate::repair) does.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed or is full.
+    pub fn exclude(&mut self) -> Result<(), JournalError> {
+        self.change(|state| (state.returning, state.repair) = (true, Repair::Lost))
     }
 
     /// Records that the member has caught up.
@@ -152,7 +181,8 @@ impl<D: Disk> RunRecord<D> {
         if self.state == before {
             return Ok(());
         }
-        self.store()
+        // Otherwise the same change would count as stored at the next call.
+        self.store().inspect_err(|_| self.state = before)
     }
 
     fn store(&self) -> Result<(), JournalError> {

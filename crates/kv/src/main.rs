@@ -19,7 +19,7 @@ use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig, Options, Settings};
 use quorate_kv::server::{Server, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
-use quorate_node::{Halted, Keep, Node, StartError, StopReason};
+use quorate_node::{Halted, Keep, Node, NodeBuilder, StartError, StopReason};
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
@@ -56,7 +56,8 @@ fn main() -> ExitCode {
         let mut repairs = Repairs::new(&options);
         loop {
             match serve_once(&options, &settings) {
-                Ok(()) => return ExitCode::SUCCESS,
+                Ok(Next::Exit) => return ExitCode::SUCCESS,
+                Ok(Next::Restart) => {}
                 Err(end) => match repairs.attempt_until_signalled(&settings.node, end) {
                     Ok(true) => {}
                     Ok(false) => return ExitCode::SUCCESS,
@@ -67,12 +68,19 @@ fn main() -> ExitCode {
     })
 }
 
+/// Step of the process after a member has ended without a failure.
+enum Next {
+    Exit,
+    /// The member has learned something from the others that only a start can use.
+    Restart,
+}
+
 /// Runs the member until it ends.
-fn serve_once(options: &Options, settings: &Settings) -> Result<(), End> {
+fn serve_once(options: &Options, settings: &Settings) -> Result<Next, End> {
     let surroundings = Surroundings::open(options)?;
     let runtime = runtime(settings.threads)?;
     runtime.block_on(async { access::reload_on_hangup(options, surroundings.users.clone()) })?;
-    let end = runtime.block_on(run(settings, surroundings));
+    let end = runtime.block_on(run(options, settings, surroundings));
     // Frees all addresses.
     runtime.shutdown_timeout(EXIT_GRACE);
     end
@@ -173,7 +181,11 @@ fn runtime(threads: usize) -> Result<Runtime, End> {
     runtime.map_err(|error| End::new(71, format_args!("cannot start: {error}")))
 }
 
-async fn run(settings: &Settings, surroundings: Surroundings) -> Result<(), End> {
+async fn run(
+    options: &Options,
+    settings: &Settings,
+    surroundings: Surroundings,
+) -> Result<Next, End> {
     let Surroundings {
         metrics,
         users,
@@ -186,11 +198,11 @@ async fn run(settings: &Settings, surroundings: Surroundings) -> Result<(), End>
     raise_descriptor_limit();
     let disk = SyncDelay::default();
     let node = tokio::select! {
-        node = start(settings, &disk) => node?,
+        node = start(options, settings, &disk) => node?,
         // Nothing is lost: a start can be cut off anywhere.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");
-            return Ok(());
+            return Ok(Next::Exit);
         }
     };
     let checked = match (check_addresses(settings, &node), &metrics) {
@@ -219,9 +231,12 @@ async fn run(settings: &Settings, surroundings: Surroundings) -> Result<(), End>
     if let StopReason::Asked = stopped {
         let _ = (&mut serving).await;
         tracing::info!("stopped");
-        return Ok(());
+        return Ok(Next::Exit);
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
+    if node.needs_restart() {
+        return Ok(Next::Restart);
+    }
     Err(node.halted().map_or_else(|| stopped.into(), End::from))
 }
 
@@ -254,36 +269,40 @@ impl Signals {
     }
 }
 
-async fn start(settings: &Settings, disk: &SyncDelay) -> Result<Node<KvStore>, StartError> {
+async fn start(
+    options: &Options,
+    settings: &Settings,
+    disk: &SyncDelay,
+) -> Result<Node<KvStore>, StartError> {
+    let node = &settings.node;
+    let is_persistent = node.journal.durability != Durability::Memory;
+    let mut builder = NodeBuilder::new(node.clone())
+        .repairs(options.repair.unwrap_or(false))
+        .learns_cluster(options.cluster.is_none());
+    if settings.server.allow_faults && is_persistent {
+        builder = builder.disk(SlowDisk::new(FileDisk::open(&node.data_dir)?, disk.clone()));
+    }
     match settings.log.clone() {
-        LogConfig::Raft(raft) => Box::pin(launch::<Raft>(settings, raft, disk)).await,
-        LogConfig::Paxos(paxos) => Box::pin(launch::<Paxos>(settings, paxos, disk)).await,
-        LogConfig::PrimaryBackup(plain) => {
-            Box::pin(launch::<PrimaryBackup>(settings, plain, disk)).await
-        }
+        LogConfig::Raft(raft) => launch::<Raft>(builder, settings, raft).await,
+        LogConfig::Paxos(paxos) => launch::<Paxos>(builder, settings, paxos).await,
+        LogConfig::PrimaryBackup(plain) => launch::<PrimaryBackup>(builder, settings, plain).await,
     }
 }
 
-/// Starts a member with this log. Its links use the policy's replication mode until they are changed. Its disk can only
-/// be slowed down if faults are allowed.
+/// Starts a member with this log. Its links use the policy's replication mode until they are changed.
 async fn launch<L>(
+    builder: NodeBuilder,
     settings: &Settings,
     log: L::Config,
-    slowness: &SyncDelay,
 ) -> Result<Node<KvStore>, StartError>
 where
     L: ReplicatedLog + Send + 'static,
     L::Config: Send + 'static,
 {
-    let node = settings.node.clone();
-    let (id, strategy) = (node.id, settings.server.policy.strategy);
+    let (id, strategy) = (settings.node.id, settings.server.policy.strategy);
     let members = settings.founding.members();
     let linked = move |life| LinkedConfig::new(log, id, life, &members, strategy);
-    if !settings.server.allow_faults || node.journal.durability == Durability::Memory {
-        return Node::start_with::<Linked<L>>(node, linked, KvStore::new).await;
-    }
-    let disk = SlowDisk::new(FileDisk::open(&node.data_dir)?, slowness.clone());
-    Node::start_with_on::<_, Linked<L>>(disk, node, linked, KvStore::new).await
+    Box::pin(builder.start::<Linked<L>, _>(linked, KvStore::new)).await
 }
 
 /// Returns an error if nothing says how to reach the other members. Without `--peers`, the ids of the founders come

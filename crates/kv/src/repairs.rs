@@ -1,27 +1,24 @@
 //! Preparation of a member that has lost data, or has a wrong state, for its next start.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_kv::config::Options;
-use quorate_node::{Keep, NodeConfig, repair};
+use quorate_node::{NoRepair, NodeConfig, repair};
 use tokio::task::spawn_blocking;
 
 use crate::{End, Signals, runtime};
 
-/// Time after a repair in which another one is not tried, because the first did not help.
-const PAUSE: Duration = Duration::from_secs(600);
-
 #[derive(Clone)]
 pub(crate) struct Repairs {
-    allowed: bool,
-    last: Option<Instant>,
+    rule: quorate_node::Repairs,
+    began: Instant,
 }
 
 impl Repairs {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
-            allowed: options.repair.unwrap_or(false),
-            last: None,
+            rule: quorate_node::Repairs::new(options.repair.unwrap_or(false)),
+            began: Instant::now(),
         }
     }
 
@@ -47,17 +44,17 @@ impl Repairs {
     /// # Errors
     /// `end` if a repair is not allowed or does not help, or the error that prevented it.
     pub(crate) fn attempt(&mut self, node: &NodeConfig, end: End) -> Result<(), End> {
-        // The others outvote a wrong state, so nobody needs to allow its repair.
-        let allowed = |keep: &Keep| self.allowed || *keep == Keep::Nothing;
-        let Some(keep) = end.keep.filter(allowed) else {
+        let Some(keep) = end.keep else {
             return Err(end);
         };
-        if self.last.is_some_and(|last| last.elapsed() < PAUSE) {
-            let why = format_args!(
-                "{}. The member was repaired a moment ago, which did not help",
-                end.why
-            );
-            return Err(End::new(end.code, why));
+        let now = quorate_core::Instant::ZERO + self.began.elapsed();
+        match self.rule.permit(now, keep) {
+            Ok(()) => {}
+            Err(NoRepair::TooSoon) => {
+                let why = "The member was repaired a moment ago, which did not help";
+                return Err(End::new(end.code, format_args!("{}. {why}", end.why)));
+            }
+            Err(_) => return Err(end),
         }
         tracing::error!(code = end.code, why = end.why, "repairing this member");
         let unable = |error| {
@@ -71,7 +68,6 @@ impl Repairs {
             files_set_aside = aside,
             "starting again: the other members send what is missing. Files that end in .damaged can be removed once this member has caught up"
         );
-        self.last = Some(Instant::now());
         Ok(())
     }
 }
@@ -101,37 +97,10 @@ mod tests {
 
     use std::sync::mpsc::channel;
 
-    use quorate_core::{ClusterId, NodeId};
     use rustix::process::{Signal, getpid, kill_process};
 
     use super::*;
 
-    fn end(keep: Option<Keep>) -> End {
-        let end = End::new(65, "why");
-        End { keep, ..end }
-    }
-
-    #[test]
-    fn a_repair_needs_permission_unless_the_state_is_wrong_and_is_not_repeated_at_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let node = NodeConfig::new(ClusterId(1), NodeId(1), dir.path());
-        let mut repairs = Repairs::new(&Options::default());
-        let refused = repairs.attempt(&node, end(Some(Keep::Undamaged)));
-        assert_eq!(refused.unwrap_err().why, "why");
-        repairs.attempt(&node, end(Some(Keep::Nothing))).unwrap();
-        let again = repairs
-            .attempt(&node, end(Some(Keep::Nothing)))
-            .unwrap_err();
-        assert!(again.why.contains("did not help"), "{}", again.why);
-
-        let allowed = Options {
-            repair: Some(true),
-            ..Options::default()
-        };
-        let mut repairs = Repairs::new(&allowed);
-        assert!(repairs.attempt(&node, end(None)).is_err());
-        repairs.attempt(&node, end(Some(Keep::Undamaged))).unwrap();
-    }
     #[test]
     fn a_signal_ends_the_process_although_a_repair_takes_long() {
         let (_blocked, never) = channel::<()>();

@@ -26,7 +26,7 @@ pub struct NodeConfig {
     pub advertise: String,
     /// Addresses of the other members, `host:port`, resolved at every dial. May include this member.
     ///
-    /// They are used for members whose address is not in the log's configuration.
+    /// If the log's configuration has another address of a member, both are tried.
     /// [`Node::set_peer`](crate::Node::set_peer) adds others at run time.
     pub peers: BTreeMap<NodeId, String>,
     /// Directory of the journal and the snapshots. Must be empty with [`Durability::Memory`], which writes nothing.

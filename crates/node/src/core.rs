@@ -13,16 +13,17 @@ use quorate_core::{
     StateMachine,
 };
 use quorate_handoff::Ended;
+use quorate_host::{Standing, View};
 use quorate_transport::Lane;
 use tokio::sync::{oneshot, watch};
 use tokio::task::block_in_place;
 
+use crate::admission::Decision;
 use crate::apply_pace::ApplyPace;
 use crate::backup::Backup;
 use crate::clock::{self, Clocks};
 use crate::comparison::StateComparison;
 use crate::config::RuntimeLimits;
-use crate::disk_check::RunNote;
 use crate::effects::Outputs;
 use crate::error::StopReason;
 use crate::file_check::FileChecker;
@@ -214,15 +215,19 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 "this directory holds less than this member had confirmed to the leader: \
                  it is an older copy, or the disk loses synced data"
             );
-            self.outputs.disk_check.note(RunNote::DisprovedBy(by));
+            self.outputs.verifier.0.on_disproved(by);
             return Err(StopReason::Wiped { by });
         }
+        let (verifier, replica) = (&self.outputs.verifier.0, &self.replica);
+        verifier.follow(|view| view.is_of(replica), || View::of(replica));
         let participation = self.replica.participation();
         if participation == self.state.participation {
             return Ok(());
         }
         self.state.participation = participation;
         match participation {
+            // The admission says what such a member waits for.
+            Participation::Excluded if verifier.status.borrow().standing != Standing::Admitted => {}
             Participation::Excluded => tracing::warn!(
                 "this member may have lost entries that it had confirmed: \
                  it does not vote or count until it has caught up"
@@ -232,9 +237,6 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                  they continue with what they have, and acknowledged writes may be lost"
             ),
             _ => tracing::info!("this member has caught up: it votes and counts again"),
-        }
-        if participation != Participation::Excluded {
-            self.outputs.disk_check.note_later(RunNote::Readmitted);
         }
         Ok(())
     }
@@ -295,7 +297,13 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                     // If the state is not usable now, the next check asks again.
                     let _ = self.replica.request_snapshot();
                 }
-                Notice::Failed(stopped) => return Err(stopped),
+                Notice::Decided(Decision::Founded) => {
+                    self.replica.found(clock.now);
+                    self.state.participation = Participation::Full;
+                }
+                Notice::Decided(Decision::End(stopped)) | Notice::Failed(stopped) => {
+                    return Err(stopped);
+                }
             }
         }
         self.scratch.notices = notices;

@@ -7,7 +7,7 @@ use quorate_core::{
 };
 use quorate_transport::{ConnectionId, Frame, Lane, Transport};
 
-use crate::disk_check::CloseOnDrop;
+use crate::admission::CloseOnDrop;
 use crate::heartbeats::Heartbeats;
 use crate::journal_queue::JournalQueue;
 use crate::members::Members;
@@ -27,7 +27,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) members: Members,
     /// Checks the disk ids of other members. Dropping it releases the directory.
-    pub(crate) disk_check: CloseOnDrop,
+    pub(crate) verifier: CloseOnDrop,
     pub(crate) waiting: PendingRequests<Waiter<S>>,
     /// Frames of the current iteration, each with the only connection that may take it.
     pub(crate) frames: Vec<(NodeId, ConnectionId, Frame)>,
@@ -71,7 +71,7 @@ impl<S: StateMachine> Outputs<S> {
         snapshots: SnapshotThread<S::Snapshot>,
         (transport, heartbeats): (Transport, Heartbeats),
         members: Members,
-        disk_check: CloseOnDrop,
+        verifier: CloseOnDrop,
     ) -> Self {
         Self {
             identity,
@@ -80,7 +80,7 @@ impl<S: StateMachine> Outputs<S> {
             transport,
             heartbeats,
             members,
-            disk_check,
+            verifier,
             waiting: PendingRequests::new(),
             frames: Vec::new(),
             lost: Lost::default(),
@@ -252,7 +252,7 @@ impl<S: StateMachine> Outputs<S> {
         let encoded = if connection.version() < 2 {
             encode(parcel)
         } else {
-            info.met_former = self.disk_check.met_former(to);
+            info.met_former = self.verifier.0.met_former(to);
             encode_with_info(parcel, &info)
         };
         let frame = Frame::of(lane, encoded);

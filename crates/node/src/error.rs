@@ -1,10 +1,11 @@
 //! Errors at the start of a member, and reasons for its end.
 
 use quorate_core::{DecodeError, MalformedSnapshot, Mark, NodeId, RestoreError, SnapshotMeta};
+use quorate_host::RecoveryError;
 use quorate_journal::{JournalError, SnapshotError};
 use quorate_transport::BindError;
 
-use crate::config::ConfigError;
+use crate::config::{ConfigError, NodeConfig};
 
 /// Error that prevented the start of a member. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +67,25 @@ fn unrestored(dir: &str, source: &RestoreError) -> String {
 }
 
 impl StartError {
+    /// Converts an error of the member that `config` describes.
+    pub(crate) fn of(error: RecoveryError, config: &NodeConfig) -> Self {
+        let dir = config.data_dir.display().to_string();
+        match error {
+            RecoveryError::OtherMember => {
+                let (field, why) = ("id", "the log is configured for another member");
+                ConfigError::Absurd { field, why }.into()
+            }
+            RecoveryError::Journal(error) => error.into(),
+            RecoveryError::Snapshots(error) => error.into(),
+            RecoveryError::MalformedSnapshot { snapshot, why } => {
+                Self::MalformedSnapshot { snapshot, why }
+            }
+            RecoveryError::Record { mark, source } => Self::Record { dir, mark, source },
+            RecoveryError::Restore(source) => Self::Restore { dir, source },
+            error => ConfigError::Journal(JournalError::Config(error.to_string())).into(),
+        }
+    }
+
     /// Returns the exit code for a process that runs this member, after `sysexits.h`.
     pub const fn exit_code(&self) -> u8 {
         match self {

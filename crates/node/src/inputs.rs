@@ -8,6 +8,7 @@ use quorate_core::{Event, Instant, Mark, Restored, StateMachine};
 use quorate_handoff::{BatchReceiver, Closed, Ended, Observer};
 use quorate_transport::Lane;
 
+use crate::admission::Decision;
 use crate::clock::{Alarm, Clocks};
 use crate::error::StopReason;
 use crate::peer_inbox::PeerInboxReceiver;
@@ -21,6 +22,8 @@ pub(crate) enum Notice<M, S> {
     Loaded(Box<Restored<S>>),
     /// Files on disk are damaged, but the state in memory is whole.
     Damaged,
+    /// Decision about the member's place in its cluster.
+    Decided(Decision),
     /// The member has to end.
     Failed(StopReason),
 }

@@ -87,19 +87,18 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod admission;
 mod any_disk;
 mod apply_pace;
 mod backup;
+mod builder;
 mod clock;
-mod cluster_check;
 mod comparison;
 mod config;
 mod core;
-mod disk_check;
 mod effects;
 mod error;
 mod file_check;
-mod founding;
 mod heartbeats;
 mod inputs;
 mod journal_queue;
@@ -112,7 +111,6 @@ mod metrics;
 mod node;
 mod offline;
 mod orders;
-mod own_disk;
 mod park;
 mod peer_inbox;
 mod pending;
@@ -129,6 +127,7 @@ mod start;
 mod status;
 
 pub use backup::Backup;
+pub use builder::NodeBuilder;
 pub use comparison::StateComparison;
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
@@ -140,9 +139,12 @@ pub use file_check::FileCheck;
 #[cfg(feature = "metrics")]
 pub use metrics::serve_metrics;
 pub use node::Node;
-pub use offline::{StoppedMember, create_from_state, read_stopped_member};
+pub use offline::{StoppedMember, create_from_state, read_set_aside, read_stopped_member};
 pub use orders::{OrderError, Promoted, Transferred};
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
+pub use quorate_host::{
+    FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,
+};
 pub use quorate_journal::Keep;
 pub use repair::repair;
 pub use request::{Applied, Digest, PeerProgress};

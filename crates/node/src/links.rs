@@ -19,7 +19,7 @@ pub(crate) struct Links {
 
 #[derive(Debug, Default)]
 struct Addresses {
-    /// Addresses in this member's config. Used for members without an address in the configuration.
+    /// Addresses in this member's config. Dialled in turn with those in the configuration.
     config: BTreeMap<NodeId, String>,
     /// Addresses set at run time. They take precedence over all others.
     said: BTreeMap<NodeId, String>,
@@ -73,6 +73,13 @@ impl Links {
             // Without an address, the transport uses the one that the member sends itself.
             self.transport
                 .set_peer(*id, known.cloned().unwrap_or_default());
+            // The log may be older than the config, or the config older than the log.
+            let second = addresses
+                .config
+                .get(id)
+                .filter(|_| !addresses.said.contains_key(id));
+            let second = second.cloned().unwrap_or_default();
+            self.transport.set_second_address(*id, second);
         }
         addresses.leaving.retain(|id, _| !members.contains_key(id));
         let members: BTreeSet<_> = members.into_keys().collect();
@@ -109,6 +116,7 @@ impl Links {
     pub(crate) fn set_peer(&self, id: NodeId, address: String) {
         let mut addresses = self.lock();
         self.transport.set_peer(id, address.clone());
+        self.transport.set_second_address(id, "");
         addresses.said.insert(id, address);
     }
 

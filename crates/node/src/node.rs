@@ -13,6 +13,7 @@ use quorate_handoff::{BatchSender, Publisher, PushError};
 use quorate_transport::{Faults, LaneStatus, Transport};
 use tokio::sync::{oneshot, watch};
 
+use crate::admission::Verifier;
 use crate::backup::Backup;
 use crate::comparison::StateComparison;
 use crate::core::HaltedAt;
@@ -44,6 +45,7 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) halted: HaltedAt,
     pub(crate) comparison: watch::Receiver<StateComparison>,
     pub(crate) file_check: LastCheck,
+    pub(crate) verifier: Arc<Verifier>,
     pub(crate) refusal: RequestLimits,
     #[cfg(feature = "metrics")]
     pub(crate) stages: Arc<crate::stages::StageTimes>,

@@ -6,18 +6,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_core::{
-    ByteBudget, ClusterId, Committed, Configuration, Epoch, Instant, Mark, NodeId, PersistedState,
-    Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource, StateMachine, Timestamp,
-    decode, encode,
+    ByteBudget, ClusterId, Committed, Configuration, Epoch, Incarnation, Instant, Mark, NodeId,
+    PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource, StateMachine,
+    Timestamp, decode, encode,
 };
+use quorate_host::StoredHistory;
 use quorate_journal::{
     CHUNK_BYTES, FileDisk, Identity, Journal, JournalConfig, JournalError, JournalRecord, Row,
-    SegmentItem, SnapshotStore, inspect, read_payload, recorded_founders,
+    SegmentItem, SetAside, SnapshotStore, inspect, read_payload, recorded_founders,
 };
 
+use crate::any_disk::AnyDisk;
 use crate::clock::unix_time;
 use crate::error::StartError;
-use crate::recovery::fresh_incarnation;
+use crate::recovery::random;
 use crate::snapshot_loading;
 
 /// Bytes of entries that are applied at once.
@@ -31,6 +33,10 @@ pub struct StoppedMember<S> {
     pub cluster: ClusterId,
     /// Id of the member.
     pub id: NodeId,
+    /// Place of the directory in the history of its cluster.
+    pub history: StoredHistory,
+    /// `true` if these are the files that a repair has set aside.
+    pub is_set_aside: bool,
     /// Members according to its log.
     pub configuration: Configuration,
     /// Last entry in its log, which may not have been committed, and the epoch of that entry.
@@ -54,6 +60,39 @@ pub struct StoppedMember<S> {
 /// [`StartError`] if the directory cannot be read, or the log does not reach from a snapshot, or `base`, to `upto`.
 pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     dir: &Path,
+    log: L::Config,
+    base: Option<Restored<S>>,
+    empty: impl FnOnce() -> S,
+    upto: Position,
+) -> Result<StoppedMember<S>, StartError> {
+    let disk = AnyDisk::new(FileDisk::read_only(dir));
+    read::<L, S>(dir, &disk, log, base, empty, upto)
+}
+
+/// Reads the files that a repair has set aside, up to their damage, as [`read_stopped_member`] reads the others.
+///
+/// Returns `None` if there are none.
+///
+/// # Errors
+/// As [`read_stopped_member`].
+pub fn read_set_aside<L: ReplicatedLog, S: StateMachine>(
+    dir: &Path,
+    log: L::Config,
+    empty: impl FnOnce() -> S,
+) -> Result<Option<StoppedMember<S>>, StartError> {
+    let found = SetAside::open(FileDisk::read_only(dir));
+    let Some(disk) = found.map_err(|error| failed("list", dir, &error))? else {
+        return Ok(None);
+    };
+    let upto = Position(u64::MAX - 1);
+    let mut member = read::<L, S>(dir, &AnyDisk::new(disk), log, None, empty, upto)?;
+    member.is_set_aside = true;
+    Ok(Some(member))
+}
+
+fn read<L: ReplicatedLog, S: StateMachine>(
+    dir: &Path,
+    disk: &AnyDisk,
     mut log: L::Config,
     base: Option<Restored<S>>,
     empty: impl FnOnce() -> S,
@@ -62,8 +101,8 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     if let Some(founders) = recorded_founders(dir)? {
         L::founders(&mut log, Some(&founders));
     }
-    let disk = FileDisk::read_only(dir);
     let inspection = inspect(disk.clone())?;
+    let history = StoredHistory::read(disk, &inspection)?;
     let (cluster, id) = (inspection.cluster, inspection.member);
     let (store, found) = SnapshotStore::read_only(disk.clone(), cluster)?;
     let load = |snapshot: SnapshotMeta| -> Result<Restored<S>, StartError> {
@@ -75,7 +114,7 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     let configured = newest
         .as_ref()
         .and_then(|newest| newest.configuration().cloned());
-    let log = restore::<L>(dir, &disk, log, &rows, (found.newest, configured))?;
+    let log = restore::<L>(dir, disk, log, &rows, (found.newest, configured))?;
     let fits = |snapshot: &SnapshotMeta| snapshot.position <= upto;
     let base = match (base, newest) {
         (Some(base), _) => base,
@@ -96,14 +135,18 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
         return Err(JournalError::Config(why).into());
     }
     let newest_entry = log.held(status.last, u64::MAX);
-    let (epoch, written) = newest_entry.map_or((status.epoch, base.time()), |(epoch, batch)| {
+    // The epoch that a member has only heard of says nothing about its entries.
+    let stored = found.newest.map(|newest| newest.epoch).unwrap_or_default();
+    let (epoch, written) = newest_entry.map_or((stored, base.time()), |(epoch, batch)| {
         (epoch, batch.label().time)
     });
     let configuration = log.configuration().clone();
     let (position, state) = replay(&log, base, begin, upto)?;
     Ok(StoppedMember {
-        cluster,
+        cluster: history.cluster(),
         id,
+        history,
+        is_set_aside: false,
         configuration,
         last: (status.last, epoch),
         written,
@@ -129,7 +172,7 @@ fn records(inspection: impl Iterator<Item = Row>) -> (Vec<Row>, Option<String>) 
 /// Restores the log from its records, as a start does.
 fn restore<L: ReplicatedLog>(
     dir: &Path,
-    disk: &FileDisk,
+    disk: &AnyDisk,
     config: L::Config,
     rows: &[Row],
     (snapshot, configuration): (Option<SnapshotMeta>, Option<(Position, Configuration)>),
@@ -222,10 +265,12 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     let identity = Identity {
         cluster,
         member: id,
-        fresh: Some(fresh_incarnation()),
+        fresh: Some(Incarnation(random())),
         unix_micros: unix_time().as_micros() as u64,
     };
-    let (mut journal, _) = Journal::open(disk.clone(), identity, JournalConfig::default())?;
+    let (mut journal, found) = Journal::open(disk.clone(), identity, JournalConfig::default())?;
+    let digest = state.machine().digest().rotate_left(32) ^ position.get();
+    StoredHistory::create_restored(disk.clone(), (cluster, id, found.incarnation), digest)?;
     let (store, _) = SnapshotStore::open(disk, cluster, CHUNK_BYTES)?;
     let mut writer = store.write(position, epoch)?;
     let mut stream = state.into_new_cluster();

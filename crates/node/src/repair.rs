@@ -1,12 +1,11 @@
 //! Repair of a member whose data is damaged or lost.
 
-use quorate_core::RestoreError;
-use quorate_journal::{Durability, FileDisk, Identity, JournalError, Keep};
+use quorate_host::Failure;
+use quorate_journal::{FileDisk, JournalError, Keep, MemDisk};
 
-use crate::clock::unix_time;
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
-use crate::recovery::fresh_incarnation;
+use crate::recovery::{environment, settings};
 
 /// Prepares the directory of a stopped member that has lost confirmed data, so that its next start gets it back from the other members.
 /// Blocks until all data is checked.
@@ -21,20 +20,15 @@ use crate::recovery::fresh_incarnation;
 /// Returns the number of files that were set aside. They have the ending `.damaged` and can be removed.
 ///
 /// # Errors
-/// [`JournalError`] if the disk failed or is full, or if the directory belongs to another member.
+/// [`JournalError`] if the disk failed or is full, or if the directory belongs to another member. Also if this member is the
+/// only voter: nobody could send it anything, so its files stay as they are.
 pub fn repair(config: &NodeConfig, keep: Keep) -> Result<usize, JournalError> {
-    if config.journal.durability == Durability::Memory {
-        let why = "a member that keeps its data in memory has nothing to repair";
-        return Err(JournalError::Config(why.to_owned()));
+    let (settings, environment) = (settings(config), environment());
+    if !config.is_persistent() {
+        return quorate_host::repair(&MemDisk::new(), &settings, environment, keep);
     }
-    let identity = Identity {
-        cluster: config.cluster,
-        member: config.id,
-        fresh: Some(fresh_incarnation()),
-        unix_micros: unix_time().as_micros() as u64,
-    };
     let disk = FileDisk::open(&config.data_dir)?;
-    quorate_journal::repair(&disk, identity, config.journal, keep)
+    quorate_host::repair(&disk, &settings, environment, keep)
 }
 
 impl StartError {
@@ -46,14 +40,9 @@ impl StartError {
     /// Returns what a [`repair`] can keep, or `None` if it does not help.
     pub const fn keep(&self) -> Option<Keep> {
         match self {
-            Self::Journal(JournalError::Corrupt { .. } | JournalError::Missing) => {
-                Some(Keep::Undamaged)
-            }
-            Self::Snapshots(error) if error.exit_code() == 65 => Some(Keep::Undamaged),
-            Self::Restore {
-                source: RestoreError::MissingSnapshot { .. },
-                ..
-            } => Some(Keep::Snapshot),
+            Self::Journal(error) => Failure::Journal(error).keep(),
+            Self::Snapshots(error) => Failure::Snapshots(error).keep(),
+            Self::Restore { source, .. } => Failure::Restore(source).keep(),
             _ => None,
         }
     }
@@ -62,11 +51,12 @@ impl StartError {
 impl StopReason {
     /// Returns `true` if the member has lost data or found damage, and [`repair`] helps.
     pub const fn is_repairable(&self) -> bool {
-        match self {
-            Self::Wiped { .. } => true,
-            Self::Journal(error) => matches!(error, JournalError::Corrupt { .. }),
-            Self::Snapshots(error) => error.exit_code() == 65,
-            _ => false,
-        }
+        let failure = match self {
+            Self::Wiped { .. } => Failure::Retired,
+            Self::Journal(error) => Failure::Journal(error),
+            Self::Snapshots(error) => Failure::Snapshots(error),
+            _ => return false,
+        };
+        failure.keep().is_some()
     }
 }

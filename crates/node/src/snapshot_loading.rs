@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{MalformedSnapshot, Restored, Restorer, SnapshotMeta, StateMachine};
+use quorate_host::Restore;
 use quorate_journal::{Disk, SnapshotError, SnapshotStore};
 
 /// Number of chunks that are read before they are needed. They keep the loading thread busy while a received snapshot is synced.
@@ -80,9 +81,6 @@ impl<S> ArrivingState<S> {
             .unwrap_or_else(|panic| resume_unwind(panic))
     }
 }
-
-/// Function that builds a state machine from the chunks of a snapshot.
-type Restore<S> = dyn Fn(&mut dyn Iterator<Item = Bytes>) -> Result<S, MalformedSnapshot>;
 
 /// Loads a snapshot as state, with those that it continues.
 pub(crate) fn load<D, S>(

@@ -1,24 +1,25 @@
 //! Start and end of a member.
 
-use std::mem;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_core::{Life, Mark, ReplicatedLog, StateMachine};
+use quorate_core::{Life, Mark, Replica, ReplicatedLog, StateMachine};
 use quorate_handoff::{BatchReceiver, BatchSender, batch_queue, watermark};
-use quorate_journal::{Disk, Durability, FileDisk, Journal, JournalError, MemDisk};
+use quorate_host::{Settings, View};
+use quorate_journal::{Disk, Journal, JournalError, SnapshotStore};
 use quorate_transport::{Transport, TransportConfig};
 use tokio::sync::watch;
 use tokio::task::{self, JoinHandle};
 use tokio::time::timeout;
 use tracing::{Instrument, Span};
 
+use crate::admission::{CloseOnDrop, Verifier};
 use crate::any_disk::AnyDisk;
+use crate::builder::NodeBuilder;
 use crate::clock::Clocks;
 use crate::comparison::StateComparison;
 use crate::config::NodeConfig;
 use crate::core::{Core, CoreState, HaltedAt, Limits, Scratch};
-use crate::disk_check::{CloseOnDrop, DiskCheck, RunNote};
 use crate::effects::{Outputs, RunIdentity};
 use crate::error::{StartError, StopReason};
 use crate::file_check::FileChecker;
@@ -30,7 +31,8 @@ use crate::lane_limits;
 use crate::members::Members;
 use crate::node::{Handle, Node, RequestLimits};
 use crate::peer_inbox::{PeerInboxReceiver, peer_inbox};
-use crate::recovery::{LogConfig, Recovered, Startup, fresh_incarnation, recover};
+use crate::recovery::{LogConfig, Started, random, recover};
+use crate::snapshot_loading::Loader;
 use crate::snapshot_thread::SnapshotThread;
 use crate::stages::Stages;
 use crate::status::StatusPublisher;
@@ -75,19 +77,7 @@ impl<S: StateMachine> Node<S> {
     where
         L: ReplicatedLog + Send + 'static,
     {
-        config.check()?;
-        let log: LogConfig<L> = Box::new(log);
-        let span = member_span(&config);
-        if config.journal.durability == Durability::Memory {
-            let open: OpenDisk = Box::new(|| Ok(AnyDisk::new(MemDisk::new())));
-            let launched = launch::<L, S, _>(open, config, log, empty);
-            return Box::pin(launched.instrument(span)).await;
-        }
-        let dir = config.data_dir.clone();
-        let open: OpenDisk = Box::new(move || FileDisk::open(dir).map(AnyDisk::new));
-        let launched = launch::<L, S, _>(open, config, log, empty);
-        // Boxed, because the future is large and would enlarge every future around it.
-        Box::pin(launched.instrument(span)).await
+        NodeBuilder::new(config).start::<L, S>(log, empty).await
     }
 
     /// Starts a member as [`Node::start`] does, on any [`Disk`]. Tests use it to inject disk faults.
@@ -126,26 +116,18 @@ impl<S: StateMachine> Node<S> {
         D::File: Send,
         L: ReplicatedLog + Send + 'static,
     {
-        config.check()?;
-        let log: LogConfig<L> = Box::new(log);
-        let span = member_span(&config);
-        let open: OpenDisk = Box::new(|| Ok(AnyDisk::new(disk)));
-        let launched = launch::<L, S, _>(open, config, log, empty);
-        Box::pin(launched.instrument(span)).await
+        let builder = NodeBuilder::new(config).disk(disk);
+        builder.start::<L, S>(log, empty).await
     }
 }
 
-/// Creates the tracing span for the tasks and threads of a member.
-fn member_span(config: &NodeConfig) -> Span {
-    tracing::info_span!("member", id = %config.id)
-}
-
 /// Opens the disk, on a thread that may block.
-type OpenDisk = Box<dyn FnOnce() -> Result<AnyDisk, JournalError> + Send>;
+pub(crate) type OpenDisk = Box<dyn FnOnce() -> Result<AnyDisk, JournalError> + Send>;
 
-async fn launch<L, S, F>(
+pub(crate) async fn launch<L, S, F>(
     open: OpenDisk,
     config: NodeConfig,
+    settings: Settings,
     log: LogConfig<L>,
     empty: F,
 ) -> Result<Node<S>, StartError>
@@ -155,34 +137,48 @@ where
     F: FnOnce() -> S + Send + 'static,
 {
     let clocks = Clocks::new();
-    let startup = Startup { log, empty, clocks };
     let span = Span::current();
     let recovering = task::spawn_blocking(move || {
         let _entered = span.entered();
-        let recovered = recover::<AnyDisk, L, S, F>(open()?, &config, startup)?;
+        let recovered = recover::<L, S>(open()?, &config, &settings, log, empty, clocks);
+        let recovered = recovered.map_err(|error| StartError::of(error, &config))?;
         Ok::<_, StartError>((recovered, config))
     });
-    let (mut recovered, config) = match recovering.await {
+    let (started, config) = match recovering.await {
         Ok(recovered) => recovered?,
         Err(error) => return Err(StartError::Panicked(error.to_string())),
     };
     let budget = config.replica.budget;
     let (inbox, peers) = peer_inbox(&lane_limits::control(&budget), &lane_limits::bulk(&budget));
     let (notifier, notices) = batch_queue(lane_limits::bytes(budget.notices));
-    let founded = mem::take(&mut recovered.founded);
-    let disk_check = DiskCheck::new(
-        config.id,
-        recovered.book.take(),
-        Arc::clone(&recovered.own),
-        founded,
-        notifier.clone(),
-    );
-    let disk_check = Arc::new(disk_check);
-    let bound = transport_config(&config, recovered.identity);
-    let bound = Transport::bind_with_verifier(bound, inbox, Arc::clone(&disk_check) as _).await?;
-    disk_check.settle_later();
+    let Started {
+        identity,
+        member,
+        loader,
+        disk,
+    } = started;
+    let decisions = notifier.clone();
+    let notify = move |decision| {
+        // If the queue is full, the next call reports an end again. Before a founding, it is empty.
+        let _ = decisions.push(Notice::Decided(decision), 0);
+    };
+    let (view, is_persistent) = (View::of(&member.replica), config.is_persistent());
+    let verifier = Verifier::new(member.admission, view, is_persistent, clocks, notify);
+    let closing = CloseOnDrop(Arc::clone(&verifier));
+    let mut bound = transport_config(&config, identity);
+    bound.cluster = verifier.status.borrow().cluster;
+    let bound = Transport::bind_with_verifier(bound, inbox, Arc::clone(&verifier) as _).await?;
+    task::spawn(Arc::clone(&verifier).run(bound.clone()).in_current_span());
+    let recovered = Parts {
+        identity,
+        replica: member.replica,
+        store: (member.snapshots, loader),
+        journal: member.journal,
+        durable: member.durable,
+        disk,
+    };
     let ends = Ends {
-        disk_check: disk_check.closer(),
+        verifier: closing,
         peers,
         notifier,
         notices,
@@ -191,7 +187,7 @@ where
         Ok((core, node, ended)) => {
             let halted = core.halted.clone();
             let core = task::spawn(run_core(Box::new(core)).in_current_span());
-            task::spawn(await_end(core, bound, (ended, halted)).in_current_span());
+            task::spawn(await_end(core, bound, verifier, (ended, halted)).in_current_span());
             Ok(node)
         }
         Err(error) => {
@@ -211,13 +207,23 @@ fn transport_config(config: &NodeConfig, identity: RunIdentity) -> TransportConf
     transport.control = lane_limits::control(&config.replica.budget);
     transport.bulk = lane_limits::bulk(&config.replica.budget);
     transport.timing = config.links.timing;
-    transport.seed = fresh_incarnation().0;
+    transport.seed = random();
     transport
+}
+
+/// Recovered parts of a member that the event loop and the threads take.
+struct Parts<L: ReplicatedLog, S: StateMachine> {
+    identity: RunIdentity,
+    replica: Replica<L, S>,
+    store: (SnapshotStore<AnyDisk>, Loader<S>),
+    journal: Option<Journal<AnyDisk>>,
+    durable: Mark,
+    disk: Option<AnyDisk>,
 }
 
 /// Queue ends of the event loop. The transport uses the other ends before the event loop starts.
 struct Ends<M, S> {
-    disk_check: CloseOnDrop,
+    verifier: CloseOnDrop,
     peers: PeerInboxReceiver<M>,
     notifier: BatchSender<Notice<M, S>>,
     notices: BatchReceiver<Notice<M, S>>,
@@ -226,19 +232,18 @@ struct Ends<M, S> {
 type Assembled<L, S> = (Core<L, S>, Node<S>, watch::Sender<Option<StopReason>>);
 
 /// Starts the threads and connects the parts of the member.
-fn assemble<D, L, S>(
-    recovered: Recovered<D, L, S>,
+fn assemble<L, S>(
+    recovered: Parts<L, S>,
     config: &NodeConfig,
     clocks: Clocks,
     ends: Ends<L::Message, S>,
     transport: Transport,
 ) -> Result<Assembled<L, S>, StartError>
 where
-    D: Disk + Send + 'static,
-    D::File: Send,
     L: ReplicatedLog + Send + 'static,
     S: StateMachine,
 {
+    let verifier = Arc::clone(&ends.verifier.0);
     let (clients, requests) = batch_queue(lane_limits::bytes(config.replica.budget.door));
     let (stop, stopping) = watermark(0);
     let snapshots = SnapshotThread::start(recovered.store, ends.notifier.clone())
@@ -253,7 +258,7 @@ where
         snapshots,
         (transport.clone(), heartbeats),
         Members::new(&recovered.replica, config, &transport),
-        ends.disk_check,
+        ends.verifier,
     );
     let now = (clocks.read().now, false);
     let publisher = StatusPublisher::new(outputs.status(&recovered.replica, &ends.peers, now));
@@ -272,6 +277,7 @@ where
         halted: halted.clone(),
         comparison: comparison.subscribe(),
         file_check,
+        verifier,
         refusal: request_limits(config),
         #[cfg(feature = "metrics")]
         stages: Arc::clone(&stages.times),
@@ -347,6 +353,7 @@ async fn run_core<L: ReplicatedLog, S: StateMachine>(
 async fn await_end<L: ReplicatedLog, S: StateMachine>(
     core: JoinHandle<(Box<Core<L, S>>, StopReason)>,
     transport: Transport,
+    verifier: Arc<Verifier>,
     (ended, halted): (watch::Sender<Option<StopReason>>, HaltedAt),
 ) {
     let end = match core.await {
@@ -365,6 +372,7 @@ async fn await_end<L: ReplicatedLog, S: StateMachine>(
     }
     match (&end, halted.get()) {
         (StopReason::Asked, _) => tracing::info!("stopped"),
+        _ if verifier.needs_restart() => tracing::info!("stopped for a restart"),
         (_, Some(halted)) => {
             tracing::error!(error = %halted, code = halted.exit_code(), "member ended");
         }
@@ -399,7 +407,7 @@ async fn close<L: ReplicatedLog, S: StateMachine>(
     let Outputs {
         mut journal,
         snapshots,
-        disk_check,
+        verifier,
         ..
     } = outputs;
     drop(inputs);
@@ -423,7 +431,8 @@ async fn close<L: ReplicatedLog, S: StateMachine>(
     match journal.close().await {
         Ok(()) => {
             // If the runtime is shutting down, this fails. The next start then assumes an unclean end.
-            let _ = disk_check.note_later(RunNote::Ended).await;
+            let stopped = Arc::clone(&verifier.0);
+            let _ = task::spawn_blocking(move || stopped.on_stopped()).await;
             StopReason::Asked
         }
         Err(failed) => failed,

@@ -11,6 +11,7 @@ use quorate_core::{
     WriteAck,
 };
 
+use crate::epoch::NOBODY;
 use crate::restore::{State, on_disk};
 use crate::role::{Campaign, Handover, Offer, Role};
 use crate::{Message, Point, PrimaryBackupConfig, Record, Standing};
@@ -462,6 +463,10 @@ impl ReplicatedLog for PrimaryBackup {
         match participation {
             Participation::Excluded => self.put_off |= self.resume.take().is_some(),
             Participation::LastResort if self.put_off => self.resume = Some(now),
+            // A readmitted member has followed a primary. So this is the first one, which has waited for the founding.
+            Participation::Full if self.put_off && self.agreed.standing.epoch == NOBODY => {
+                (self.put_off, self.resume) = (false, Some(now));
+            }
             Participation::Full if self.agreed.standing.appointed => {
                 let resumes =
                     matches!(self.role, Role::Backup(_)) && self.state.lost_upto.is_none();

@@ -91,7 +91,7 @@ impl Campaign {
                 if seed >= self.from.saturating_add(self.seeds) {
                     break;
                 }
-                let plan = ExtendedPlan::draw(seed, &self.options.of(protocol));
+                let plan = ExtendedPlan::draw_for(protocol, seed, &self.options);
                 let report = plan.run(protocol, &workload(seed), false);
                 let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
                 summary.add(report);

@@ -11,6 +11,7 @@ use quorate_core::{
     Life, Mark, Position, Record, Replica, ReplicatedLog, SessionLimits, SnapshotMeta,
     SnapshotStream, StateMachine,
 };
+use quorate_host::{Admission, Failure, Recovered, RecoveryError};
 use quorate_journal::{
     Journal, JournalError, JournalRecord, Keep, SnapshotError, SnapshotReceiver, SnapshotStore,
 };
@@ -78,6 +79,7 @@ pub(crate) struct Host<L: ReplicatedLog, S: StateMachine> {
 /// A running member.
 pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) replica: Replica<TappedLog<L>, TappedMachine<S>>,
+    pub(crate) admission: Admission<SimDisk>,
     pub(crate) journal: Journal<SimDisk>,
     pub(crate) snapshots: SnapshotStore<SimDisk>,
     pub(crate) session_limits: SessionLimits,
@@ -101,26 +103,22 @@ pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
-    /// Creates a process that has done nothing yet. `told` is the end of its journal.
+    /// Creates a process that has done nothing yet.
     fn new(
-        replica: Replica<TappedLog<L>, TappedMachine<S>>,
-        (journal, snapshots, session_limits): (
-            Journal<SimDisk>,
-            SnapshotStore<SimDisk>,
-            SessionLimits,
-        ),
-        told: Mark,
+        member: Recovered<SimDisk, TappedLog<L>, TappedMachine<S>>,
+        session_limits: SessionLimits,
     ) -> Self {
         Self {
-            replica,
-            journal,
-            snapshots,
+            replica: member.replica,
+            admission: member.admission,
+            journal: member.journal.expect("every member has a journal"),
+            snapshots: member.snapshots,
             session_limits,
             queue: VecDeque::new(),
             busy: false,
             reclaim: None,
             room: true,
-            told,
+            told: member.durable,
             taking: None,
             incoming: None,
             applying: false,
@@ -145,14 +143,14 @@ pub(crate) enum Exit {
     #[allow(dead_code, reason = "read in traces, through Debug")]
     Disk(String),
     /// The content of the disk is corrupt or missing. The member does not start again, unless a repair keeps this part.
-    Refused(String, Keep),
+    Refused(String, Option<Keep>),
 }
 
 impl From<JournalError> for Exit {
     fn from(error: JournalError) -> Self {
         match error {
             JournalError::Io { .. } | JournalError::NoRoom { .. } => Self::Disk(error.to_string()),
-            _ => Self::Refused(error.to_string(), Keep::Undamaged),
+            _ => Self::Refused(error.to_string(), Failure::Journal(&error).keep()),
         }
     }
 }
@@ -161,15 +159,17 @@ impl From<SnapshotError> for Exit {
     fn from(error: SnapshotError) -> Self {
         match &error {
             SnapshotError::Io { .. } | SnapshotError::Full { .. } => Self::Disk(error.to_string()),
-            // A failed read counts as corruption, but the next start may be able to read the file.
-            SnapshotError::AllCorrupt(all)
-                if all
-                    .iter()
-                    .any(|one| matches!(one, SnapshotError::Io { .. })) =>
-            {
-                Self::Disk(error.to_string())
-            }
-            _ => Self::Refused(error.to_string(), Keep::Undamaged),
+            _ => Self::Refused(error.to_string(), Failure::Snapshots(&error).keep()),
+        }
+    }
+}
+
+impl From<RecoveryError> for Exit {
+    fn from(error: RecoveryError) -> Self {
+        match error {
+            RecoveryError::Journal(error) => error.into(),
+            RecoveryError::Snapshots(error) => error.into(),
+            error => Self::Refused(error.to_string(), error.keep()),
         }
     }
 }

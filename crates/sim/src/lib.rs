@@ -43,6 +43,7 @@ mod diagram;
 pub mod differential;
 mod disk;
 pub mod explore;
+mod histories;
 mod host;
 mod ledger;
 pub mod linearizability;
@@ -69,6 +70,7 @@ pub use campaign::{
 pub use checker::Violation;
 pub use diagram::space_time;
 pub use disk::{Rot, Survival};
+pub use histories::{HISTORY_SEEDS, HistoryFault};
 pub use ledger::{Entry, Key, Ledger, LedgerMachine, LedgerReply, LedgerSnapshot, Seen};
 pub use plan::{
     Act, Around, Blow, Clients, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, HOSTS_MAX, Loss,

@@ -127,7 +127,7 @@ impl<P: Protocol + Sync> AnyProtocol for P {
     }
 
     fn draw(&self, seed: u64, options: &Options) -> ExtendedPlan {
-        ExtendedPlan::draw(seed, &options.of(self))
+        ExtendedPlan::draw_for(self, seed, options)
     }
 
     fn run_ledger(&self, plan: &ExtendedPlan, ledger: &Ledger, readable: bool) -> Report {

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use crate::checker::Violation;
+use crate::histories::Histories;
 use crate::trace::Line;
 use crate::world::World;
 use crate::{ExtendedPlan, Plan, Protocol, Workload};
@@ -54,8 +55,27 @@ impl ExtendedPlan {
         workload: &W,
         readable: bool,
     ) -> Report {
-        let world = World::new(protocol, workload, self, readable);
-        finish(self.plan.seed, world)
+        let seed = self.plan.seed;
+        if !self.has_histories() {
+            return finish(seed, World::new(protocol, workload, self, readable));
+        }
+        let mut histories = Histories::new(protocol, workload, self, readable);
+        let outcome = catch_unwind(AssertUnwindSafe(|| histories.run()));
+        let violation = outcome.unwrap_or_else(|panic| Err(panicked(panic.as_ref())));
+        let (now, events, committed, requests) = histories.figures();
+        let (hash, lines, marks) = histories.finish().finish();
+        Report {
+            seed,
+            violation: violation.err(),
+            state: None,
+            hash,
+            simulated: Duration::from_nanos(now.0),
+            events,
+            committed,
+            requests,
+            marks,
+            lines,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::active_connections::Activation;
+use crate::credentials::{self, Trust};
 use crate::error::{HandshakeError, LinkError, Refusal};
 use crate::events::TransportEvent;
 use crate::frame::Lane;
@@ -100,6 +101,7 @@ struct AcceptedPeer {
     hello: Hello,
     version: u8,
     activation: Activation,
+    trust: Trust,
 }
 
 /// Guard for a connection of an identified peer. When the last one is dropped, an unlisted peer is removed.
@@ -150,7 +152,10 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
         refuse(&mut stream, &hello, config, Refusal::Version).await?;
         return Err(error);
     }
-    if version >= introduction::SINCE {
+    let mut trust = None;
+    if version >= credentials::SINCE {
+        trust = Some(credentials::accept(&mut stream, &hello, shared, version).await?);
+    } else if version >= introduction::SINCE {
         accept_introduction(&mut stream, &hello, shared, version).await?;
     }
     let guard = match shared.peer_or_stranger(hello.from, &reachable(address, &remote)) {
@@ -163,11 +168,14 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
             return Err(error);
         }
     };
-    if let Err(denial) = admit(shared, &hello).await {
+    if trust.is_none()
+        && let Err(denial) = admit(shared, &hello).await
+    {
         let (refusal, error) = HandshakeError::denied(hello.incarnation, denial);
         refuse(&mut stream, &hello, config, refusal).await?;
         return Err(error);
     }
+    let trust = trust.unwrap_or_else(|| shared.trust_older(hello.from));
     let admitted = lock(&guard.peer.connections).admit(&hello, &guard.peer.gone);
     let activation = match admitted {
         Ok(activation) => activation,
@@ -188,14 +196,22 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
         hello,
         version,
         activation,
+        trust,
     })
 }
 
 /// Asks the verifier to accept the peer, and to record its disk id.
 async fn admit(shared: &Arc<Shared>, hello: &Hello) -> Result<(), PeerRefused> {
-    let verifier = Arc::clone(&shared.verifier);
+    let shared = Arc::clone(shared);
     let (from, incarnation) = (hello.from, hello.incarnation);
-    let asked = spawn_blocking(move || verifier.admit(from, incarnation));
+    let asked = spawn_blocking(move || {
+        let is_recorded = shared.verifier.credentials().is_none_or(|verifier| {
+            let check = || verifier.check_older(from, incarnation);
+            shared.verify(Some(from), check).is_some()
+        });
+        shared.verifier.admit(from, incarnation)?;
+        is_recorded.then_some(()).ok_or(PeerRefused::Unable)
+    });
     // After a panic, or at the end of the runtime, nothing was recorded.
     asked.await.unwrap_or(Err(PeerRefused::Unable))
 }
@@ -221,6 +237,7 @@ async fn serve(shared: Arc<Shared>, wire: Wire, accepted_peer: AcceptedPeer) {
         hello,
         version,
         activation,
+        trust,
     } = accepted_peer;
     let (lane, peer) = (hello.lane, Arc::clone(&guard.peer));
     shared.events.count(TransportEvent::Welcomed);
@@ -239,7 +256,11 @@ async fn serve(shared: Arc<Shared>, wire: Wire, accepted_peer: AcceptedPeer) {
         version,
         wire,
     );
-    let error = reader.run(&activation.cancel).await;
+    let error = tokio::select! {
+        biased;
+        () = trust.withdrawn.cancelled() => LinkError::Replaced,
+        error = reader.run(&activation.cancel) => error,
+    };
     // Released only now, because nothing more is delivered from this connection.
     drop((reader, activation));
     peer.lane(lane).incoming.on_lost(connect, &error);

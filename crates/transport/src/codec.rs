@@ -10,6 +10,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
+use crate::credentials;
 use crate::frame::{Frame, Lane};
 
 /// Size of the header before every payload, in bytes.
@@ -59,6 +60,7 @@ pub enum Arrived {
 
 const KIND_PAYLOAD: u8 = 0;
 const KIND_BEAT: u8 = 1;
+const KIND_CREDENTIALS: u8 = 2;
 
 /// Decoder for the frames of one connection.
 #[derive(Clone, Debug)]
@@ -67,6 +69,8 @@ pub struct FrameDecoder {
     lane: Lane,
     most: u32,
     header: Option<Header>,
+    /// Kind of the frame that was decoded last.
+    kind: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,12 +88,18 @@ impl FrameDecoder {
             lane,
             most,
             header: None,
+            kind: KIND_PAYLOAD,
         }
     }
 
     /// Returns `true` if the next frame is incomplete.
     pub(crate) const fn is_inside(&self) -> bool {
         self.header.is_some()
+    }
+
+    /// Returns `true` if the payload that was decoded last holds the credentials of the peer.
+    pub(crate) const fn was_credentials(&self) -> bool {
+        self.kind == KIND_CREDENTIALS
     }
 
     fn header(&self, bytes: &[u8; HEADER_BYTES]) -> Result<Header, FrameError> {
@@ -112,6 +122,7 @@ impl FrameDecoder {
         let most = match kind {
             KIND_PAYLOAD => self.most,
             KIND_BEAT => 0,
+            KIND_CREDENTIALS if version >= credentials::SINCE => credentials::BYTES_MAX,
             other => return Err(FrameError::Kind(other)),
         };
         let length = number(0);
@@ -154,7 +165,7 @@ impl Decoder for FrameDecoder {
             buffer.reserve(whole - buffer.len());
             return Ok(None);
         }
-        self.header = None;
+        (self.header, self.kind) = (None, header.kind);
         buffer.advance(HEADER_BYTES);
         if header.kind == KIND_BEAT {
             return Ok(Some(Arrived::Beat));
@@ -190,6 +201,12 @@ pub(crate) fn frame_header(version: u8, frame: &Frame) -> [u8; HEADER_BYTES] {
         KIND_PAYLOAD,
         checksum,
     )
+}
+
+/// Encodes the header of a frame with these credentials.
+pub(crate) fn credentials_header(version: u8, lane: Lane, bytes: &[u8]) -> [u8; HEADER_BYTES] {
+    let (length, checksum) = (bytes.len() as u32, crc32c::crc32c(bytes));
+    header(length, version, lane, KIND_CREDENTIALS, checksum)
 }
 
 /// Encodes a keepalive.

@@ -11,11 +11,11 @@ use crate::network::Network;
 
 /// Wire versions that this program supports.
 ///
-/// Frames are the same in both. From version 2 on, messages may carry facts about their sender
-/// ([`SenderInfo`](quorate_core::SenderInfo)).
+/// From version 2 on, messages may carry facts about their sender ([`SenderInfo`](quorate_core::SenderInfo)). Version 3
+/// is offered only with a [`CredentialVerifier`](crate::CredentialVerifier).
 pub const VERSIONS: Versions = Versions {
     oldest: 1,
-    newest: 2,
+    newest: 3,
 };
 
 /// Maximum length of an address in a handshake, in bytes.

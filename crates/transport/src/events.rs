@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::credentials::REFUSED;
 use crate::error::{HandshakeError, LinkError};
 use crate::sync::lock;
 
@@ -156,7 +157,8 @@ impl Events {
     pub(crate) fn on_end(&self, who: &dyn std::fmt::Display, error: &LinkError) {
         let event = TransportEvent::of(error);
         self.count(event);
-        if matches!(event, TransportEvent::Ended | TransportEvent::Replaced) {
+        let is_explained = *error == LinkError::Handshake(REFUSED);
+        if is_explained || matches!(event, TransportEvent::Ended | TransportEvent::Replaced) {
             tracing::debug!(%who, %error, "connection ended");
         } else if let Some(withheld) = self.may_warn() {
             tracing::warn!(%who, %error, withheld, "connection ended");

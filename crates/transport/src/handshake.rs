@@ -23,6 +23,7 @@ use quorate_core::{ClusterId, Incarnation, Life, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::config::{ADDRESS_MAX, TransportConfig, Versions};
+use crate::credentials;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 
@@ -161,7 +162,7 @@ where
     if verdict != 0 {
         return Err(HandshakeError::Refused(Refusal::from_byte(verdict)));
     }
-    if answer.cluster != hello.cluster {
+    if answer.cluster != hello.cluster && answer.versions.newest < credentials::SINCE {
         return Err(HandshakeError::WrongCluster {
             theirs: answer.cluster,
         });
@@ -223,7 +224,10 @@ where
 }
 
 fn judge(hello: &Hello, config: &TransportConfig) -> Result<u8, (Refusal, HandshakeError)> {
-    if hello.cluster != config.cluster {
+    let version = config.versions.agree(hello.versions);
+    // Credentials name the cluster, whose number an empty member may not know yet.
+    let has_credentials = version.is_some_and(|version| version >= credentials::SINCE);
+    if hello.cluster != config.cluster && !has_credentials {
         let error = HandshakeError::WrongCluster {
             theirs: hello.cluster,
         };
@@ -239,7 +243,6 @@ fn judge(hello: &Hello, config: &TransportConfig) -> Result<u8, (Refusal, Handsh
     if hello.from == config.node {
         return Err((Refusal::Myself, HandshakeError::Myself));
     }
-    let version = config.versions.agree(hello.versions);
     version.ok_or((
         Refusal::Version,
         HandshakeError::Version {

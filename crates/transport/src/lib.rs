@@ -65,6 +65,7 @@ mod accept;
 mod active_connections;
 mod codec;
 mod config;
+mod credentials;
 mod direct_delivery;
 mod error;
 mod events;
@@ -114,7 +115,7 @@ pub use incoming::Incoming;
 pub use memory::MemoryNetwork;
 pub use network::Network;
 pub use peer::{ConnectionStatus, LaneStatus};
-pub use peer_verifier::{Introduction, PeerRefused, PeerVerifier};
+pub use peer_verifier::{CredentialVerifier, Introduction, PeerRefused, PeerVerifier, Verdict};
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

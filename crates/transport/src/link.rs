@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_core::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -14,6 +14,7 @@ use tokio_util::codec::Decoder;
 
 use crate::codec::{Arrived, FrameDecoder};
 use crate::config::Timing;
+use crate::credentials::{self, Trust};
 use crate::error::{HandshakeError, LinkError, Refusal};
 use crate::events::TransportEvent;
 use crate::faults::TrafficDirection;
@@ -25,6 +26,7 @@ use crate::network::Network;
 use crate::outbox::Outbox;
 use crate::peer::Peer;
 use crate::shared::Shared;
+use crate::sync::lock;
 use crate::wire::{ReadHalf, Wire};
 
 /// Keeps one lane to `peer` connected until the peer is removed or the transport stops.
@@ -35,6 +37,7 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
         failures: 0,
     };
     let mut address = peer.address.subscribe();
+    let mut uses_second = false;
     while !shared.stopping.is_cancelled() {
         let begun = Instant::now();
         if address.borrow_and_update().is_empty() {
@@ -47,7 +50,9 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
         tokio::select! {
             biased;
             () = peer.gone.cancelled() => break,
-            () = attempt(&shared, &peer, lane, &mut address) => {}
+            connected = attempt(&shared, &peer, lane, &mut address, uses_second) => {
+                uses_second ^= !connected;
+            }
         }
         peer.lane(lane).outbox.close();
         if begun.elapsed() >= shared.config.timing.redial_max {
@@ -91,15 +96,32 @@ impl Backoff {
     }
 }
 
-/// Makes one connection and uses it until it ends.
-async fn attempt(shared: &Shared, peer: &Peer, lane: Lane, address: &mut watch::Receiver<String>) {
+/// Makes one connection and uses it until it ends. Returns `false` if there was none.
+async fn attempt(
+    shared: &Arc<Shared>,
+    peer: &Peer,
+    lane: Lane,
+    address: &mut watch::Receiver<String>,
+    uses_second: bool,
+) -> bool {
     let state = peer.lane(lane);
-    let target = address.borrow_and_update().clone();
+    let first = address.borrow_and_update().clone();
+    let second = lock(&peer.second_address).clone();
+    let target = if uses_second && !second.is_empty() {
+        second
+    } else {
+        first
+    };
     let established = tokio::select! {
         established = establish(shared, peer, lane, &target) => established,
         () = shared.stopping.cancelled() => Err(LinkError::Unwanted),
     };
-    let (wire, version, answer) = match established {
+    let Established {
+        wire,
+        version,
+        answer,
+        trust,
+    } = match established {
         Ok(established) => established,
         Err(error) => {
             if state.outgoing.on_failed(&error) {
@@ -109,31 +131,48 @@ async fn attempt(shared: &Shared, peer: &Peer, lane: Lane, address: &mut watch::
             } else {
                 shared.events.count(TransportEvent::of(&error));
             }
-            return;
+            return false;
         }
     };
+    let open = |renewed: Option<&Bytes>| {
+        let renewed = renewed.map(|bytes| &bytes[..]);
+        state
+            .outbox
+            .open(wire.write, version, wire.direct_delivery, renewed);
+    };
+    if !shared.open_trusted(&trust, open) {
+        return false;
+    }
     shared.events.count(TransportEvent::Connected);
     tracing::info!(peer = %peer.id, %lane, address = target, "connected");
     let connect = state.outgoing.on_connected(answer.incarnation, answer.life);
-    state.outbox.open(wire.write, version, wire.direct_delivery);
     let mut connection = Connection::new(shared, peer, lane, wire.read, version);
-    let error = connection
-        .run(address)
-        .await
-        .err()
-        .unwrap_or(LinkError::Unwanted);
+    let error = tokio::select! {
+        biased;
+        () = trust.withdrawn.cancelled() => LinkError::Replaced,
+        end = connection.run(address) => end.err().unwrap_or(LinkError::Unwanted),
+    };
     state.outgoing.on_lost(connect, &error);
     shared
         .events
         .on_end(&format_args!("to {} {lane}", peer.id), &error);
+    true
+}
+
+/// Connection whose handshake has succeeded.
+struct Established {
+    wire: Wire,
+    version: u8,
+    answer: Hello,
+    trust: Trust,
 }
 
 async fn establish(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     peer: &Peer,
     lane: Lane,
     address: &str,
-) -> Result<(Wire, u8, Hello), LinkError> {
+) -> Result<Established, LinkError> {
     let timing = &shared.config.timing;
     let failed = |kind| LinkError::Dial {
         address: address.to_owned(),
@@ -153,23 +192,38 @@ async fn establish(
         }
         let mut stream = wire.joined();
         let config = &shared.config;
-        let greeted = greet(&mut stream, &hello, &config.advertise, config).await?;
-        shared.check_version(greeted.0)?;
-        if greeted.0 < introduction::SINCE {
-            return Ok(greeted);
+        let (version, answer) = greet(&mut stream, &hello, &config.advertise, config).await?;
+        shared.check_version(version)?;
+        if version >= credentials::SINCE {
+            let trust = credentials::dial(&mut stream, (&hello, &answer), shared).await?;
+            return Ok((version, answer, Some(trust)));
         }
-        let answer = introduce(&mut stream, &hello, shared).await?;
-        Ok((greeted.0, answer))
+        if version >= introduction::SINCE {
+            introduce(&mut stream, &hello, shared).await?;
+        }
+        Ok((version, answer, None))
     };
     let greeted = timeout(timing.handshake_timeout, greeting).await;
     let greeted = greeted.map_err(|_| HandshakeError::Timeout)?;
     if let Err(HandshakeError::Refused(Refusal::OtherDisk)) = greeted {
         shared.verifier.on_disowned(peer.id);
     }
-    let (version, answer) = greeted?;
-    let recognised = shared.verifier.recognise(peer.id, answer.incarnation);
-    recognised.map_err(|denial| HandshakeError::denied(answer.incarnation, denial).1)?;
-    Ok((wire, version, answer))
+    let (version, answer, trust) = greeted?;
+    let trust = if let Some(trust) = trust {
+        trust
+    } else {
+        // Taken first, so that a withdrawal after the check ends this connection.
+        let trust = shared.trust_older(peer.id);
+        let recognised = shared.verifier.recognise(peer.id, answer.incarnation);
+        recognised.map_err(|denial| HandshakeError::denied(answer.incarnation, denial).1)?;
+        trust
+    };
+    Ok(Established {
+        wire,
+        version,
+        answer,
+        trust,
+    })
 }
 
 /// Established connection. The peer sends only keepalives on it.

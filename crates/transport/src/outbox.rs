@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::codec::HEADER_BYTES;
 use crate::config::LaneLimits;
+use crate::credentials;
 use crate::direct_delivery::DirectDelivery;
 use crate::error::SendError;
 use crate::faults::{Arrivals, Passage, Shaper};
@@ -103,6 +104,23 @@ impl Queue {
             direct_delivery.on_piped();
         }
     }
+
+    /// Appends credentials, past all limits and injected faults: later frames rely on them.
+    fn pipe_credentials(&mut self, lane: Lane, bytes: &[u8]) {
+        let version = self.connection.version();
+        if version < credentials::SINCE {
+            return;
+        }
+        self.segments.push_credentials(version, lane, bytes);
+        self.tally.bytes_waiting += HEADER_BYTES + bytes.len();
+        if let Some(direct_delivery) = &self.direct_delivery {
+            direct_delivery.on_piped();
+        }
+        self.idle = false;
+        if let Some(link) = &self.link {
+            link.wake_by_ref();
+        }
+    }
 }
 
 impl Outbox {
@@ -177,6 +195,16 @@ impl Outbox {
             link.wake();
         }
         Ok(())
+    }
+
+    /// Queues the new credentials of this member. Returns `false` if there is no connection.
+    pub(crate) fn send_credentials(&self, bytes: &[u8]) -> bool {
+        let mut queue = lock(&self.queue);
+        let is_open = queue.state == QueueState::Open;
+        if is_open {
+            queue.pipe_credentials(self.lane, bytes);
+        }
+        is_open
     }
 
     /// Writes the queue on the caller's thread, even if the link task was woken for it.
@@ -293,12 +321,13 @@ impl Outbox {
 
 /// Methods for the link task.
 impl Outbox {
-    /// Starts to accept frames for a new connection.
+    /// Starts to accept frames for a new connection. `renewed` credentials go first.
     pub(crate) fn open(
         &self,
         writer: WriteHalf,
         version: u8,
         direct_delivery: Option<Arc<DirectDelivery>>,
+        renewed: Option<&[u8]>,
     ) {
         let mut pipe = lock(&self.pipe);
         *pipe = Pipe {
@@ -315,6 +344,9 @@ impl Outbox {
         self.direct
             .store(direct_delivery.is_some(), Ordering::Relaxed);
         queue.direct_delivery = direct_delivery;
+        if let Some(bytes) = renewed {
+            queue.pipe_credentials(self.lane, bytes);
+        }
     }
 
     /// Drops the waiting frames with their connection. Sending them again could deliver them twice.

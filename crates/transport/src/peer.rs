@@ -21,6 +21,8 @@ pub(crate) struct Peer {
     pub(crate) id: NodeId,
     /// Address to dial. The peer is not dialled while it is empty.
     pub(crate) address: watch::Sender<String>,
+    /// Address to dial if the first one fails, or empty.
+    pub(crate) second_address: Mutex<String>,
     /// Set if the peer is unlisted. It is then removed when it disconnects.
     pub(crate) stranger: AtomicBool,
     /// Set if only the peer itself tells its address.
@@ -70,6 +72,7 @@ impl Peer {
             stranger: AtomicBool::new(false),
             tells_address: AtomicBool::new(address.is_empty()),
             address: watch::Sender::new(address),
+            second_address: Mutex::default(),
             gone,
             connections,
             lanes,
@@ -174,6 +177,11 @@ impl End {
     pub(crate) fn on_failed(&self, error: &LinkError) -> bool {
         let mut state = lock(&self.0);
         state.last_error.replace(error.clone()).as_ref() != Some(error)
+    }
+
+    /// Returns the start number of the process at the other end.
+    pub(crate) fn life(&self) -> Option<Life> {
+        lock(&self.0).current.map(|(_, _, life)| life)
     }
 
     fn is_connected(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Verification of peers beyond the fields of their handshake.
 
-use quorate_core::{Incarnation, NodeId};
+use bytes::Bytes;
+use quorate_core::{Incarnation, Life, NodeId};
 
 /// Verifies the disk ids of peers.
 ///
@@ -45,6 +46,40 @@ pub trait PeerVerifier: Send + Sync + 'static {
         let _ = (id, introduction);
         true
     }
+
+    /// Returns the verifier for peers of wire version 3, for which no other method is called. The
+    /// default returns `None`, and that version is not offered.
+    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
+        None
+    }
+}
+
+/// Verifies peers by credentials of its own format, in place of their cluster numbers and disk ids.
+///
+/// Its methods may block. The transport calls one at a time. `answering` is the start number of the
+/// process that is connected to this member under the id of the peer.
+pub trait CredentialVerifier: Send + Sync {
+    /// Returns the credentials of this member, at most 256 KiB.
+    fn show(&self, answering: Option<Life>) -> Bytes;
+
+    /// Judges the credentials of a start of a peer: in the handshake, and whenever they change. No
+    /// later frame of the connection is delivered before this returns.
+    fn check(&self, peer: (NodeId, Life), credentials: &[u8], answering: Option<Life>) -> Verdict;
+
+    /// Records a peer of an earlier wire version, before [`PeerVerifier::admit`] is asked.
+    fn check_older(&self, id: NodeId, incarnation: Incarnation) -> Verdict;
+}
+
+/// Decision of a [`CredentialVerifier`]. The default refuses the peer and changes nothing.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// `true` if the peer is accepted.
+    pub accepted: bool,
+    /// New credentials of this member. Every peer gets them before any frame that is sent later.
+    pub renewed: Option<Bytes>,
+    /// Peers whose present connections carry no further frame.
+    pub disconnect: Vec<NodeId>,
 }
 
 /// Facts that a member tells its peers before the first frame.

@@ -2,6 +2,7 @@
 
 use std::future::{pending, poll_fn};
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -14,6 +15,7 @@ use tokio_util::codec::Decoder;
 use tokio_util::sync::CancellationToken;
 
 use crate::codec::{Arrived, FrameDecoder, HEADER_BYTES, beat};
+use crate::credentials::REFUSED;
 use crate::direct_delivery::EnabledDelivery;
 use crate::error::LinkError;
 use crate::faults::{Passage, Shaper, TrafficDirection};
@@ -137,6 +139,10 @@ impl Reader {
             let Arrived::Payload(payload) = arrived else {
                 continue;
             };
+            if self.stream.decoder.was_credentials() {
+                self.on_credentials(payload).await?;
+                continue;
+            }
             let received = &self.peer.lane(self.lane).received;
             received.frames.fetch_add(1, Ordering::Relaxed);
             received
@@ -160,6 +166,24 @@ impl Reader {
             }
         }
         Ok(false)
+    }
+
+    /// Passes new credentials of the peer to the verifier. Meanwhile only keepalives are sent.
+    async fn on_credentials(&mut self, theirs: Bytes) -> Result<(), LinkError> {
+        self.shared.sink.on_pause();
+        let shared = Arc::clone(&self.shared);
+        let mut checked = pin!(shared.check_credentials((self.peer.id, self.life), theirs));
+        let token = loop {
+            tokio::select! {
+                biased;
+                token = &mut checked => break token,
+                _ = self.beats.tick() => self.on_tick(false).await?,
+            }
+        };
+        token.ok_or(REFUSED)?;
+        self.heard = Instant::now();
+        self.on_left_pipe();
+        Ok(())
     }
 
     /// Delivers the delayed payloads that are due. Returns the time of the next one.

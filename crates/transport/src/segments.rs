@@ -5,7 +5,7 @@ use std::io::IoSlice;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::codec::{HEADER_BYTES, beat, frame_header};
+use crate::codec::{HEADER_BYTES, beat, credentials_header, frame_header};
 use crate::frame::{Frame, Lane};
 
 /// Largest part that is copied, in bytes. Another slice would cost the kernel about as much.
@@ -43,6 +43,15 @@ impl Segments {
         self.gather(&beat(version, lane));
         self.batch.ends.push_back(End {
             bytes: HEADER_BYTES,
+            counts: false,
+        });
+    }
+
+    pub(crate) fn push_credentials(&mut self, version: u8, lane: Lane, credentials: &[u8]) {
+        self.gather(&credentials_header(version, lane, credentials));
+        self.gather(credentials);
+        self.batch.ends.push_back(End {
+            bytes: HEADER_BYTES + credentials.len(),
             counts: false,
         });
     }

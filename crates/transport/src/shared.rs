@@ -11,6 +11,7 @@ use tracing::Span;
 
 use crate::active_connections::ActiveConnections;
 use crate::config::{TransportConfig, Versions};
+use crate::credentials::Renewals;
 use crate::error::HandshakeError;
 use crate::events::Events;
 use crate::faults::Faults;
@@ -25,6 +26,7 @@ pub(crate) struct Shared {
     pub(crate) network: Network,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) verifier: Arc<dyn PeerVerifier>,
+    pub(crate) renewals: Renewals,
     pub(crate) faults: Faults,
     pub(crate) events: Events,
     /// Tracing span in which the transport was created.
@@ -59,6 +61,7 @@ impl Shared {
             network,
             sink,
             verifier,
+            renewals: Renewals::default(),
             faults: Faults::new(dice.next()),
             events: Events::new(),
             span: Span::current(),

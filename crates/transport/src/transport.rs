@@ -10,6 +10,7 @@ use tokio_util::sync::DropGuard;
 
 use crate::accept;
 use crate::config::TransportConfig;
+use crate::credentials;
 use crate::error::{BindError, SendError};
 use crate::events::TransportEvent;
 use crate::faults::{Faults, TrafficDirection};
@@ -18,9 +19,10 @@ use crate::incoming::Incoming;
 use crate::memory::MemoryNetwork;
 use crate::network::Network;
 use crate::peer::LaneStatus;
-use crate::peer_verifier::{Open, PeerVerifier};
+use crate::peer_verifier::{Open, PeerVerifier, Verdict};
 use crate::shared::Shared;
 use crate::sink::Sink;
+use crate::sync::lock;
 
 /// Connections of a member to all others.
 ///
@@ -87,6 +89,9 @@ impl Transport {
         mut config: TransportConfig,
         guarded: (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
     ) -> Result<Self, BindError> {
+        if guarded.1.credentials().is_none() && config.versions.newest == credentials::SINCE {
+            config.versions.newest -= 1;
+        }
         config.check()?;
         let network = config.network.clone();
         let refused = |source| BindError::Listen {
@@ -170,6 +175,20 @@ impl Transport {
     /// With an empty address, the peer is dialled at the address that it announces, once it has connected.
     pub fn set_peer(&self, id: NodeId, address: impl Into<String>) {
         self.shared.set_peer(id, address.into());
+    }
+
+    /// Sets a second address of a listed peer. It is dialled in turn with the first, until one of
+    /// them answers.
+    pub fn set_second_address(&self, id: NodeId, address: impl Into<String>) {
+        if let Some(peer) = self.shared.peer(id) {
+            *lock(&peer.second_address) = address.into();
+        }
+    }
+
+    /// Carries out a decision that the [`CredentialVerifier`](crate::CredentialVerifier) makes
+    /// without a peer. Blocks until its other calls have returned.
+    pub fn verify(&self, decide: impl FnOnce() -> Verdict) {
+        self.shared.verify(None, decide);
     }
 
     /// Removes a peer and closes its connections in both directions. Queued frames are lost.

@@ -8,6 +8,7 @@
 #[cfg(feature = "tls")]
 mod authority;
 mod common;
+mod credentials;
 mod direct;
 mod faults;
 mod hostile;

@@ -34,7 +34,7 @@ pub struct Options {
     /// Id of this member, from 1 (required)
     #[arg(long, env = "QUORATE_ID", value_name = "N")]
     pub id: Option<u64>,
-    /// Id of the cluster. Members of other clusters are rejected [default: 1]
+    /// Id of the cluster. Members of other clusters are rejected [default: 1, or that of a restored cluster]
     #[arg(long, env = "QUORATE_CLUSTER", value_name = "N")]
     pub cluster: Option<u64>,
     /// Directory for journal and snapshots (required, except with --durability memory)
@@ -44,7 +44,7 @@ pub struct Options {
     #[arg(long, env = "QUORATE_REQUIRE_DATA", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub require_data: Option<bool>,
     /// Repair a member whose data is damaged, lost or wrong: set the data aside and get it from the other members. Until then it
-    /// has no vote [default: false]
+    /// has no vote. An empty member founds a cluster only together with all founders [default: false]
     #[arg(long, env = "QUORATE_REPAIR", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub repair: Option<bool>,
     /// Listen address for clients [default: 127.0.0.1, port 17000 + id]

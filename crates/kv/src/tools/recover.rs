@@ -5,15 +5,17 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{NodeId, Position, SnapshotSource};
-use quorate_journal::{FileDisk, inspect};
+use quorate_core::{NodeId, Policy, Position, SnapshotSource, WriteAck};
+use quorate_journal::{Disk, FileDisk, inspect};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
-use quorate_node::{StoppedMember, read_stopped_member};
+use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
 use super::arguments::{invalid, parse, settings, with_log};
 use super::file;
 use crate::End;
+
+type Member = StoppedMember<KvStore>;
 
 /// Inspect the directories that are left after the loss of a quorum, and save the most complete state to a backup.
 ///
@@ -41,20 +43,28 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let options = arguments.member.complete().map_err(invalid)?;
     let mut found = Vec::new();
     for dir in &arguments.dirs {
-        let member = read(dir, &options)?;
-        println!("{}", describe(dir, &member));
-        found.push(member);
+        read(dir, &options, &mut found)?;
     }
-    if let Some(other) = found.iter().find(|one| one.cluster != found[0].cluster) {
-        let why = format_args!(
-            "these directories belong to clusters {} and {}",
-            found[0].cluster, other.cluster
-        );
-        return Err(End::new(78, why));
+    for (at, one) in found.iter().enumerate() {
+        let mut others = found[..at].iter();
+        if let Some(other) = others.find(|other| !other.history.may_share_history(&one.history)) {
+            let why = format_args!(
+                "members {} and {} belong to different histories ({}; {}), whose writes cannot be \
+                 compared: name the directories of one of them",
+                other.id,
+                one.id,
+                history(other),
+                history(one)
+            );
+            return Err(End::new(78, why));
+        }
     }
     // As in an election, the later epoch is better, then the longer log.
-    found.sort_by_key(|member| Reverse((member.last.1, member.position)));
-    println!("{}", missing(&found));
+    found.sort_by_key(|one| Reverse((!one.history.is_blank(), one.last.1, one.position)));
+    if found.is_empty() {
+        return Err(End::new(65, "none of these directories has any data"));
+    }
+    println!("{}", missing(&found, needs_all(&options)));
     let best = found.swap_remove(0);
     let (Some(accepted), Some(path)) = (arguments.accept, arguments.to) else {
         println!(
@@ -76,12 +86,20 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     Ok(())
 }
 
-fn read(dir: &Path, options: &Options) -> Result<StoppedMember<KvStore>, End> {
+/// Prints what a directory has, also in files that a repair has set aside, and adds that to `found`.
+fn read(dir: &Path, options: &Options, found: &mut Vec<Member>) -> Result<(), End> {
     let failed = |code: u8, error: &dyn std::fmt::Display| {
         End::new(code, format_args!("{}: {error}", dir.display()))
     };
-    let owner = inspect(FileDisk::read_only(dir));
-    let owner = owner.map_err(|error| failed(error.exit_code(), &error))?;
+    let disk = FileDisk::read_only(dir);
+    if disk
+        .list()
+        .is_ok_and(|names| names.iter().all(|name| name == "lost+found"))
+    {
+        println!("{} is empty", dir.display());
+        return Ok(());
+    }
+    let owner = inspect(disk).map_err(|error| failed(error.exit_code(), &error))?;
     let options = Options {
         id: Some(owner.member.get()),
         data: Some(dir.to_owned()),
@@ -90,41 +108,84 @@ fn read(dir: &Path, options: &Options) -> Result<StoppedMember<KvStore>, End> {
         join: None,
         ..options.clone()
     };
-    let member = with_log!(settings(&options)?.log, Log, config => {
+    let (present, set_aside) = with_log!(settings(&options)?.log, Log, config => {
         let upto = Position(u64::MAX - 1);
-        read_stopped_member::<Log, KvStore>(dir, config, None, KvStore::new, upto)
+        (
+            read_stopped_member::<Log, KvStore>(dir, config.clone(), None, KvStore::new, upto),
+            read_set_aside::<Log, KvStore>(dir, config, KvStore::new),
+        )
     });
-    member.map_err(|error| failed(error.exit_code(), &error))
+    let present = present.map_err(|error| failed(error.exit_code(), &error))?;
+    println!("{}", describe(dir, &present));
+    // Once the member is readmitted, it has everything that counts, and the rest may be wrong.
+    let is_needed = !present.history.is_whole(std::iter::empty());
+    found.push(present);
+    match set_aside {
+        Ok(Some(member)) if is_needed => {
+            println!("{}", describe(dir, &member));
+            found.push(member);
+        }
+        Err(error) if is_needed => {
+            println!("  the files that were set aside are left out: {error}");
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
-fn describe(dir: &Path, member: &StoppedMember<KvStore>) -> String {
+fn history(member: &Member) -> String {
+    let id = member.history.id();
+    let id = id.map_or_else(|| "none".to_owned(), |id| id.to_string());
+    format!("history={id} cluster={}", member.cluster)
+}
+
+fn describe(dir: &Path, member: &Member) -> String {
     let mut line = format!(
-        "member={} last={} epoch={} time={} keys={} data={}",
+        "member={} last={} epoch={} time={} keys={} {} data={}",
         member.id,
         member.position,
         member.last.1,
         member.written.as_millis(),
         member.state.machine().dbsize(),
+        history(member),
         dir.display()
     );
+    if member.is_set_aside {
+        line += "\n  these are the files that a repair has set aside";
+    } else if !member.history.is_whole(std::iter::empty()) {
+        line += "\n  it is new, or lacks data that its member had confirmed: it counts as lost";
+    }
     if let Some(damage) = &member.damage {
         let _ = write!(line, "\n  entries behind this are left out: {damage}");
     }
     line
 }
 
+/// Returns `true` if less than a majority acknowledges a write under these settings.
+fn needs_all(options: &Options) -> bool {
+    let policy = options
+        .policy
+        .as_deref()
+        .and_then(|text| text.parse::<Policy>().ok());
+    policy.is_some_and(|policy| !matches!(policy.write_ack, WriteAck::Quorum | WriteAck::All))
+}
+
 /// Describes which acknowledged writes may be missing in the first of these states.
-fn missing(found: &[StoppedMember<KvStore>]) -> String {
+fn missing(found: &[Member], needs_all: bool) -> String {
     let best = &found[0];
+    let is_whole = |id: NodeId| {
+        let mut own = found.iter().filter(|one| one.id == id && !one.is_set_aside);
+        let others = || found.iter().map(|other| &other.history);
+        own.any(|one| one.damage.is_none() && one.history.is_whole(others()))
+    };
     let voters = best.configuration.voters();
-    let is_here = |id: &NodeId| found.iter().any(|member| member.id == *id);
-    let lost: Vec<_> = voters.iter().filter(|id| !is_here(id)).collect();
-    let damaged = found.iter().any(|member| member.damage.is_some());
+    let lost: Vec<_> = voters.into_iter().filter(|id| !is_whole(*id)).collect();
     let state = format!(
         "member {} has the most complete state, up to position {}",
         best.id, best.position
     );
-    if lost.len() <= (voters.len() - 1) / 2 && !damaged {
+    let quorum = best.configuration.quorum();
+    if quorum.is_ok_and(|quorum| quorum.reached(is_whole)) && (lost.is_empty() || !needs_all) {
         return format!(
             "{state}. A majority of the voters is here: no acknowledged write is missing, and they can go on without this command"
         );

@@ -127,3 +127,50 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     members[2].until("SET a 2\n", "+OK\r\n");
     members[0].until("GET a\n", "$1\r\n2\r\n");
 }
+
+#[test]
+fn a_restored_cluster_tells_its_number_to_a_member_that_lost_its_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (dir.path().join("old"), dir.path().join("file"));
+    let member = Member::start(1, &old, &ANY);
+    member.until("SET a 1\n", "+OK\r\n");
+    succeed(&["backup", &member.client, text(&file)]);
+    let data = |id: u64| dir.path().join(id.to_string());
+    let restore = |id: u64| {
+        succeed(&[
+            "restore",
+            text(&file),
+            "--id",
+            &id.to_string(),
+            "--data",
+            text(&data(id)),
+        ])
+    };
+    let (list, addresses) = peers();
+    let start = |id: u64| {
+        let more = [
+            "--peers",
+            &list,
+            "--peer-addr",
+            &addresses[id as usize - 1],
+            "--repair",
+        ];
+        Member::start(id, &data(id), &more)
+    };
+    // A restored majority founds, also with --repair. The third member has nothing.
+    let number = field(&[1, 2].map(restore)[0], "cluster").to_owned();
+    let members = [1, 2, 3].map(start);
+    members[2].until("GET a\n", "$1\r\n1\r\n");
+    assert!(members[2].ask("QUORATE STATUS\n").contains(&number));
+    drop(members);
+
+    fs::remove_dir_all(data(2)).unwrap();
+    start(2).stop();
+    let said = succeed(&["recover", text(&data(1)), text(&data(2))]);
+    assert!(
+        said.contains("Without member 2, 3"),
+        "an empty one counts: {said}"
+    );
+    let mixed = run(&["recover", text(&data(1)), text(&old)]);
+    assert!(String::from_utf8_lossy(&mixed.stderr).contains("different histories"));
+}

@@ -6,6 +6,7 @@ mod disk;
 mod file_check;
 mod founders;
 mod harness;
+mod histories;
 mod hooked;
 mod limits;
 mod membership;

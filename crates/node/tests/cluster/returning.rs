@@ -65,6 +65,8 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Stops a follower and restores the directory that it had before the last writes.
+///
+/// The record of its starts stays, as it does after a loss of power.
 async fn go_back(cluster: &mut Cluster) -> NodeId {
     let leader = cluster.leader().await;
     increment_surely(cluster.member(leader), "a").await;
@@ -79,6 +81,7 @@ async fn go_back(cluster: &mut Cluster) -> NodeId {
     }
     cluster.agree().await;
     cluster.stop_member(returned).await;
+    fs::copy(dir.join("history"), before.join("history")).unwrap();
     fs::remove_dir_all(&dir).unwrap();
     copy(&before, &dir);
     returned
@@ -99,6 +102,7 @@ async fn a_member_that_lost_what_was_never_synced_catches_up_and_counts_again() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_an_old_copy_of_its_directory_ends_with_code_66_at_every_start() {
     let mut cluster = Cluster::start(3).await;
+    // The copy knows all starts, so only the leader can notice it.
     let returned = go_back(&mut cluster).await;
     for _ in 0..2 {
         let node = cluster.start_member(returned).await.unwrap();

@@ -1,13 +1,14 @@
 //! Snapshots on disk, like the snapshot thread of the tokio node.
 
 use quorate_core::{
-    Event, ReplicatedLog, Restored, SessionLimits, SnapshotMeta, SnapshotSource, StateMachine,
+    Effect, Event, MalformedSnapshot, ReplicatedLog, Restored, SessionLimits, SnapshotMeta,
+    SnapshotSource, StateMachine,
 };
-use quorate_journal::{Keep, SnapshotError, SnapshotReceiver, SnapshotStore};
+use quorate_journal::{SnapshotError, SnapshotReceiver, SnapshotStore};
 
 use super::{Errand, Exit, Process, Taking};
 use crate::disk::SimDisk;
-use crate::tap::TappedMachine;
+use crate::tap::{TappedLog, TappedMachine};
 
 /// Result of a snapshot task.
 pub(crate) enum Back<M, S: StateMachine> {
@@ -18,6 +19,58 @@ pub(crate) enum Back<M, S: StateMachine> {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
+    /// Returns the task that an effect asks for, and the longest time that it takes in microseconds.
+    pub(crate) fn errand_of(
+        &mut self,
+        effect: Effect<TappedLog<L>, TappedMachine<S>>,
+    ) -> Option<(u64, Errand)> {
+        Some(match effect {
+            Effect::TakeSnapshot {
+                position,
+                epoch,
+                image,
+                held,
+            } => {
+                self.snapshots.hold(held);
+                self.taking = Some(Taking {
+                    position,
+                    epoch,
+                    image,
+                });
+                (5_000, Errand::Take)
+            }
+            Effect::ReadChunk {
+                to,
+                snapshot,
+                offset,
+                length,
+            } => (
+                500,
+                Errand::Read {
+                    to,
+                    snapshot,
+                    offset,
+                    length,
+                },
+            ),
+            Effect::Receive { snapshot } => (500, Errand::Receive(snapshot)),
+            Effect::WriteChunk {
+                snapshot,
+                offset,
+                data,
+            } => (
+                1,
+                Errand::Write {
+                    snapshot,
+                    offset,
+                    data,
+                },
+            ),
+            Effect::Load { snapshot } => (2_000, Errand::Load(snapshot)),
+            _ => return None,
+        })
+    }
+
     pub(crate) fn run_errand(&mut self, errand: Errand) -> Result<Back<L::Message, S>, Exit> {
         let event = match errand {
             Errand::Take => self.take()?,
@@ -51,6 +104,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
             }
             Errand::Load(snapshot) => {
                 let state = load(&self.snapshots, snapshot, self.session_limits)?;
+                let state = state.map_err(|error| Exit::Refused(error.to_string(), None))?;
                 return Ok(Back::Loaded(Box::new(state)));
             }
         };
@@ -141,7 +195,7 @@ pub(crate) fn load<S: StateMachine>(
     snapshots: &SnapshotStore<SimDisk>,
     snapshot: SnapshotMeta,
     limits: SessionLimits,
-) -> Result<Restored<TappedMachine<S>>, Exit> {
+) -> Result<Result<Restored<TappedMachine<S>>, MalformedSnapshot>, SnapshotError> {
     let mut state = None::<Restored<TappedMachine<S>>>;
     for part in snapshots.read_parts(&snapshot) {
         let (part, chunks) = part?;
@@ -152,12 +206,15 @@ pub(crate) fn load<S: StateMachine>(
             Some(state) => state.extend(part, &mut chunks),
         };
         if let Some(error) = failed {
-            return Err(error.into());
+            return Err(error);
         }
-        state = Some(restored.map_err(|error| Exit::Refused(error.to_string(), Keep::Undamaged))?);
+        match restored {
+            Ok(restored) => state = Some(restored),
+            malformed => return Ok(malformed),
+        }
     }
     let state = state.ok_or(SnapshotError::Gone(snapshot))?;
     // They were applied before.
     state.machine().take_applied();
-    Ok(state)
+    Ok(Ok(state))
 }

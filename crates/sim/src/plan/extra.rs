@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Plan;
-use crate::{Cluster, Moment};
+use crate::{Cluster, HistoryFault, Moment};
 
 /// A plan with faults of later kinds.
 #[derive(Clone, Debug)]
@@ -76,6 +76,8 @@ pub enum ExtraFaultKind {
         /// Member.
         member: usize,
     },
+    /// A fault of a run in which a member can have several directories.
+    History(HistoryFault),
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -100,6 +102,7 @@ impl ExtraFaultKind {
         match self {
             Self::Forget { .. } => "returns with less",
             Self::OldDisk => "old disk",
+            Self::History(_) => "several directories",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } | Self::CorruptState { .. } => "damaged state",
@@ -153,6 +156,7 @@ impl ExtendedPlan {
             ExtraFaultKind::OldDisk => 1,
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
+            | ExtraFaultKind::History(_)
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageJournals

@@ -157,8 +157,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 return Err(Violation::new("a sound disk is not refused", what));
             }
             self.trace.mark("a disk that decayed was refused");
-            if self.repairs() {
-                self.repair_disk(host, *keep);
+            if let Some(keep) = keep.filter(|_| self.repairs()) {
+                self.repair_disk(host, keep);
             }
             return Ok(());
         } else {
@@ -215,6 +215,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             id,
             log: &log,
             plan: self.plan,
+            seed: id.0 << 32 | self.hosts[host].run,
+            requires_data: self.hosts[host].born,
+            repairs: false,
         };
         let empty = self.crowd.workload.machine();
         let outcome = self.hosts[host].start(self.now, &config, empty);

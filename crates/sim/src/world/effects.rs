@@ -11,7 +11,7 @@ use super::orders::WISH_GRANTED;
 use super::phases::Phase;
 use super::{Happening, Machine, Message, Own, Todo, World};
 use crate::checker::{Verdict, Violation};
-use crate::host::{Errand, Taking, entry};
+use crate::host::{Errand, entry};
 use crate::tap::{TappedLog, TappedMachine};
 use crate::trace::written;
 use crate::{Protocol, Remembered, Workload};
@@ -191,64 +191,16 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         host: usize,
         effect: Effect<TappedLog<P::Log>, TappedMachine<Machine<W>>>,
     ) {
-        match effect {
-            Effect::TakeSnapshot {
-                position,
-                epoch,
-                image,
-                held,
-            } => {
-                if image.follows().is_some() {
-                    self.trace.mark("a snapshot of entries was taken");
-                }
-                if let Some(process) = &mut self.hosts[host].process {
-                    process.snapshots.hold(held);
-                    process.taking = Some(Taking {
-                        position,
-                        epoch,
-                        image,
-                    });
-                }
-                self.errand(host, 5_000, Errand::Take);
+        match &effect {
+            Effect::TakeSnapshot { image, .. } if image.follows().is_some() => {
+                self.trace.mark("a snapshot of entries was taken");
             }
-            Effect::ReadChunk {
-                to,
-                snapshot,
-                offset,
-                length,
-            } => {
-                self.errand(
-                    host,
-                    500,
-                    Errand::Read {
-                        to,
-                        snapshot,
-                        offset,
-                        length,
-                    },
-                );
-            }
-            Effect::Receive { snapshot } => self.errand(host, 500, Errand::Receive(snapshot)),
-            Effect::WriteChunk {
-                snapshot,
-                offset,
-                data,
-            } => {
-                self.errand(
-                    host,
-                    1,
-                    Errand::Write {
-                        snapshot,
-                        offset,
-                        data,
-                    },
-                );
-            }
-            Effect::Load { snapshot } => {
-                self.trace.mark("a snapshot was installed");
-                self.errand(host, 2_000, Errand::Load(snapshot));
-            }
-            _ => unreachable!("the caller hands over what concerns snapshots"),
+            Effect::Load { .. } => self.trace.mark("a snapshot was installed"),
+            _ => {}
+        }
+        let process = self.hosts[host].process.as_mut();
+        if let Some((micros, errand)) = process.and_then(|process| process.errand_of(effect)) {
+            self.errand(host, micros, errand);
         }
     }
 

@@ -9,6 +9,7 @@ use super::old_disk::OldDisk;
 use super::{Happening, World};
 use crate::checker::{Verdict, Violation};
 use crate::disk::SimDisk;
+use crate::host::Exit;
 use crate::plan::{ExtraFaultKind, Loss};
 use crate::tap::Damage;
 use crate::{Fault, Protocol, Workload};
@@ -25,6 +26,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 let machine = &mut self.hosts[member];
                 machine.image = (loss == Loss::Latest).then(|| machine.disk.image());
             }
+            ExtraFaultKind::History(_) => unreachable!("such plans run in a world of their own"),
             ExtraFaultKind::OldDisk => self.copy_disk(index),
             ExtraFaultKind::ReplaceVoters => return self.replace_voters(),
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
@@ -49,6 +51,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             }
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::DamageState { .. }
+            | ExtraFaultKind::History(_)
             | ExtraFaultKind::CorruptState { .. }
             | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageJournals
@@ -108,7 +111,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// finds damage again.
     pub(super) fn repair_disk(&mut self, host: usize, keep: Keep) {
         let machine = &mut self.hosts[host];
-        let repaired = machine.repair(self.now, NodeId(host as u64 + 1), keep);
+        let id = NodeId(host as u64 + 1);
+        let repaired = machine.repair(self.now, id, id.0 << 32 | (machine.run + 1), keep);
+        if let Err(Exit::Refused(..)) = repaired {
+            // It is the only voter.
+            return;
+        }
         let is_dead = !machine.disk.outlive() && machine.disk.is_dead();
         if is_dead {
             self.lose_power(host);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Clock, NodeId, Participation, RoleKind};
+use quorate_core::{Clock, Participation, RoleKind};
 
 use super::{Happening, Own, Running, Todo, World};
 use crate::checker::{Shown, Verdict, Violation};
@@ -113,7 +113,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 let has_taken_back = process.replica.has_taken_back();
                 if std::mem::take(&mut machine.returns.repaired) {
                     // If the disk fails, the next start assumes that the member was not readmitted.
-                    let noted = machine.on_readmitted(NodeId(host as u64 + 1));
+                    let noted = machine.on_readmitted(self.now);
                     machine.returns.repaired = noted.is_err();
                     self.trace.mark("a repaired member was readmitted");
                 }

@@ -18,8 +18,8 @@ use super::salvage::Salvage;
 use crate::replica::event::{Clock, Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Batch, CommandId, Committed, Input, Instant, NodeId, Participation, ReplicatedLog, Retention,
-    RoleKind, SenderInfo, StateMachine,
+    Batch, CommandId, Committed, Input, Instant, Life, NodeId, Participation, ReplicatedLog,
+    Retention, RoleKind, SenderInfo, StateMachine,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -29,6 +29,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if matches!(retention, Retention::Partial | Retention::Repaired) {
             self.exclude(now);
         }
+    }
+
+    /// Lets this member take part at once: it has founded its cluster, so it has lost nothing.
+    ///
+    /// Until then, a driver excludes an empty member with [`Retention::Repaired`].
+    pub fn found(&mut self, now: Instant) {
+        self.returning.retention = Retention::Complete;
+        self.take_part(now, Participation::Full);
+    }
+
+    /// Returns a start number of this member that the state knows, and that is above the present one.
+    ///
+    /// All members skip the commands of this process then. It has to start again with a higher number.
+    pub fn later_start(&self) -> Option<Life> {
+        let latest = self.state.bookkeeping.origins.latest(self.config.id);
+        (latest > self.config.life).then_some(latest)
     }
 
     /// Returns the participation of this member in elections and quorums.

@@ -65,6 +65,11 @@ impl Origins {
         })
     }
 
+    /// Returns the latest start of `origin` that has had a command applied, or zero.
+    pub(crate) fn latest(&self, origin: NodeId) -> Life {
+        self.runs.get(&origin).map_or(Life::ZERO, |run| run.life)
+    }
+
     /// Returns a hash of the table.
     pub(crate) fn digest(&self) -> u64 {
         let mut digest = 0u64;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use quorate_core::{NodeId, RequestError};
-use quorate_node::{Backup, Leadership, OrderError, Promoted};
+use quorate_node::{Backup, FoundingError, Leadership, OrderError, Promoted};
 use tokio::sync::watch;
 
 use super::members::{MemberOrder, Ordered};
@@ -32,6 +32,9 @@ pub(crate) trait Admin {
 
     /// Changes the replication mode of links.
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError>;
+
+    /// Founds the cluster with a majority of its founders.
+    fn found(&self) -> impl Future<Output = Result<(), FoundingError>> + Send;
 
     /// Appoints this member as primary.
     fn promote(

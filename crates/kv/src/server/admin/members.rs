@@ -191,7 +191,7 @@ pub(crate) fn listed(members: Vec<Vec<(&'static str, String)>>) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 27] = [
+    const LINES: [&str; 29] = [
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
@@ -215,6 +215,8 @@ pub(crate) fn help() -> Answer {
         "    The value, how it was read, up to which index, and how far behind at most.",
         "INDEX | AFTER <index> <command ...>",
         "    The index that includes all this connection has written and read; a read that includes it, on any member.",
+        "FOUND",
+        "    Founds a new cluster with a majority, although --repair waits for all founders.",
         "PROMOTE [ROUND number] [FORCE]",
         "    Appoints this member, where leaders are not elected.",
         "FAULT ...",

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_core::{NodeId, Rejection, ReplicationMode};
-use quorate_node::{OrderError, Promoted};
+use quorate_node::{FoundingError, OrderError, Promoted};
 
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::integer;
@@ -60,6 +60,16 @@ pub(crate) fn parse_promote(words: &[Bytes]) -> Result<PromoteOrder, Answer> {
         }
     }
     Ok(order)
+}
+
+/// Returns the answer to `QUORATE FOUND`.
+pub(crate) fn founded(outcome: Result<(), FoundingError>) -> Answer {
+    match outcome {
+        Ok(()) => Answer::OK,
+        Err(error @ FoundingError::NoMajority) => Answer::Error(format!("TRYAGAIN {error}")),
+        Err(error @ FoundingError::Undecided) => Answer::Error(format!("UNDECIDED {error}")),
+        Err(error) => Answer::err(error),
+    }
 }
 
 /// Returns the answer to a promotion.

@@ -93,6 +93,7 @@ impl<M: Member> Connection<M> {
                 },
                 Err(refusal) => refusal,
             },
+            b"found" if rest.is_empty() => order::founded(self.member.found().await),
             b"promote" => match order::parse_promote(rest) {
                 Ok(order) => {
                     tracing::warn!(?order, "promotion ordered by a client");

@@ -12,7 +12,8 @@ use quorate_core::{
 };
 use quorate_journal::SyncDelay;
 use quorate_node::{
-    Applied, Backup, FileCheck, Leadership, Node, NodeStatus, OrderError, Promoted,
+    Applied, Backup, FileCheck, FoundingError, HistoryStatus, Leadership, Node, NodeStatus,
+    OrderError, Promoted,
 };
 use quorate_transport::{LaneStatus, LinkFault, TrafficDirection};
 use tokio::sync::watch;
@@ -226,6 +227,7 @@ impl Admin for Backing {
             ("flows", ways(&flows)),
         ];
         fields.extend(Overview::of(&self.node).await.fields());
+        fields.extend(history(&self.node.history()));
         fields.extend(details(&status));
         fields.extend(self.traffic());
         fields
@@ -241,6 +243,10 @@ impl Admin for Backing {
 
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError> {
         self.node.set_replication_mode(order.peer, order.direction)
+    }
+
+    async fn found(&self) -> Result<(), FoundingError> {
+        self.node.found().await
     }
 
     async fn promote(&self, order: PromoteOrder) -> Result<Promoted, OrderError> {
@@ -320,6 +326,17 @@ fn ways(flows: &[LinkStatus]) -> String {
 
 fn has_room(node: &Node<KvStore>) -> bool {
     node.status().borrow().journal.has_room
+}
+
+/// Returns the place of the member in the history of its cluster.
+fn history(status: &HistoryStatus) -> [(&'static str, String); 4] {
+    let or = |text: Option<String>, none: &str| text.unwrap_or_else(|| none.to_owned());
+    [
+        ("history", or(status.id.map(|id| id.to_string()), "none")),
+        ("cluster", status.cluster.to_string()),
+        ("directory", status.standing.to_string()),
+        ("waits_for", or(status.waits_for.clone(), "nothing")),
+    ]
 }
 
 /// Returns the fields that help to diagnose a problem.

@@ -20,7 +20,7 @@ use quorate_core::{
     ApplyContext, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection, RequestError,
     RoleKind, SessionError, SessionId, StateMachine, Timestamp,
 };
-use quorate_node::{Applied, Backup, Leadership, OrderError, Promoted};
+use quorate_node::{Applied, Backup, FoundingError, Leadership, OrderError, Promoted};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -221,6 +221,10 @@ impl Admin for Fake {
         let mut state = self.state.lock().unwrap();
         state.directed.push(order);
         state.failures.pop_front().map_or(Ok(()), Err)
+    }
+
+    async fn found(&self) -> Result<(), FoundingError> {
+        Err(FoundingError::NotEmpty)
     }
 
     async fn promote(&self, order: PromoteOrder) -> Result<Promoted, OrderError> {

@@ -1,0 +1,108 @@
+//! Small files of a directory.
+
+use quorate_core::Mark;
+use quorate_journal::{
+    Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDisks, Recovery,
+    RunRecord,
+};
+
+use super::record::{KnownDisk, Record, Retirement, Standing};
+use crate::{Environment, Settings};
+
+pub(crate) struct Files<D: Disk> {
+    history: HistoryFile<D>,
+    pub(crate) founders: FoundersFile<D>,
+    pub(crate) run: RunRecord<D>,
+    /// These two repeat parts of `history` for programs that do not know that file.
+    pub(crate) peers: PeerDisks<D>,
+    former: FormerDisks<D>,
+}
+
+impl<D: Disk> Files<D> {
+    pub(crate) fn open(
+        disk: &D,
+        history: HistoryFile<D>,
+        identity: &Identity,
+        recovery: &Recovery<D>,
+        settings: &Settings,
+        environment: Environment,
+    ) -> Result<Self, JournalError> {
+        let (cluster, id, own) = (identity.cluster, identity.member, recovery.incarnation);
+        let (durability, boot) = (settings.journal.durability, environment.boot);
+        Ok(Self {
+            history,
+            founders: FoundersFile::open(disk.clone(), cluster, id, own)?,
+            peers: PeerDisks::open(disk.clone(), cluster, id, own)?,
+            former: FormerDisks::open(disk.clone(), cluster, id, own)?,
+            run: RunRecord::begin(disk.clone(), (cluster, id, own), durability, boot)?,
+        })
+    }
+
+    /// Returns the record `found`, with what a program without history ids has added to the
+    /// directory.
+    pub(crate) fn record(
+        &self,
+        found: Option<Record>,
+        settings: &Settings,
+        recovery: &Recovery<D>,
+    ) -> Record {
+        let (disk, former) = (recovery.incarnation, self.former.ids());
+        let is_own = |record: &Record| {
+            record.disk == disk || former.contains(&record.disk) || self.run.is_repaired()
+        };
+        let has_peers = self.peers.all().next().is_some();
+        let mut record = found.filter(is_own).unwrap_or_else(|| {
+            let mut record = Record::new(settings);
+            if recovery.last > Mark::ZERO || has_peers {
+                record.standing = Standing::Admitted;
+            }
+            record
+        });
+        (record.disk, record.former) = (disk, former.to_vec());
+        for (id, disk) in self.peers.all() {
+            record.peers.entry(id).or_insert(KnownDisk::of_id(disk));
+        }
+        if record.standing == Standing::Empty && has_peers {
+            record.standing = Standing::Admitted;
+        }
+        if let (Some(by), None) = (self.run.disproved_by(), record.retired) {
+            let was_empty = record.standing == Standing::Empty;
+            record.standing = Standing::Retired;
+            record.retired = Some(Retirement { by, was_empty });
+        }
+        record
+    }
+
+    /// Makes `record` durable.
+    pub(super) fn store(&mut self, record: &Record) -> Result<(), JournalError> {
+        self.history.store(&record.to_bytes())?;
+        for (id, known) in &record.peers {
+            if self.peers.known(*id) != Some(known.disk) {
+                self.peers.replace(*id, known.disk)?;
+            }
+        }
+        if let Some(retired) = record.retired {
+            unless_full(self.run.disprove(retired.by))?;
+        }
+        Ok(())
+    }
+
+    /// Records that the member has to be readmitted, and which disk ids it replaces.
+    pub(super) fn exclude(&mut self, record: &Record) -> Result<(), JournalError> {
+        self.run.exclude()?;
+        self.replace_disks(record)
+    }
+
+    /// Records the disk ids that this directory replaces.
+    pub(super) fn replace_disks(&mut self, record: &Record) -> Result<(), JournalError> {
+        self.former.add(&record.former)
+    }
+}
+
+/// Ignores a full disk, for a write that only spares the member a readmission or is repeated.
+pub(super) fn unless_full(stored: Result<(), JournalError>) -> Result<(), JournalError> {
+    match stored {
+        Err(JournalError::NoRoom { .. }) => Ok(()),
+        stored => stored,
+    }
+}

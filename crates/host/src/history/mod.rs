@@ -1,0 +1,428 @@
+//! Admission of members to a history: who founds it, who holds an id, and who may talk to whom.
+//!
+//! | file | rule |
+//! |---|---|
+//! | `founding.rs` | empty founders agree on the id of a new history, and older clusters on their first |
+//! | `joining.rs` | an empty or repaired directory takes its id, or waits |
+//! | `linking.rs` | two members exchange messages if neither knows that the other is outdated |
+//! | `older.rs` | the same for programs that know no history ids |
+//!
+//! A member stores each change before it shows it. It also shows the change to every peer before its
+//! next message. So whoever has received an entry from a member knows all admissions that it knew,
+//! and the quorum that readmits a disk has retired the former one.
+
+mod ballots;
+mod credentials;
+mod files;
+mod founding;
+mod joining;
+mod linking;
+mod older;
+mod record;
+mod stored;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_core::{ClusterId, Founders, Instant, Life, NodeId, Retention, Rng};
+use quorate_journal::{Disk, FoundersFile, JournalError};
+
+use self::credentials::Founds;
+pub use self::credentials::{Credentials, View};
+pub(crate) use self::files::Files;
+use self::files::unless_full;
+pub use self::founding::FoundingError;
+pub use self::older::OlderIntroduction;
+pub(crate) use self::record::Record;
+use self::record::Retirement;
+pub use self::record::{HistoryId, Standing};
+pub use self::stored::StoredHistory;
+use crate::Settings;
+
+/// Time within which all running members are heard: they dial at least once a second.
+const LISTENING: Duration = Duration::from_secs(5);
+/// Time for which the credentials of a peer show that it runs.
+const FRESH: Duration = Duration::from_secs(3);
+/// Largest number of peers whose credentials are kept. The oldest make room.
+const HEARD_MAX: usize = 256;
+
+/// Facts about a start that do not change.
+pub(crate) struct Start {
+    pub(crate) settings: Settings,
+    pub(crate) life: Life,
+    pub(crate) at: Instant,
+    pub(crate) founders: Option<Founders>,
+    /// `true` if the journal held more than a new or a restored directory does.
+    pub(crate) is_used: bool,
+    pub(crate) elects: bool,
+}
+
+/// Decisions of one member about its history and its peers. Its methods block on the disk.
+pub struct Admission<D: Disk> {
+    start: Start,
+    /// The own credentials. Between calls, their record is durable.
+    own: Credentials,
+    /// `None` if the member writes nothing to disk.
+    files: Option<Files<D>>,
+    /// Latest credentials of each peer, and their time of arrival.
+    heard: BTreeMap<NodeId, (Instant, Credentials)>,
+    founding: founding::Progress,
+    older: older::Claims,
+    ending: Option<Ending>,
+    /// What the member waits for, and `true` once that is logged.
+    waiting: Option<(String, bool)>,
+    /// Last problem that was logged for each peer.
+    reported: BTreeMap<NodeId, String>,
+    has_founded: bool,
+    rng: Rng,
+}
+
+/// Work for the driver after a call of [`Admission`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// `true` if the peer that was met may exchange messages with this member.
+    pub accepted: bool,
+    /// `true` if every peer must get the new [credentials](Admission::credentials) before the next
+    /// message.
+    pub changed: bool,
+    /// Peers that must not get another message over their present connections.
+    pub disconnect: Vec<NodeId>,
+    /// `true` if the driver has to call [`Replica::found`](quorate_core::Replica::found).
+    pub has_founded: bool,
+}
+
+/// Reason for which a member has to end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ending {
+    /// Member `by` knows that the directory is outdated. It needs a [repair](crate::repair).
+    Retired {
+        /// The accuser.
+        by: NodeId,
+    },
+    /// The member has learned its founders or a higher start number from member `by`, and has to
+    /// start again to use them. It needs no repair.
+    Restart {
+        /// The source.
+        by: NodeId,
+    },
+    /// The settings contradict the running cluster. Holds the message for the operator.
+    Misconfigured(String),
+}
+
+/// Place of a member in the history of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryStatus {
+    /// Id of the history. `None` until the member has founded or joined one, and while a member of
+    /// its cluster runs a program without such ids.
+    pub id: Option<HistoryId>,
+    /// Number of the cluster.
+    pub cluster: ClusterId,
+    /// Relation of the directory to the cluster.
+    pub standing: Standing,
+    /// Explanation of what an empty or repaired member waits for.
+    pub waits_for: Option<String>,
+    /// Reason for which the member has to end.
+    pub ending: Option<Ending>,
+}
+
+impl<D: Disk> Admission<D> {
+    pub(crate) fn new(start: Start, record: Record, files: Option<Files<D>>, rng: Rng) -> Self {
+        let settings = &start.settings;
+        let founds = match &files {
+            Some(files) if files.run.is_repaired() => Founds::Never,
+            // A restored directory is no lost disk.
+            Some(_) if settings.repairs && record.restored.is_none() => Founds::WithAll,
+            _ => Founds::WithMajority,
+        };
+        let founders = files.as_ref().map(|files| &files.founders);
+        let own = Credentials {
+            life: start.life,
+            serial: 0,
+            view: View::default(),
+            founders: start.founders.clone(),
+            founds,
+            offers_cluster: settings.learns_cluster,
+            is_settled: start.is_used || founders.is_some_and(FoundersFile::is_settled),
+            answering: None,
+            record,
+        };
+        Self {
+            ending: own.record.retired.map(|one| Ending::Retired { by: one.by }),
+            founding: founding::Progress::new(start.at),
+            start,
+            own,
+            files,
+            heard: BTreeMap::new(),
+            older: older::Claims::default(),
+            waiting: None,
+            reported: BTreeMap::new(),
+            has_founded: false,
+            rng,
+        }
+    }
+
+    /// Returns how much of its confirmed data the member has at this start.
+    pub(crate) fn retention(&self) -> Retention {
+        let Some(Files { run, .. }) = &self.files else {
+            return Retention::Nothing;
+        };
+        let is_held = match self.own.record.standing {
+            Standing::Empty => self.start.settings.repairs,
+            Standing::Admitted => false,
+            Standing::Retired | Standing::Waiting => true,
+        };
+        if is_held || run.is_repaired() {
+            Retention::Repaired
+        } else if run.is_returning() {
+            Retention::Partial
+        } else {
+            Retention::Complete
+        }
+    }
+
+    /// Records the start. A sole founder may found at once.
+    pub(crate) fn begin(&mut self, view: View) -> Result<Outcome, JournalError> {
+        self.own.view = view;
+        let before = self.own.record.clone();
+        self.own.record.add_start(self.start.life);
+        self.advance(self.start.at)?;
+        // On a full disk the start stays unknown to the peers, so they do not miss it later.
+        let outcome = self.commit(before)?;
+        if self.own.record.starts.is_empty() && self.own.record.standing == Standing::Empty {
+            return Err(JournalError::NoRoom { bytes: 8192 });
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the credentials for a peer. `answering` is the start number of the process that is
+    /// connected to this member under the id of that peer.
+    pub fn credentials(&self, answering: Option<Life>) -> Credentials {
+        Credentials {
+            offers_cluster: self.own.offers_cluster || self.own.record.restored.is_some(),
+            is_settled: self.own.is_settled || !self.own.record.peers.is_empty(),
+            answering,
+            ..self.own.clone()
+        }
+    }
+
+    /// Handles the credentials of a peer. `answering` is as in [`Self::credentials`].
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed. The member has to end.
+    pub fn meet(
+        &mut self,
+        now: Instant,
+        theirs: Credentials,
+        answering: Option<Life>,
+    ) -> Result<Outcome, JournalError> {
+        let id = theirs.id();
+        if id == self.own.id() || self.ending.is_some() {
+            return Ok(Outcome::default());
+        }
+        let theirs = self.hear(now, theirs);
+        let before = self.own.record.clone();
+        self.advance(now)?;
+        let accepted = self.link(&theirs, answering);
+        self.advance(now)?;
+        let wanted = self.own.record.clone();
+        let mut outcome = self.commit(before)?;
+        outcome.accepted = accepted && self.ending.is_none() && self.own.record.covers(&wanted);
+        Ok(outcome)
+    }
+
+    /// Sets the view of the replica. Call [`Self::tick`] afterwards.
+    pub fn set_view(&mut self, view: View) {
+        self.own.view = view;
+    }
+
+    /// Handles the passing of time and a new view. Call it every 100 ms until [`Self::is_idle`].
+    ///
+    /// # Errors
+    /// As [`Self::meet`].
+    pub fn tick(&mut self, now: Instant) -> Result<Outcome, JournalError> {
+        let before = self.own.record.clone();
+        self.advance(now)?;
+        let outcome = self.commit(before)?;
+        let is_held = matches!(
+            self.own.record.standing,
+            Standing::Retired | Standing::Waiting
+        );
+        if let Some(files) = &mut self.files
+            && !self.own.view.is_excluded
+            && !is_held
+            && self.ending.is_none()
+        {
+            unless_full(files.run.readmit())?;
+        }
+        if !self.own.is_settled && now.since(self.start.at) >= LISTENING && self.ending.is_none() {
+            self.own.is_settled = true;
+            if let Some(files) = &mut self.files {
+                files.founders.settle()?;
+            }
+        }
+        // Most waits end within a moment, and need no line in the log.
+        if let Some((text, is_logged)) = &mut self.waiting
+            && now.since(self.start.at) >= Duration::from_secs(1)
+            && !std::mem::replace(is_logged, true)
+        {
+            tracing::warn!("this member has no vote: {text}");
+        }
+        Ok(outcome)
+    }
+
+    /// Returns `true` if only a peer or a new view can change anything.
+    pub fn is_idle(&self) -> bool {
+        let record = &self.own.record;
+        let is_member = record.standing == Standing::Admitted && record.history.is_some();
+        is_member && self.own.is_settled && self.ending.is_none()
+    }
+
+    /// Records that the leader `by` knows of entries that this directory has lost.
+    ///
+    /// # Errors
+    /// As [`Self::meet`].
+    pub fn on_disproved(&mut self, by: NodeId) -> Result<Outcome, JournalError> {
+        let before = self.own.record.clone();
+        self.retire(by);
+        self.commit(before)
+    }
+
+    /// Records that the run has ended and all data is synced.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the disk failed. The next start then assumes that the run was cut short.
+    pub fn on_stopped(&mut self) -> Result<(), JournalError> {
+        self.files.as_mut().map_or(Ok(()), |files| files.run.end())
+    }
+
+    /// Returns the place of this member.
+    pub fn status(&self) -> HistoryStatus {
+        let record = &self.own.record;
+        HistoryStatus {
+            id: record.history.as_ref().map(|history| history.id),
+            cluster: record.cluster,
+            standing: record.standing,
+            waits_for: self.waiting.as_ref().map(|(text, _)| text.clone()),
+            ending: self.ending.clone(),
+        }
+    }
+
+    /// Keeps the credentials of a peer, unless later ones of that process have overtaken them.
+    /// Returns those that count.
+    fn hear(&mut self, now: Instant, theirs: Credentials) -> Credentials {
+        let id = theirs.id();
+        let later = self.heard.remove(&id).map(|(_, known)| known);
+        let later = later.filter(|known| known.life == theirs.life && known.serial > theirs.serial);
+        if self.heard.len() >= HEARD_MAX {
+            let oldest = self.heard.iter().min_by_key(|(_, (at, _))| *at);
+            let oldest = oldest.map_or(id, |(id, _)| *id);
+            self.heard.remove(&oldest);
+        }
+        let theirs = later.unwrap_or(theirs);
+        self.heard.insert(id, (now, theirs.clone()));
+        theirs
+    }
+
+    /// Returns the peers that have answered a moment ago.
+    fn running(&self, now: Instant) -> impl Iterator<Item = &Credentials> {
+        let heard = self.heard.values();
+        heard.filter_map(move |(at, theirs)| (now.since(*at) < FRESH).then_some(theirs))
+    }
+
+    /// Takes the next step that the credentials of the peers and the view allow.
+    fn advance(&mut self, now: Instant) -> Result<(), JournalError> {
+        if self.ending.is_some() {
+            return Ok(());
+        }
+        let waits_for = match self.own.record.standing {
+            Standing::Empty | Standing::Waiting => self.seek_admission(now)?,
+            Standing::Admitted | Standing::Retired => None,
+        };
+        if self.waiting.as_ref().map(|(text, _)| text) != waits_for.as_ref() {
+            self.waiting = waits_for.map(|text| (text, false));
+        }
+        if self.own.record.standing == Standing::Admitted {
+            self.name_history(now);
+            let (id, view) = (self.own.id(), &self.own.view);
+            // An excluded member may be replaying the time in which it was alone.
+            self.own.record.is_sole_voter =
+                !view.is_excluded && view.configuration.voters() == [id];
+            if let Some(later) = view.later_start.filter(|_| !view.is_excluded) {
+                self.restart_above(later, view.leader.unwrap_or(id));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the record if it differs from `before`. If the disk is full, the change is undone.
+    fn commit(&mut self, before: Record) -> Result<Outcome, JournalError> {
+        let mut outcome = Outcome::default();
+        let has_founded = std::mem::take(&mut self.has_founded);
+        if self.own.record != before {
+            let files = self.files.as_mut();
+            match files.map_or(Ok(()), |files| files.store(&self.own.record)) {
+                Ok(()) => {
+                    self.own.serial += 1;
+                    outcome.changed = true;
+                    outcome.has_founded = has_founded && self.start.settings.repairs;
+                    outcome.disconnect = self.own.record.replaced_since(&before);
+                    self.log_change(&before);
+                }
+                Err(error) => {
+                    self.own.record = before;
+                    unless_full(Err(error))?;
+                }
+            }
+        }
+        if self.ending.is_some() {
+            outcome.disconnect = self.heard.keys().copied().collect();
+        }
+        Ok(outcome)
+    }
+
+    fn log_change(&self, before: &Record) {
+        let record = &self.own.record;
+        if let Some(history) = record.history.as_ref().filter(|_| before.history.is_none()) {
+            let (history, cluster) = (history.id, record.cluster);
+            tracing::info!(%history, %cluster, "this directory belongs to a history now");
+        }
+        if record.admission != before.admission {
+            tracing::warn!(
+                "this directory may lack data that its member had confirmed: \
+                 it does not vote or count until it has caught up"
+            );
+        }
+    }
+
+    /// Ends the member, because `by` knows that its directory is outdated.
+    fn retire(&mut self, by: NodeId) {
+        let record = &mut self.own.record;
+        let was_empty = record.standing == Standing::Empty;
+        record.standing = Standing::Retired;
+        record.retired.get_or_insert(Retirement { by, was_empty });
+        self.ending = Some(Ending::Retired { by });
+    }
+
+    /// Ends the member, so that it starts with a higher number than `known`.
+    fn restart_above(&mut self, known: Life, by: NodeId) {
+        if self.files.is_none() {
+            let text = "this member's clock is behind that of its last start: it is refused until \
+                        it starts with a later clock";
+            return self.report(by, text.to_owned());
+        }
+        tracing::warn!(peer = %by, %known, "an earlier start of this member had a higher number");
+        self.own.record.floor = self.own.record.floor.max(known);
+        self.ending.get_or_insert(Ending::Restart { by });
+    }
+
+    /// Logs a problem with a peer, unless it is the same as the last one.
+    fn report(&mut self, peer: NodeId, text: String) {
+        if self.reported.len() < HEARD_MAX && self.reported.get(&peer) != Some(&text) {
+            tracing::error!(%peer, "peer refused: {text}");
+            self.reported.insert(peer, text);
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Start, recovery, founding and repair of one member.
+//!
+//! This crate decides who may vote and what is kept. It has no threads, sockets, clocks or source of
+//! random numbers: its driver passes a [`Disk`](quorate_journal::Disk), the time and a seed. So
+//! `quorate-node` and the simulator run the same code.
+//!
+//! 1. [`Store::open`] opens the directory.
+//! 2. [`Store::load_state`] loads the newest snapshot.
+//! 3. [`Store::recover`] restores the log, and returns the replica and its [`Admission`].
+//! 4. The driver passes the [`Credentials`] of each peer to [`Admission::meet`], and delivers only
+//!    the messages of accepted peers.
+//! 5. If the member ends with lost data, [`Repairs`] decides whether to call [`repair`].
+//!
+//! `docs/lost-data.md` gives the rules, and why they are safe.
+//!
+//! ```
+//! use quorate_core::{ClusterId, NodeId};
+//! use quorate_host::{Environment, Settings, Store};
+//! use quorate_journal::{JournalConfig, MemDisk};
+//!
+//! let disk = MemDisk::new();
+//! let settings = Settings::new(ClusterId(1), NodeId(1), JournalConfig::default());
+//! let (unix_micros, seed) = (1_000, 7);
+//! let first = Store::open(disk.clone(), &settings, Environment::new(unix_micros, None, seed))?;
+//! // The start number rises although the clock went back, and the disk id stays.
+//! let second = Store::open(disk, &settings, Environment::new(1, None, 8))?;
+//! assert!(second.life() > first.life() && second.incarnation() == first.incarnation());
+//! # Ok::<(), quorate_host::RecoveryError>(())
+//! ```
+#![forbid(unsafe_code)]
+
+mod error;
+mod founders;
+mod history;
+mod repair;
+mod settings;
+mod state;
+mod store;
+
+pub use error::RecoveryError;
+pub use history::{
+    Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, OlderIntroduction,
+    Outcome, Standing, StoredHistory, View,
+};
+pub use repair::{Failure, NoRepair, Repairs, repair};
+pub use settings::{Environment, Settings};
+pub use state::{Load, LoadedState, Restore};
+pub use store::{Recovered, Store};

@@ -1,0 +1,173 @@
+//! Decision to repair a member, and the repair.
+
+use std::time::Duration;
+
+use quorate_core::{Incarnation, Instant, RestoreError, Rng};
+use quorate_journal::{
+    Disk, HistoryFile, Identity, JournalError, Keep, SegmentItem, SnapshotError, has_run_alone,
+    inspect,
+};
+
+use crate::history::{Record, Standing};
+use crate::{Environment, Settings};
+
+/// Time after a repair in which another one is not tried, because the first did not help.
+const PAUSE: Duration = Duration::from_secs(600);
+
+/// Reason for which a member has ended or did not start.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Failure<'a> {
+    /// The journal or a small file has failed.
+    Journal(&'a JournalError),
+    /// The snapshots have failed.
+    Snapshots(&'a SnapshotError),
+    /// The records form no log.
+    Restore(&'a RestoreError),
+    /// Another member knows a later disk or start of this one, or more entries than it holds.
+    Retired,
+    /// The state differs from that of the majority, also after it was rebuilt.
+    WrongState,
+}
+
+impl Failure<'_> {
+    /// Returns what a repair can keep, or `None` if it does not help.
+    pub const fn keep(self) -> Option<Keep> {
+        match self {
+            Self::Journal(JournalError::Corrupt { .. } | JournalError::Missing) | Self::Retired => {
+                Some(Keep::Undamaged)
+            }
+            Self::Snapshots(error) if error.exit_code() == 65 => Some(Keep::Undamaged),
+            Self::Restore(RestoreError::MissingSnapshot { .. }) => Some(Keep::Snapshot),
+            // The snapshots may contain the wrong state.
+            Self::WrongState => Some(Keep::Nothing),
+            _ => None,
+        }
+    }
+}
+
+/// Repairs of one process.
+#[derive(Clone, Copy, Debug)]
+pub struct Repairs {
+    allowed: bool,
+    last: Option<Instant>,
+}
+
+/// Reason for which a failed member is not repaired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NoRepair {
+    /// The operator has not allowed repairs.
+    NotAllowed,
+    /// The member was repaired less than ten minutes ago.
+    TooSoon,
+}
+
+impl Repairs {
+    /// Creates the record of a process whose operator has `allowed` repairs, or not.
+    pub const fn new(allowed: bool) -> Self {
+        Self {
+            allowed,
+            last: None,
+        }
+    }
+
+    /// Decides whether to call [`repair`] with `keep` now.
+    pub fn permit(&mut self, now: Instant, keep: Keep) -> Result<(), NoRepair> {
+        // The others outvote a wrong state, so nobody needs to allow its repair.
+        if !self.allowed && keep != Keep::Nothing {
+            return Err(NoRepair::NotAllowed);
+        }
+        if self.last.is_some_and(|last| now.since(last) < PAUSE) {
+            return Err(NoRepair::TooSoon);
+        }
+        self.last = Some(now);
+        Ok(())
+    }
+}
+
+/// Prepares the directory of a stopped member that has lost confirmed data, so that its next start
+/// gets it back from the others. Returns the number of files that were set aside.
+///
+/// # Errors
+/// [`JournalError::Config`] if the member is the only voter or keeps no files: nothing is changed
+/// then. Another [`JournalError`] if the disk failed or is full. The repair can be repeated.
+pub fn repair<D: Disk>(
+    disk: &D,
+    settings: &Settings,
+    environment: Environment,
+    mut keep: Keep,
+) -> Result<usize, JournalError> {
+    let refuse = |why: &str| Err(JournalError::Config(why.to_owned()));
+    if !settings.is_persistent() {
+        return refuse("a member that keeps its data in memory has nothing to repair");
+    }
+    let (mut file, record, is_damaged) = match Record::open(disk) {
+        Ok((file, record)) => (file, record, false),
+        Err(JournalError::Corrupt { .. }) => (HistoryFile::new(disk.clone()), None, true),
+        Err(error) => return Err(error),
+    };
+    let is_sole_voter = match &record {
+        Some(record) => record.is_sole_voter,
+        None => has_run_alone(disk)?,
+    };
+    if is_sole_voter {
+        return refuse(
+            "this member is the only voter, so its files may be the only copy. They were left \
+             alone: save what they hold with `quorate-kv recover`, or restore a backup",
+        );
+    }
+    let retired = record.as_ref().and_then(|record| record.retired);
+    if let (Some(record), Some(retired)) = (&record, retired)
+        && retired.was_empty
+        && has_own_entries(disk, record)?
+    {
+        // Entries that it wrote before it met the cluster could pass for those of the cluster.
+        keep = Keep::Nothing;
+    }
+    let identity = Identity {
+        cluster: Record::owner(record.as_ref(), settings),
+        member: settings.id,
+        fresh: Some(Incarnation(Rng::new(environment.seed).next())),
+        unix_micros: environment.unix_micros,
+    };
+    let moved = quorate_journal::repair(disk, identity, settings.journal, keep)?;
+    // Last, so that a repair that is cut off is repeated.
+    if retired.is_some() || is_damaged {
+        let mut record = record.unwrap_or_else(|| Record::new(settings));
+        (record.standing, record.retired) = (Standing::Waiting, None);
+        file.store(&record.to_bytes())?;
+    }
+    Ok(moved)
+}
+
+/// Returns `true` if the journal holds more than a new or a restored directory does.
+fn has_own_entries<D: Disk>(disk: &D, record: &Record) -> Result<bool, JournalError> {
+    let rows = match inspect(disk.clone()) {
+        Ok(rows) => rows,
+        Err(JournalError::Corrupt { .. }) => return Ok(true),
+        Err(JournalError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
+            return Ok(true);
+        }
+        Err(error) => return Err(error),
+    };
+    let written = rows.filter(|row| row.what != SegmentItem::Blank);
+    Ok(written.count() as u64 > record.initial_records())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repair_needs_permission_unless_the_state_is_wrong_and_is_not_repeated_at_once() {
+        let (start, later) = (Instant::ZERO, Instant::ZERO + PAUSE);
+        let mut repairs = Repairs::new(false);
+        let refused = repairs.permit(start, Keep::Undamaged);
+        assert_eq!(refused, Err(NoRepair::NotAllowed));
+        assert_eq!(repairs.permit(start, Keep::Nothing), Ok(()));
+        assert_eq!(repairs.permit(start, Keep::Nothing), Err(NoRepair::TooSoon));
+        assert_eq!(repairs.permit(later, Keep::Nothing), Ok(()));
+        assert_eq!(Repairs::new(true).permit(start, Keep::Undamaged), Ok(()));
+    }
+}

@@ -1,0 +1,68 @@
+//! Inputs of a start.
+
+use quorate_core::{ClusterId, NodeId};
+use quorate_journal::{CHUNK_BYTES, Durability, JournalConfig};
+
+/// Settings that concern the directory of a member.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Number of the cluster.
+    pub cluster: ClusterId,
+    /// Id of this member.
+    pub id: NodeId,
+    /// Limits and durability of the journal.
+    pub journal: JournalConfig,
+    /// Size of a chunk in a snapshot file, in bytes.
+    pub chunk_bytes: u32,
+    /// `true` if the directory may be empty. Default: `true`.
+    pub may_create: bool,
+    /// `true` if an empty directory may be a lost disk. It then founds a cluster only together with
+    /// all founders, and is readmitted otherwise. Default: `false`.
+    pub repairs: bool,
+    /// `true` if nobody has chosen `cluster`, so that an empty member takes the number of a restored
+    /// cluster. Default: `false`.
+    pub learns_cluster: bool,
+}
+
+impl Settings {
+    /// Returns the default settings of member `id`.
+    pub const fn new(cluster: ClusterId, id: NodeId, journal: JournalConfig) -> Self {
+        Self {
+            cluster,
+            id,
+            journal,
+            chunk_bytes: CHUNK_BYTES,
+            may_create: true,
+            repairs: false,
+            learns_cluster: false,
+        }
+    }
+
+    pub(crate) fn is_persistent(&self) -> bool {
+        self.journal.durability != Durability::Memory
+    }
+}
+
+/// Values that a start takes from the operating system.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Environment {
+    /// Wall clock, in microseconds since 1970.
+    pub unix_micros: u64,
+    /// Id of the current boot of the host, if the system has one.
+    pub boot: Option<u64>,
+    /// Random number, from which disk ids and history ids are drawn. It must differ at each start.
+    pub seed: u64,
+}
+
+impl Environment {
+    /// Collects the values.
+    pub const fn new(unix_micros: u64, boot: Option<u64>, seed: u64) -> Self {
+        Self {
+            unix_micros,
+            boot,
+            seed,
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Choices for the start of a member beyond its config.
+
+use quorate_core::{Life, ReplicatedLog, StateMachine};
+use quorate_host::Settings;
+use quorate_journal::{Disk, FileDisk, MemDisk};
+use tracing::Instrument;
+
+use crate::any_disk::AnyDisk;
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::node::Node;
+use crate::recovery::settings;
+use crate::start::{OpenDisk, launch};
+
+/// Start of a member with more choices than [`Node::start`] offers.
+#[must_use]
+pub struct NodeBuilder {
+    config: NodeConfig,
+    settings: Settings,
+    disk: Option<AnyDisk>,
+}
+
+impl NodeBuilder {
+    /// Prepares the start that [`Node::start`] does.
+    pub const fn new(config: NodeConfig) -> Self {
+        Self {
+            settings: settings(&config),
+            config,
+            disk: None,
+        }
+    }
+
+    /// Treats an empty directory as a disk that may be lost. Default: `false`.
+    ///
+    /// The member then founds a cluster only together with all founders, or after [`Node::found`].
+    /// If the cluster exists, the member gets its data from the others before it votes. Without
+    /// this, a majority of founders that have lost their disks found a second cluster.
+    ///
+    /// Start the member again if it ends and [`Node::needs_restart`] returns `true`, and call
+    /// [`repair`](crate::repair) first if the reason [is repairable](crate::StopReason::is_repairable).
+    pub const fn repairs(mut self, repairs: bool) -> Self {
+        self.settings.repairs = repairs;
+        self
+    }
+
+    /// Lets an empty member take the number of a restored cluster that it meets, in place of
+    /// [`NodeConfig::cluster`]. Default: `false`.
+    pub const fn learns_cluster(mut self, learns: bool) -> Self {
+        self.settings.learns_cluster = learns;
+        self
+    }
+
+    /// Keeps the files on `disk`. Messages name [`NodeConfig::data_dir`], which is not used otherwise.
+    pub fn disk<D>(mut self, disk: D) -> Self
+    where
+        D: Disk + Send + 'static,
+        D::File: Send,
+    {
+        self.disk = Some(AnyDisk::new(disk));
+        self
+    }
+
+    /// Starts the member as [`Node::start_with`] does.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start<L, S>(
+        self,
+        log: impl FnOnce(Life) -> L::Config + Send + 'static,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<Node<S>, StartError>
+    where
+        L: ReplicatedLog + Send + 'static,
+        S: StateMachine,
+    {
+        let config = self.config;
+        config.check()?;
+        let dir = config.data_dir.clone();
+        let open: OpenDisk = match self.disk {
+            Some(disk) => Box::new(|| Ok(disk)),
+            None if config.is_persistent() => Box::new(|| FileDisk::open(dir).map(AnyDisk::new)),
+            None => Box::new(|| Ok(AnyDisk::new(MemDisk::new()))),
+        };
+        let span = tracing::info_span!("member", id = %config.id);
+        let launched = launch::<L, S, _>(open, config, self.settings, Box::new(log), empty);
+        // Boxed, because the future is large and would enlarge every future around it.
+        Box::pin(launched.instrument(span)).await
+    }
+}

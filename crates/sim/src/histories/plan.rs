@@ -1,0 +1,144 @@
+//! Faults of the runs with several directories for each member.
+
+use std::time::Duration;
+
+use quorate_core::Rng;
+
+use crate::{
+    Cluster, ExtendedPlan, ExtraFault, ExtraFaultKind, Guarantee, Moment, Options, Plan, Protocol,
+    Rot,
+};
+
+/// First of the seeds that all have a [`HistoryFault`]. Below it, every seventh has.
+pub const HISTORY_SEEDS: u64 = 1_000_000_000_000;
+
+/// Fault of a run in which a member can have several directories. Members count from zero.
+///
+/// A plan that has one of these has no faults of other kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HistoryFault {
+    /// The member does not run. At the beginning of a run, it is a late founder.
+    Down(usize),
+    /// The process or the host ends during the disk call of this number, counted from now.
+    CrashInCall(usize, u64),
+    /// Two members cannot reach each other.
+    Cut(usize, usize),
+    /// The member stops, and starts on an empty directory at the end.
+    Lose(usize),
+    /// The same for all members, which then found another cluster.
+    LoseAll,
+    /// The member stops, and starts at the end on a directory that it had before.
+    Return(usize),
+    /// The directory is copied, and the member restarts. At the end it starts on the copy, if all
+    /// others have met a later start. Otherwise nobody could notice it.
+    OlderCopy(usize),
+    /// The process freezes, and another one starts on an empty directory. At the end both run.
+    Freeze(usize),
+    /// A second process starts on an empty directory, beside the first.
+    Duplicate(usize),
+    /// The host restarts with a damaged file.
+    Damage(usize, Rot),
+    /// The member starts once with a wall clock that is an hour ahead.
+    ClockAhead(usize),
+    /// An operator tells the member to found with a majority, if no cluster was ever founded.
+    Found(usize),
+}
+
+/// Returns `true` if the members of this run start with `--repair`.
+pub(super) fn repairs(seed: u64) -> bool {
+    !Rng::new(seed ^ 0x7265_7061_6972).one_in(5)
+}
+
+/// Returns the settings of the members. Their quorums are majorities, as those of the server are.
+pub(super) fn cluster(plan: &Plan) -> Cluster {
+    Cluster {
+        changes: true,
+        ..plan.cluster()
+    }
+}
+
+impl ExtendedPlan {
+    /// Draws the plan of a seed for `protocol`: as [`Self::draw`] does, or one with
+    /// [`HistoryFault`]s if the protocol readmits members and never loses a committed entry.
+    pub fn draw_for<P: Protocol>(protocol: &P, seed: u64, options: &Options) -> Self {
+        let options = options.of(protocol);
+        if (seed % 7 == 6 || seed >= HISTORY_SEEDS) && protocol.readmits() {
+            let drawn = draw(seed, &options);
+            if protocol.guarantee(&cluster(&drawn.plan)) == Guarantee::Kept {
+                return drawn;
+            }
+        }
+        Self::draw(seed, &options)
+    }
+
+    /// Returns `true` if the plan has a [`HistoryFault`].
+    pub(crate) fn has_histories(&self) -> bool {
+        let mut kinds = self.extra.iter().map(|fault| &fault.kind);
+        kinds.any(|kind| matches!(kind, ExtraFaultKind::History(_)))
+    }
+}
+
+fn draw(seed: u64, options: &Options) -> ExtendedPlan {
+    let mut rng = Rng::new(seed ^ 0x6869_7374_6f72);
+    let drawn = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5][rng.below(10) as usize];
+    let options = Options {
+        members: options.members.or(Some(drawn)),
+        lasts: options
+            .lasts
+            .or(Some(Duration::from_secs(20 + rng.below(20)))),
+        directed: options.directed,
+        ..Options::default()
+    };
+    let mut plan = Plan::draw(seed, &options);
+    plan.faults.clear();
+    (plan.lost, plan.core) = (0, (1 << plan.members) - 1);
+    let mut extra = Vec::new();
+    let member = |rng: &mut Rng| rng.below(plan.members as u64) as usize;
+    // Most faults strike one member, so that they meet what the others have left.
+    let victim = member(&mut rng);
+    // Without its file `history`, a directory passes for one of an older release. Its peers tell it
+    // the id again, but a sole member draws a new one.
+    let rots = &[Rot::Flip, Rot::Zeros, Rot::Lost][..=plan.members.min(2)];
+    let (founding, later) = (rng.below(4), 1 + rng.below(8));
+    for nth in 0..founding + later {
+        let one = if rng.one_in(2) {
+            victim
+        } else {
+            member(&mut rng)
+        };
+        let is_early = nth < founding;
+        // Without `--repair`, a lost disk can cost writes.
+        let kinds = if is_early || !repairs(seed) { 6 } else { 22 };
+        let fault = match rng.below(kinds) {
+            0 | 1 => HistoryFault::Down(one),
+            2 | 3 => HistoryFault::Cut(one, member(&mut rng)),
+            4 => HistoryFault::CrashInCall(one, 1 + rng.below(80)),
+            5 => HistoryFault::Found(one),
+            6..=9 => HistoryFault::Lose(one),
+            10..=14 => HistoryFault::Return(one),
+            15 => HistoryFault::LoseAll,
+            16 | 17 => HistoryFault::OlderCopy(one),
+            18 => HistoryFault::Freeze(one),
+            19 => HistoryFault::Duplicate(one),
+            20 => HistoryFault::ClockAhead(one),
+            _ => HistoryFault::Damage(one, rots[rng.below(rots.len() as u64) as usize]),
+        };
+        let at = match fault {
+            HistoryFault::Found(_) if is_early => rng.below(3_000_000_000),
+            _ if is_early => rng.below(2) * rng.below(1_000_000_000),
+            _ => rng.below(plan.heals.0),
+        };
+        let longest = Duration::from_secs([1, 8][rng.below(2) as usize]);
+        let lasts = rng.duration(Duration::from_millis(10), longest);
+        extra.push(ExtraFault::new(
+            Moment(at),
+            lasts,
+            ExtraFaultKind::History(fault),
+        ));
+    }
+    extra.sort_by_key(|fault| fault.at);
+    let mut extended = ExtendedPlan::from(plan);
+    extended.extra = extra;
+    extended
+}
