@@ -315,7 +315,7 @@ fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End>
         return Ok(());
     }
     let founders = Founders::new(&founding.voters, &founding.learners);
-    let why = format_args!(
+    let why = format!(
         "this data belongs to a cluster founded by {founders}, and nothing says where they are: name them with --peers"
     );
     Err(End::new(78, why))

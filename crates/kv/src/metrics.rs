@@ -52,7 +52,7 @@ impl Address {
     #[allow(clippy::unused_async, reason = "the other version waits")]
     pub(crate) async fn serve(&self, _: &Node<KvStore>) -> Result<(), End> {
         let Self { address, required } = self;
-        let why = format_args!(
+        let why = format!(
             "--metrics-addr {address}: this program was built without metrics; build quorate-kv with its feature 'metrics'"
         );
         if *required {

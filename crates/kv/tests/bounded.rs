@@ -47,9 +47,10 @@ fn filled() -> KvStore {
         time: Timestamp(1),
     };
     for key in 0..KEYS {
+        let (key, value) = (key.to_le_bytes(), [key as u8; VALUE]);
         let command = Command::Set {
-            key: Raw(&key.to_le_bytes()),
-            value: Raw(&[key as u8; VALUE]),
+            key: Raw(&key),
+            value: Raw(&value),
             only: SetCondition::Always,
             expiry: Expiry::Never,
             get: false,

@@ -101,9 +101,9 @@ impl Cluster {
 
     /// Stops a member as it stands, or lets it go on.
     fn signal(&self, id: u64, signal: &str) {
-        let pid = self.running[&id].0.id().to_string();
-        let status = Command::new("kill").args([signal, &pid]).status().unwrap();
-        assert!(status.success(), "kill {signal} {pid}");
+        let kill = format!("kill {signal} {}", self.running[&id].0.id());
+        let status = Command::new("sh").args(["-c", &kill]).status().unwrap();
+        assert!(status.success(), "{kill}");
     }
 
     /// Returns the answer of member `id` to one inline request.

@@ -91,10 +91,10 @@ impl Server {
     }
 
     fn stop(mut self, signal: &str) -> i32 {
-        let id = self.child.id().to_string();
+        let kill = format!("kill {signal} {}", self.child.id());
         assert!(
-            Command::new("kill")
-                .args([signal, &id])
+            Command::new("sh")
+                .args(["-c", &kill])
                 .status()
                 .unwrap()
                 .success()

@@ -51,7 +51,7 @@ pub(super) fn members(
         (Some(given), None) => {
             let peers = peers("peers", given)?;
             if !peers.contains_key(&id) {
-                let why = format_args!("this member, {id}, is not among them");
+                let why = format!("this member, {id}, is not among them");
                 return absurd("peers", given, why);
             }
             (peers, Vec::new())
@@ -59,7 +59,7 @@ pub(super) fn members(
         (None, Some(given)) => {
             let peers = peers("join", given)?;
             if peers.contains_key(&id) {
-                let why = format_args!("this member, {id}, is among them: it joins under a new id");
+                let why = format!("this member, {id}, is among them: it joins under a new id");
                 return absurd("join", given, why);
             }
             (peers, vec![id])

@@ -348,11 +348,10 @@ fn check_times(
         return Ok(());
     }
     if options.election_timeout_ms.is_none() {
-        let why =
-            format_args!("three heartbeats have to fit into --election-timeout-ms, {election}");
+        let why = format!("three heartbeats have to fit into --election-timeout-ms, {election}");
         return absurd("heartbeat-ms", heartbeat, why);
     }
-    let why = format_args!("must span three heartbeats of --heartbeat-ms, {heartbeat}");
+    let why = format!("must span three heartbeats of --heartbeat-ms, {heartbeat}");
     absurd("election-timeout-ms", election, why)
 }
 

@@ -56,7 +56,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     }
     let begun = client.ask(&["QUORATE", "BACKUP"]).map_err(failed)?;
     let Some((position, digest)) = described(&begun) else {
-        let why = format_args!("{member} answers as no member does: {begun:?}");
+        let why = format!("{member} answers as no member does: {begun:?}");
         return Err(End::new(69, why));
     };
     let next = || match client.ask(&["QUORATE", "BACKUP", "NEXT"]) {

@@ -24,7 +24,7 @@ pub(super) fn write(
     mut next: impl FnMut() -> Result<Option<Bytes>, End>,
 ) -> Result<SnapshotMeta, End> {
     if path.exists() {
-        let why = format_args!("{} exists already", path.display());
+        let why = format!("{} exists already", path.display());
         return Err(End::new(78, why));
     }
     let dir = sibling(path, ".unfinished");
@@ -54,7 +54,7 @@ pub(super) fn write(
 /// Reads a backup. Returns the number of the cluster that it founds, and the state.
 pub(super) fn read(path: &Path) -> Result<(ClusterId, Restored<KvStore>), End> {
     let invalid = |error: &dyn std::fmt::Display| {
-        let why = format_args!("{} is no valid backup: {error}", path.display());
+        let why = format!("{} is no valid backup: {error}", path.display());
         End::new(65, why)
     };
     let disk = FileDisk::read_only(parent(path));

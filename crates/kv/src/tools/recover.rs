@@ -48,7 +48,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     for (at, one) in found.iter().enumerate() {
         let mut others = found[..at].iter();
         if let Some(other) = others.find(|other| !other.history.may_share_history(&one.history)) {
-            let why = format_args!(
+            let why = format!(
                 "members {} and {} belong to different histories ({}; {}), whose writes cannot be \
                  compared: name the directories of one of them",
                 other.id,
@@ -74,7 +74,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         return Ok(());
     };
     if Position(accepted) != best.position {
-        let why = format_args!(
+        let why = format!(
             "--accept {accepted}: the most complete state ends at {}",
             best.position
         );

@@ -37,7 +37,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let options = arguments.member.complete().map_err(invalid)?;
     let (cluster, state) = file::read(&arguments.backup)?;
     if let Some(given) = options.cluster.filter(|given| *given != cluster.get()) {
-        let why = format_args!(
+        let why = format!(
             "--cluster {given}: the restored cluster has the number {cluster}. Use that, or remove the setting"
         );
         return Err(End::new(78, why));
@@ -62,7 +62,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         let position = state.0;
         let upto = arguments.until.map_or(position, Position);
         if position != upto {
-            let why = format_args!("--until {upto}: the log ends at position {position}");
+            let why = format!("--until {upto}: the log ends at position {position}");
             return Err(End::new(78, why));
         }
         create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, state).map_err(failed)?;
