@@ -4,6 +4,15 @@
 //! consecutive writes without waiting in between, sends consecutive reads as one request, and waits between writes and
 //! reads. Then it writes all answers in order. So a read sees the earlier writes of its pipeline and no later ones.
 //!
+//! | folder | job |
+//! |---|---|
+//! | `connection` | sockets, logins, and the order of a pipeline |
+//! | `commands` | the table of commands, their parsers, and what they do with a state |
+//! | `script` | `EVAL` and its Lua |
+//! | `shard` | the way to the log, and what all connections share about it |
+//! | `events` | subscriptions to changes of keys |
+//! | `admin` | status, members, users and Sentinel |
+//!
 //! To embed the server:
 //! ```
 //! use quorate_core::{ClusterId, NodeId};

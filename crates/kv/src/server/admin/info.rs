@@ -3,7 +3,8 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_core::{Policy, WriteAck};
+use quorate_core::{Policy, RoleKind, WriteAck};
+use quorate_node::Leadership;
 
 use crate::server::commands::answer::Answer;
 
@@ -13,12 +14,17 @@ const REDIS_VERSION: &str = "7.4.0";
 type Fields = [(&'static str, String)];
 
 /// Returns the requested sections of `INFO`.
-pub(crate) fn info(sections: &[Bytes], fields: &Fields, clients: usize) -> Answer {
+pub(crate) fn info(
+    sections: &[Bytes],
+    fields: &Fields,
+    leadership: Leadership,
+    clients: usize,
+) -> Answer {
     let field = |name: &str| {
         let found = fields.iter().find(|(field, _)| *field == name);
         found.map_or("", |(_, value)| value)
     };
-    let role = if field("role") == "leader" {
+    let role = if leadership.role == RoleKind::Leader {
         "master"
     } else {
         "slave"
@@ -76,20 +82,20 @@ fn used_memory() -> u64 {
 }
 
 /// Answers `ROLE`. The leader is the master, although every member takes writes.
-pub(crate) fn role(fields: &Fields) -> Answer {
+pub(crate) fn role(fields: &Fields, leadership: Leadership) -> Answer {
     let field = |name: &str| {
         let found = fields.iter().find(|(field, _)| *field == name);
         found.map_or("", |(_, value)| value)
     };
     let offset = Answer::count(field("commit").parse().unwrap_or(0));
-    if field("role") == "leader" {
+    if leadership.role == RoleKind::Leader {
         return Answer::Array(vec![
             Answer::text("master"),
             offset,
             Answer::Array(Vec::new()),
         ]);
     }
-    let state = if field("leader") == "none" {
+    let state = if leadership.leader.is_none() {
         "connect"
     } else {
         "connected"

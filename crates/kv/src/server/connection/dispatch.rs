@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_node::Leadership;
 
 use super::{Connection, End};
 use crate::server::admin::{self, Caller, fault, info, members, order, sentinel};
@@ -30,9 +31,14 @@ impl<M: Member> Connection<M> {
             Alone::Config(words) => admin::config(&words, &self.shared.config),
             Alone::Info(sections) => {
                 let fields = self.member.fields().await;
-                info::info(&sections, &fields, self.shared.clients.count())
+                info::info(
+                    &sections,
+                    &fields,
+                    self.leadership(),
+                    self.shared.clients.count(),
+                )
             }
-            Alone::Role => info::role(&self.member.fields().await),
+            Alone::Role => info::role(&self.member.fields().await, self.leadership()),
             Alone::Wait => {
                 info::acknowledged(self.shared.config.policy, &self.member.fields().await)
             }
@@ -147,6 +153,10 @@ impl<M: Member> Connection<M> {
             }
         };
         answer.unwrap_or_else(failure)
+    }
+
+    fn leadership(&self) -> Leadership {
+        *self.member.leadership().borrow()
     }
 
     /// Updates what `CLIENT LIST` shows of this client.
