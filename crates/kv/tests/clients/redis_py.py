@@ -181,7 +181,7 @@ def test_scripts(ports):
     raises(redis.ResponseError, lambda: r.eval("redis.call('SET', 'half', 1) error('no')", 0))
     assert r.get("half") is None
     for forbidden in ("io", "os", "package", "debug", "loadfile", "dofile", "load", "loadstring", "string.dump", "require"):
-        assert r.eval(f"return {forbidden} == nil", 0) == 1, forbidden
+        assert r.eval(f"return not pcall(function() assert({forbidden}) end)", 0) == 1, forbidden
     began = time.monotonic()
     endless = "while true do pcall(function() while true do end end) end"
     assert "too long" in raises(redis.ResponseError, lambda: r.eval(endless, 0))
