@@ -37,16 +37,10 @@ const KEYS_MAX: usize = 16;
 /// Request that waits for its answer.
 enum Slot<F> {
     Ready(Answer),
-    Write {
-        outcome: F,
-        shape: Shape,
-        in_session: bool,
-    },
-    Block {
-        outcome: F,
-        block: Box<Proposed>,
-        is_exec: bool,
-    },
+    /// Outcome of a write, its conversion, and `true` if it belongs to a session.
+    Write(F, Shape, bool),
+    /// Outcome of a block, and `false` if it stands for a single read.
+    Block(F, Box<Proposed>, bool),
     Read,
     Evaluated,
 }
@@ -85,6 +79,21 @@ struct Mode {
     joins: bool,
 }
 
+impl<F> Open<F> {
+    /// Returns `true` if these requests have to be answered before `step`.
+    fn blocks(&self, step: &Step) -> bool {
+        // Reads must not see later writes, and those of one request share their options.
+        let reads = !self.asking.reads.is_empty();
+        match step {
+            Step::Answer(_) | Step::Leaderless => false,
+            Step::Write(_) | Step::Propose { .. } => reads || !self.items.is_empty(),
+            Step::Ask(_, terms) => reads && *terms != self.asking.terms,
+            Step::Evaluate(_) => reads,
+            Step::ReadBlock(_) | Step::Attend(_) => true,
+        }
+    }
+}
+
 /// Returns `true` if it is faster to propose the reads among these requests. `queued` is `true` if
 /// the first requests are queued for a transaction.
 fn mixes_reads_and_writes(requests: &[Request], mut queued: bool) -> bool {
@@ -109,9 +118,7 @@ impl<M: Member> Connection<M> {
             asking: Asking::default(),
             items: Vec::new(),
         };
-        let leaderless = self.member.is_leaderless();
-        let mixes = !leaderless && mixes_reads_and_writes(&requests, self.multi.is_open());
-        let proposes_reads = mixes && self.ask_version().await > 1;
+        let mut mode = self.mode(&requests).await;
         let (mut sent_away, mut late) = (false, false);
         for request in requests {
             // The reads before `EXEC` may show that a key has changed which is only compared.
@@ -122,25 +129,9 @@ impl<M: Member> Connection<M> {
             if decides && self.multi.compares_keys() && !self.settle(&mut open).await? {
                 return Ok(Some(End::Unread));
             }
-            let joins = !open.items.is_empty() && self.shared.shard.version.has_updates();
-            let step = self.prepare(
-                request,
-                Mode {
-                    leaderless,
-                    proposes_reads,
-                    joins,
-                },
-            );
-            // Reads must not see later writes, and those of one request share their options.
-            let reads = !open.asking.reads.is_empty();
-            let waits = match &step {
-                Step::Answer(_) | Step::Leaderless => false,
-                Step::Write(_) | Step::Propose { .. } => reads || !open.items.is_empty(),
-                Step::Ask(_, terms) => reads && *terms != open.asking.terms,
-                Step::Evaluate(_) => reads,
-                Step::ReadBlock(_) | Step::Attend(_) => true,
-            };
-            if waits {
+            mode.joins = !open.items.is_empty() && self.shared.shard.version.has_updates();
+            let step = self.prepare(request, mode);
+            if open.blocks(&step) {
                 if !self.settle(&mut open).await? {
                     return Ok(Some(End::Unread));
                 }
@@ -159,23 +150,14 @@ impl<M: Member> Connection<M> {
                 _ if late => Slot::Ready(Answer::Error(LATE.into())),
                 Step::Write(write) => {
                     self.before_write(&write).await;
-                    let (shape, in_session) = (write.shape, write.place.is_some());
+                    let in_session = write.place.is_some();
                     let outcome = self.member.propose(write.place, write.command);
-                    Slot::Write {
-                        outcome,
-                        shape,
-                        in_session,
-                    }
+                    Slot::Write(outcome, write.shape, in_session)
                 }
                 Step::Propose { block, is_exec } => match self.encode(block).await {
                     Ok((command, block)) => {
-                        let (outcome, block) =
-                            (self.member.propose(None, command), Box::new(block));
-                        Slot::Block {
-                            outcome,
-                            block,
-                            is_exec,
-                        }
+                        let outcome = self.member.propose(None, command);
+                        Slot::Block(outcome, Box::new(block), is_exec)
                     }
                     Err(refusal) => Slot::Ready(refusal),
                 },
@@ -197,6 +179,17 @@ impl<M: Member> Connection<M> {
             (true, true) => Some(End::Leaderless),
             (true, false) => None,
         })
+    }
+
+    async fn mode(&mut self, requests: &[Request]) -> Mode {
+        let leaderless = self.member.is_leaderless();
+        let mixes = !leaderless && mixes_reads_and_writes(requests, self.multi.is_open());
+        let proposes_reads = mixes && self.ask_version().await > 1;
+        Mode {
+            leaderless,
+            proposes_reads,
+            joins: false,
+        }
     }
 
     /// Queues a request if a transaction is open. Otherwise returns the next step for it.
@@ -311,20 +304,12 @@ impl<M: Member> Connection<M> {
         for slot in open.slots.drain(..) {
             let answer = match slot {
                 Slot::Ready(answer) => answer,
-                Slot::Write {
-                    outcome,
-                    shape,
-                    in_session,
-                } => match self.applied(outcome).await {
+                Slot::Write(outcome, shape, in_session) => match self.applied(outcome).await {
                     Ok(reply) => shape.say(reply),
                     Err(cause) if in_session => failure(cause),
                     Err(cause) => refused(cause),
                 },
-                Slot::Block {
-                    outcome,
-                    block,
-                    is_exec,
-                } => match self.applied(outcome).await {
+                Slot::Block(outcome, block, is_exec) => match self.applied(outcome).await {
                     Ok(reply) => match self.answer(*block, reply).await {
                         Answer::Array(mut one) if !is_exec => one.swap_remove(0),
                         answer => answer,

@@ -131,6 +131,33 @@ fn an_effect_is_only_applied_on_what_its_trial_has_seen() {
     }
 }
 
+/// Returns `true` if `commands` end a watch of a key that is `present` or not.
+fn ends_watch(present: bool, commands: &[Command<'_>], evaluated: bool) -> bool {
+    let key = b"key";
+    let mut store = store_of(Update::VERSION);
+    if present {
+        apply(&mut store, 2, &Command::set(key, b"1").encode());
+    }
+    let watch = Update::watch(vec![Raw(key)]).encode();
+    let token = Update::tokens(&apply(&mut store, 3, &watch)).expect("a token")[0];
+    let mut trial = trial(&store, 4);
+    for command in commands {
+        if evaluated {
+            trial.write(command.clone()).expect("it fits");
+        } else {
+            apply(&mut store, 4, &command.encode());
+        }
+    }
+    effect(&trial).map(|effect| apply(&mut store, 4, &effect));
+    // Neither the watch of another client nor a snapshot changes the outcome.
+    apply(&mut store, 5, &watch);
+    let mut snapshot = store.snapshot();
+    let restored = KvStore::restore(&mut std::iter::from_fn(|| snapshot.next_chunk(1)));
+    let exec = Update::new([(Raw(key), token)], Vec::new(), 0).encode();
+    let reply = apply(&mut restored.expect("it is whole"), 6, &exec);
+    reply == Reply::Nil
+}
+
 #[test]
 fn every_write_ends_a_watch_and_nothing_else_does() {
     let key = b"key";
@@ -181,28 +208,8 @@ fn every_write_ends_a_watch_and_nothing_else_does() {
     ];
     for (present, commands, ends) in cases {
         for evaluated in [false, true] {
-            let mut store = store_of(Update::VERSION);
-            if present {
-                apply(&mut store, 2, &same.encode());
-            }
-            let watch = Update::watch(vec![Raw(key)]).encode();
-            let token = Update::tokens(&apply(&mut store, 3, &watch)).expect("a token")[0];
-            let mut trial = trial(&store, 4);
-            for command in &commands {
-                if evaluated {
-                    trial.write(command.clone()).expect("it fits");
-                } else {
-                    apply(&mut store, 4, &command.encode());
-                }
-            }
-            effect(&trial).map(|effect| apply(&mut store, 4, &effect));
-            // Neither the watch of another client nor a snapshot changes the outcome.
-            apply(&mut store, 5, &watch);
-            let mut snapshot = store.snapshot();
-            let restored = KvStore::restore(&mut std::iter::from_fn(|| snapshot.next_chunk(1)));
-            let exec = Update::new([(Raw(key), token)], Vec::new(), 0).encode();
-            let reply = apply(&mut restored.expect("it is whole"), 6, &exec);
-            assert_eq!(reply == Reply::Nil, ends, "{commands:?}, {evaluated}");
+            let ended = ends_watch(present, &commands, evaluated);
+            assert_eq!(ended, ends, "{commands:?}, {evaluated}");
         }
     }
 }

@@ -14,7 +14,7 @@ fn bits(number: f64) -> i32 {
     (number.round_ties_even() % 4_294_967_296.0) as i64 as i32
 }
 
-pub(super) fn register(lua: &Lua, native: &Table, limits: &Limits) -> Result<()> {
+fn bit_library(lua: &Lua) -> Result<Table> {
     type Operation = fn(i32, i32) -> i32;
     let bit = lua.create_table()?;
     // Name, number of arguments (zero for any), and what it does with the first and the next.
@@ -55,8 +55,11 @@ pub(super) fn register(lua: &Lua, native: &Table, limits: &Limits) -> Result<()>
         })
     };
     bit.set("tohex", lua.create_function(tohex)?)?;
-    native.set("bit", bit)?;
+    Ok(bit)
+}
 
+pub(super) fn register(lua: &Lua, native: &Table, limits: &Limits) -> Result<()> {
+    native.set("bit", bit_library(lua)?)?;
     let own = limits.clone();
     let packer = move |lua: &Lua, (format, values): (LuaString, Table)| {
         lua.create_string(pack(Format::new(&format.as_bytes(), &own), &values)?)
