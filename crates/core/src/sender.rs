@@ -50,6 +50,8 @@ pub struct SenderInfo {
     pub copied: bool,
     /// Last log index at which its state was that of a majority.
     pub confirmed: Option<Position>,
+    /// `true` if a majority has overruled its state, and has not agreed with it since.
+    pub overruled: bool,
 }
 
 const WALL: u8 = 1;
@@ -69,6 +71,7 @@ const DISPROVES: u8 = 19;
 const READS_JOINED: u8 = 20;
 const COPIED: u8 = 21;
 const CONFIRMED: u8 = 22;
+const OVERRULED: u8 = 23;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -90,6 +93,7 @@ impl SenderInfo {
             (READS_JOINED, self.reads_joined.then_some(1)),
             (COPIED, self.copied.then_some(1)),
             (CONFIRMED, self.confirmed.map(Position::get)),
+            (OVERRULED, self.overruled.then_some(1)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -113,7 +117,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; CONFIRMED as usize + 1];
+        let mut facts = [None; OVERRULED as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -150,6 +154,7 @@ impl SenderInfo {
             reads_joined: holds(READS_JOINED),
             copied: holds(COPIED),
             confirmed: fact(CONFIRMED).map(Position),
+            overruled: holds(OVERRULED),
         })
     }
 }
@@ -185,6 +190,7 @@ mod tests {
             reads_joined: true,
             copied: true,
             confirmed: Some(Position(6)),
+            overruled: true,
         }
     }
 
@@ -213,6 +219,7 @@ mod tests {
             &[20, 1, 1],
             &[21, 1, 1],
             &[22, 1, 6],
+            &[23, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -1,6 +1,6 @@
 //! Digests of the members' states at the same log indexes.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{Epoch, NodeId, Position, Quorum};
 
@@ -51,6 +51,8 @@ pub(super) struct Digests {
     others: BTreeMap<NodeId, Latest>,
     /// Those among them whose states are no copies.
     witnessed: BTreeMap<NodeId, Latest>,
+    /// Members whose state a majority has overruled.
+    overruled: BTreeSet<NodeId>,
 }
 
 impl Digests {
@@ -65,6 +67,15 @@ impl Digests {
         add(self.others.entry(from).or_default(), digest) || counts
     }
 
+    /// Records if a majority has overruled the state of a member.
+    pub(super) fn set_overruled(&mut self, id: NodeId, is_overruled: bool) {
+        if is_overruled {
+            self.overruled.insert(id);
+        } else {
+            self.overruled.remove(&id);
+        }
+    }
+
     /// Adds a digest of a majority. Returns `false` if it is known.
     pub(super) fn agree(&mut self, digest: StateDigest) -> bool {
         add(&mut self.agreed, digest)
@@ -72,7 +83,8 @@ impl Digests {
 
     /// Looks for a newer digest on which a quorum agrees. `own` is the id of this member.
     ///
-    /// Copies do not count, unless all voters agree: then there is no other opinion to wait for.
+    /// Copies do not count, unless all voters agree that are not overruled: then there is no other
+    /// opinion to wait for.
     pub(super) fn count(&mut self, own: NodeId, is_copy: bool, quorum: &Quorum) {
         let last = self
             .agreed
@@ -90,7 +102,10 @@ impl Digests {
                 latest.is_some_and(|latest| latest.contains(digest))
             };
             quorum.reached(|id| has(id, &self.witnessed) && !(id == own && is_copy))
-                || voters.iter().all(|id| has(*id, &self.others))
+                || quorum.reached(|id| has(id, &self.others))
+                    && voters
+                        .iter()
+                        .all(|id| has(*id, &self.others) || self.overruled.contains(id))
         };
         let newest = all
             .filter(|digest| digest.at > last && is_agreed(digest))
@@ -162,6 +177,7 @@ impl Digests {
     pub(super) fn clear_others(&mut self) {
         self.others.clear();
         self.witnessed.clear();
+        self.overruled.clear();
     }
 }
 
@@ -248,11 +264,22 @@ mod tests {
     }
 
     #[test]
+    fn an_overruled_member_does_not_keep_a_copy_from_counting() {
+        let mut leader = Digests::default();
+        leader.take(digest(10, 7));
+        leader.report(NodeId(2), digest(10, 8), false);
+        leader.set_overruled(NodeId(2), true);
+        assert_eq!(count(&mut leader), None);
+        leader.report(NodeId(3), digest(10, 7), true);
+        assert_eq!(count(&mut leader), Some(digest(10, 7)));
+    }
+
+    #[test]
     fn every_epoch_has_a_version_of_its_own() {
         let nodes = [1, 2, 3, 1 << 16, 1 << 48, 1 << 63].map(NodeId);
         let epochs = (1..=4).flat_map(|round| nodes.map(|node| Some(Epoch { round, node })));
         let versions = epochs.map(|epoch| StateDigest::version_of(epoch, 7));
-        let versions: alloc::collections::BTreeSet<_> = versions.collect();
+        let versions: BTreeSet<_> = versions.collect();
         assert_eq!(versions.len(), 4 * nodes.len());
         assert_eq!(StateDigest::version_of(None, 7), 7);
     }

@@ -150,6 +150,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let is_newer = |own: &StateDigest| wrong.is_none_or(|wrong| own.at >= wrong.at);
         let own = digests.own().filter(is_newer).or(*wrong);
         info.state = own.filter(|_| self.log.is_sound());
+        info.overruled = self.comparison.differs.is_some();
         (info.copied, info.confirmed) = (self.is_copy(), self.comparison.copies.confirmed);
         if self.leads() {
             (info.agreed, info.disputed) = (digests.agreed(), *disputed);
@@ -169,6 +170,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if let Some(state) = info.state
             && [Some(self.config.id), Some(from)].contains(&leader)
         {
+            comparison.digests.set_overruled(from, info.overruled);
             comparison.due |= comparison.digests.report(from, state, info.copied);
         }
         if leader == Some(from) {
@@ -196,6 +198,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             let is_copy = self.is_copy();
             let digests = &mut self.comparison.digests;
+            digests.set_overruled(self.config.id, self.comparison.differs.is_some());
             digests.count(self.config.id, is_copy, &quorum);
             self.comparison.disputed = digests.disputed();
             self.comparison.contradicted = digests.has_dissenter();
