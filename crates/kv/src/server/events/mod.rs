@@ -282,3 +282,47 @@ fn tell(
         told.push(Arc::clone(listener));
     });
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{ApplyContext, Position, StateMachine, Timestamp};
+
+    use super::*;
+    use crate::{Command, KvStore};
+
+    #[tokio::test]
+    async fn the_events_of_a_flush_wait_for_a_client_that_reads_late() {
+        const KEYS: usize = 2500;
+        let (mut store, events) = (KvStore::new(), Events::default());
+        let at = ApplyContext {
+            position: Position(1),
+            time: Timestamp(1),
+        };
+        for number in 0..KEYS {
+            store.apply(
+                at,
+                &Command::set(format!("{number:01000}").as_bytes(), b"").encode(),
+            );
+        }
+        let mut client = events.subscriber(1);
+        events
+            .subscribe(&mut client, Topic::Channel, &"__keyevent@0__:del".into())
+            .await;
+        let read = async {
+            let mut count = 0;
+            while count < KEYS {
+                // Without a wait, the events would exceed its queue in this time.
+                sleep(Duration::from_millis(200)).await;
+                while client
+                    .listener
+                    .next()
+                    .expect("it stays connected")
+                    .is_some()
+                {
+                    count += 1;
+                }
+            }
+        };
+        tokio::join!(events.deliver_piece(0, Piece::Cleared(store.view())), read);
+    }
+}

@@ -114,24 +114,6 @@ async fn every_write_has_an_event_and_the_last_one_says_what_became_of_its_key()
 }
 
 #[tokio::test]
-async fn a_subscriber_that_reads_gets_all_events_of_a_flush_that_exceed_its_queue() {
-    let (_member, server, mut writer) = updated(3, UNLIMITED).await;
-    let keys: Vec<_> = (0..4000).map(|number| format!("{number:01000}")).collect();
-    let pairs = keys.iter().flat_map(|key| [key, "1"]);
-    writer
-        .call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>())
-        .await;
-    let mut listener = Client::connect(&server).await;
-    listener.send("PSUBSCRIBE __key*\n").await;
-    listener.until(":1\r\n").await;
-    writer.ask("FLUSHALL\nSET end 1").await;
-    // It begins late, so that the buffers of its socket are full, too.
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-    let said = listener.until("__keyevent@0__:set\r\n$3\r\nend\r\n").await;
-    assert_eq!(said.matches("del ").count(), 2 * keys.len());
-}
-
-#[tokio::test]
 async fn subscribers_are_disconnected_when_a_snapshot_hides_changes_and_new_ones_are_served() {
     let (member, server, mut writer) = updated(3, UNLIMITED).await;
     for _ in 0..2 {
