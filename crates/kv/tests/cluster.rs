@@ -296,8 +296,11 @@ async fn raft() -> Vec<Member> {
 async fn evaluated_commands_on_a_busy_key_succeed_on_every_member() {
     let members = std::sync::Arc::new(raft().await);
     let leader = members.iter().position(Member::leads).unwrap();
+    let far = members[(leader + 1) % 3].node.status().borrow().id;
+    let delay = format!("QUORATE FAULT {far} both delay 10");
+    assert_eq!(members[leader].ask(&delay).await, "+OK\r\n");
     let (done, is_done) = watch::channel(false);
-    // Plain writes at the leader overtake every result that does not claim the key.
+    // Plain writes at the leader overtake every result from afar that does not claim the key.
     let plain = (0..4).map(|_| {
         let (members, is_done) = (members.clone(), is_done.clone());
         tokio::spawn(async move {
@@ -314,7 +317,7 @@ async fn evaluated_commands_on_a_busy_key_succeed_on_every_member() {
     for client in 0..30 {
         let members = members.clone();
         evaluated.spawn(async move {
-            for _ in 0..10 {
+            for _ in 0..5 {
                 let said = members[client % 3].ask("INCRBYFLOAT n 1").await;
                 assert!(said.starts_with('$'), "{said}");
             }
@@ -322,7 +325,7 @@ async fn evaluated_commands_on_a_busy_key_succeed_on_every_member() {
     }
     evaluated.join_all().await;
     done.send_replace(true);
-    let mut count = 300;
+    let mut count = 150;
     for writer in plain {
         count += writer.await.unwrap();
     }
