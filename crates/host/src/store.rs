@@ -63,6 +63,8 @@ impl<D: Disk> Store<D> {
         };
         this.record.disk = Incarnation(rng.next());
         if !settings.is_persistent() {
+            // It is empty at every start. The replica finds out by itself if it has lost anything.
+            this.settings.repairs = false;
             return Ok(this);
         }
         let (file, found) = Record::open(&this.disk)?;

@@ -12,7 +12,7 @@ use quorate_host::{
 };
 use quorate_journal::{JournalError, PeerDiskCheck};
 use quorate_transport::{
-    CredentialVerifier, Introduction, PeerRefused, PeerVerifier, Transport, Verdict,
+    CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Transport, Verdict,
 };
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -268,12 +268,18 @@ impl CredentialVerifier for Verifier {
         })
     }
 
-    fn check(&self, (id, life): (NodeId, Life), theirs: &[u8], answering: Option<Life>) -> Verdict {
+    fn check(&self, peer: Encounter, theirs: &[u8]) -> Verdict {
+        let Encounter { id, life, .. } = peer;
         let Some(theirs) = Credentials::from_bytes(theirs, id, life) else {
             return Verdict::default();
         };
         let disk = theirs.disk();
-        let verdict = self.call(|admission, now| admission.meet(now, theirs, answering));
+        let verdict = self.call(|admission, now| {
+            if peer.is_incoming {
+                admission.on_dialled(now, id);
+            }
+            admission.meet(now, theirs, peer.answering)
+        });
         if verdict.accepted {
             self.note_disk(id, disk);
         }

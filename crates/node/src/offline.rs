@@ -12,8 +12,9 @@ use quorate_core::{
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
-    CHUNK_BYTES, FileDisk, Identity, Journal, JournalConfig, JournalError, JournalRecord, Row,
-    SegmentItem, SetAside, SnapshotStore, inspect, read_payload, recorded_founders,
+    CHUNK_BYTES, FileDisk, Identity, Inspection, Journal, JournalConfig, JournalError,
+    JournalRecord, Row, SegmentItem, SetAside, SnapshotStore, inspect, read_payload,
+    recorded_founders,
 };
 
 use crate::any_disk::AnyDisk;
@@ -157,16 +158,22 @@ fn read<L: ReplicatedLog, S: StateMachine>(
 }
 
 /// Returns the records up to the first damage, and a description of that.
-fn records(inspection: impl Iterator<Item = Row>) -> (Vec<Row>, Option<String>) {
+fn records(inspection: Inspection<AnyDisk>) -> (Vec<Row>, Option<String>) {
+    let (mut next, durable) = (inspection.first, inspection.watermark);
     let mut rows = Vec::new();
     for row in inspection {
         match row.what {
-            SegmentItem::Record { .. } => rows.push(row),
+            SegmentItem::Record { mark, .. } => {
+                next = mark.next();
+                rows.push(row);
+            }
             SegmentItem::Damaged { .. } => return (rows, Some(row.to_string())),
             SegmentItem::Blank => {}
         }
     }
-    (rows, None)
+    // A segment that is missing or all zeros looks like the end of the journal.
+    let missing = (next <= durable).then(|| format!("records {next} to {durable} are missing"));
+    (rows, missing)
 }
 
 /// Restores the log from its records, as a start does.

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 use crate::handshake::{Hello, hear_answer, refuse, welcome};
-use crate::peer_verifier::{CredentialVerifier, Verdict};
+use crate::peer_verifier::{CredentialVerifier, Encounter, Verdict};
 use crate::shared::Shared;
 use crate::sync::lock;
 
@@ -132,6 +132,7 @@ impl Shared {
     pub(crate) async fn check_credentials(
         self: &Arc<Self>,
         (id, life): (NodeId, Life),
+        is_incoming: bool,
         theirs: Bytes,
     ) -> Option<CancellationToken> {
         let this = Arc::clone(self);
@@ -139,7 +140,16 @@ impl Shared {
             let _entered = this.span.enter();
             let verifier = this.credential_verifier();
             this.verify(Some(id), || {
-                verifier.check((id, life), &theirs, this.answering(id))
+                let answering = this.answering(id);
+                verifier.check(
+                    Encounter {
+                        id,
+                        life,
+                        is_incoming,
+                        answering,
+                    },
+                    &theirs,
+                )
             })
         });
         // After a panic, or at the end of the runtime, nothing was recorded.
@@ -192,10 +202,14 @@ pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     shared: &Arc<Shared>,
 ) -> Result<Trust, HandshakeError> {
     let peer = (answer.from, answer.life);
-    shared.check_credentials(peer, hear(stream).await?).await;
+    shared
+        .check_credentials(peer, false, hear(stream).await?)
+        .await;
     let shown = shared.show(stream, answer.from).await?;
     // What the peer makes of these can admit this member, also if it refuses the connection.
-    let token = shared.check_credentials(peer, hear(stream).await?).await;
+    let token = shared
+        .check_credentials(peer, false, hear(stream).await?)
+        .await;
     hear_answer(stream, hello, &shared.config).await?;
     let withdrawn = token.ok_or(REFUSED)?;
     Ok(Trust { withdrawn, shown })
@@ -213,7 +227,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     shared.show(stream, hello.from).await?;
     let theirs = hear(stream).await?;
     let token = shared
-        .check_credentials((hello.from, hello.life), theirs)
+        .check_credentials((hello.from, hello.life), true, theirs)
         .await;
     let shown = shared.show(stream, hello.from).await?;
     let Some(withdrawn) = token else {

@@ -115,7 +115,9 @@ pub use incoming::Incoming;
 pub use memory::MemoryNetwork;
 pub use network::Network;
 pub use peer::{ConnectionStatus, LaneStatus};
-pub use peer_verifier::{CredentialVerifier, Introduction, PeerRefused, PeerVerifier, Verdict};
+pub use peer_verifier::{
+    CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
+};
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

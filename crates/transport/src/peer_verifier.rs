@@ -56,18 +56,31 @@ pub trait PeerVerifier: Send + Sync + 'static {
 
 /// Verifies peers by credentials of its own format, in place of their cluster numbers and disk ids.
 ///
-/// Its methods may block. The transport calls one at a time. `answering` is the start number of the
-/// process that is connected to this member under the id of the peer.
+/// Its methods may block. The transport calls one at a time.
 pub trait CredentialVerifier: Send + Sync {
-    /// Returns the credentials of this member, at most 256 KiB.
+    /// Returns the credentials of this member, at most 256 KiB. `answering` is as in [`Encounter`].
     fn show(&self, answering: Option<Life>) -> Bytes;
 
     /// Judges the credentials of a start of a peer: in the handshake, and whenever they change. No
     /// later frame of the connection is delivered before this returns.
-    fn check(&self, peer: (NodeId, Life), credentials: &[u8], answering: Option<Life>) -> Verdict;
+    fn check(&self, peer: Encounter, credentials: &[u8]) -> Verdict;
 
     /// Records a peer of an earlier wire version, before [`PeerVerifier::admit`] is asked.
     fn check_older(&self, id: NodeId, incarnation: Incarnation) -> Verdict;
+}
+
+/// Process whose credentials have arrived.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Encounter {
+    /// Id of the peer.
+    pub id: NodeId,
+    /// Its start number.
+    pub life: Life,
+    /// `true` if it has dialled this member.
+    pub is_incoming: bool,
+    /// Start number of the process that is connected to this member under that id.
+    pub answering: Option<Life>,
 }
 
 /// Decision of a [`CredentialVerifier`]. The default refuses the peer and changes nothing.

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_core::{ClusterId, Incarnation, Life, NodeId};
 use quorate_transport::{
-    CredentialVerifier, LinkFault, PeerRefused, PeerVerifier, Received, Sink, TrafficDirection,
-    Transport, TransportConfig, Verdict,
+    CredentialVerifier, Encounter, LinkFault, PeerRefused, PeerVerifier, Received, Sink,
+    TrafficDirection, Transport, TransportConfig, Verdict,
 };
 
 use crate::common::*;
@@ -41,7 +41,7 @@ impl CredentialVerifier for Noting {
         self.own.lock().unwrap().clone()
     }
 
-    fn check(&self, _: (NodeId, Life), credentials: &[u8], _: Option<Life>) -> Verdict {
+    fn check(&self, _: Encounter, credentials: &[u8]) -> Verdict {
         let text = String::from_utf8_lossy(credentials).into_owned();
         let mut verdict = Verdict::default();
         verdict.accepted = text != "bad";

@@ -75,3 +75,53 @@ impl Ballots {
         self.accepted = Some((self.promised, proposal));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::Rng;
+
+    use super::super::HistoryId;
+    use super::*;
+
+    /// Three founders begin ballots at any time, and hear any earlier state of each other.
+    #[test]
+    fn a_majority_never_accepts_two_ids() {
+        for seed in 0..300 {
+            let mut rng = Rng::new(seed);
+            let mut shown = [0; 3].map(|_| vec![Ballots::default()]);
+            let mut chosen = None;
+            for step in 0..60 {
+                let (one, member) = (step % 3, NodeId(step as u64 % 3));
+                let other = &shown[(one + 1 + rng.below(2) as usize) % 3];
+                let other = &other[other.len().saturating_sub(1 + rng.below(3) as usize)];
+                let mut own = shown[one].last().expect("the first state").clone();
+                own.follow(other);
+                if rng.one_in(6) {
+                    own.begin(member, Incarnation(1));
+                }
+                if own.is_led_by(member, Incarnation(1)) && other.promised == own.promised {
+                    let history = History {
+                        id: HistoryId(rng.next()),
+                        founders: None,
+                    };
+                    own.propose(
+                        [other].into_iter(),
+                        Proposal {
+                            history,
+                            disks: BTreeMap::new(),
+                        },
+                    );
+                }
+                if let Some((_, proposal)) = own
+                    .accepted
+                    .as_ref()
+                    .filter(|_| own.accepted == other.accepted)
+                {
+                    let id = proposal.history.id;
+                    assert_eq!(*chosen.get_or_insert(id), id, "seed {seed}");
+                }
+                shown[one].push(own);
+            }
+        }
+    }
+}

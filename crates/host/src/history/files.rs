@@ -2,11 +2,11 @@
 
 use quorate_core::Mark;
 use quorate_journal::{
-    Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDisks, Recovery,
-    RunRecord,
+    Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDiskCheck, PeerDisks,
+    Recovery, RunRecord,
 };
 
-use super::record::{KnownDisk, Record, Retirement, Standing};
+use super::record::{Record, Retirement, Standing};
 use crate::{Environment, Settings};
 
 pub(crate) struct Files<D: Disk> {
@@ -59,11 +59,15 @@ impl<D: Disk> Files<D> {
             record
         });
         (record.disk, record.former) = (disk, former.to_vec());
-        for (id, disk) in self.peers.all() {
-            record.peers.entry(id).or_insert(KnownDisk::of_id(disk));
-        }
-        if record.standing == Standing::Empty && has_peers {
+        let is_used = recovery.last.get() > record.initial_records();
+        if record.standing == Standing::Empty && has_peers && is_used {
             record.standing = Standing::Admitted;
+        }
+        // An empty directory has peers only if its first change of state was cut off.
+        if record.standing != Standing::Empty {
+            for (id, disk) in self.peers.all() {
+                record.set_disk(id, disk);
+            }
         }
         if let (Some(by), None) = (self.run.disproved_by(), record.retired) {
             let was_empty = record.standing == Standing::Empty;
@@ -75,12 +79,14 @@ impl<D: Disk> Files<D> {
 
     /// Makes `record` durable.
     pub(super) fn store(&mut self, record: &Record) -> Result<(), JournalError> {
-        self.history.store(&record.to_bytes())?;
+        // First, because a start takes a difference for the work of an older release.
         for (id, known) in &record.peers {
-            if self.peers.known(*id) != Some(known.disk) {
-                self.peers.replace(*id, known.disk)?;
+            let is_new = self.peers.known(*id) != Some(known.disk);
+            if is_new && self.peers.replace(*id, known.disk)? == PeerDiskCheck::NoRoom {
+                return Err(JournalError::NoRoom { bytes: 4096 });
             }
         }
+        self.history.store(&record.to_bytes())?;
         if let Some(retired) = record.retired {
             unless_full(self.run.disprove(retired.by))?;
         }

@@ -7,7 +7,7 @@ use super::ballots::Ballots;
 use super::credentials::Founds;
 use super::linking::describe;
 use super::record::KnownDisk;
-use super::{Admission, Credentials, Ending, Standing};
+use super::{Admission, Credentials, Ending, FRESH, Standing};
 
 /// Relation of the list of a blank member to a running cluster.
 enum List {
@@ -40,7 +40,7 @@ impl<D: Disk> Admission<D> {
             return Ok(None);
         }
         if !members.is_empty() {
-            return self.claim(&members, &running);
+            return self.claim(now, &members, &running);
         }
         if let Some(holder) = holder {
             return Ok(Some(format!(
@@ -145,7 +145,7 @@ impl<D: Disk> Admission<D> {
         let (by, ours) = (theirs.id(), &self.own.record);
         let known = theirs.record.peers.get(&ours.member).copied();
         let may_be_new = ours.standing == Standing::Empty && self.own.founds != Founds::Never;
-        let is_trusting = may_be_new && (!self.start.settings.repairs || self.files.is_none());
+        let is_trusting = may_be_new && !self.start.settings.repairs;
         let has_other_list = match (self.judge_list(theirs), &mut self.files) {
             (List::Replace(founders), Some(files)) => {
                 // Excluded first: the next start must not count quorums with an empty log.
@@ -192,6 +192,7 @@ impl<D: Disk> Admission<D> {
     /// usable as long as this one could not be readmitted anyway.
     fn claim(
         &mut self,
+        now: Instant,
         members: &[&Credentials],
         running: &[Credentials],
     ) -> Result<Option<String>, JournalError> {
@@ -199,7 +200,7 @@ impl<D: Disk> Admission<D> {
         for one in members {
             let same = members.iter().copied();
             let same: Vec<_> = same.filter(|other| one.shares_history(other)).collect();
-            match self.lacks(&same, running) {
+            match self.lacks(now, &same, running) {
                 Some(text) => waits_for = Some(text),
                 None => return self.take_id(&same).map(|()| None),
             }
@@ -208,7 +209,12 @@ impl<D: Disk> Admission<D> {
     }
 
     /// Returns what keeps these members of one history from readmitting this one.
-    fn lacks(&self, members: &[&Credentials], running: &[Credentials]) -> Option<String> {
+    fn lacks(
+        &self,
+        now: Instant,
+        members: &[&Credentials],
+        running: &[Credentials],
+    ) -> Option<String> {
         let id = self.own.id();
         if let Some(witness) = members.iter().find(|one| one.answering.is_some()) {
             return Some(format!(
@@ -240,7 +246,23 @@ impl<D: Disk> Admission<D> {
                 .iter()
                 .all(|voter| running.iter().any(|one| one.id() == *voter));
         if has_quorum || has_primary {
-            return None;
+            // Nobody dials a member that was not added yet, but it retires no disk.
+            let is_known = members.iter().any(|one| one.record.peers.contains_key(&id));
+            let reaches = |voter| {
+                self.dialled
+                    .get(&voter)
+                    .is_some_and(|at| now.since(*at) < FRESH)
+            };
+            let leader = members
+                .iter()
+                .find_map(|one| one.view.leader)
+                .filter(|_| has_primary);
+            let quorum = configuration.quorum();
+            let is_reached =
+                quorum.is_ok_and(|quorum| quorum.reached(reaches)) || leader.is_some_and(reaches);
+            let text = "it waits until the others reach it: check its address in their --peers, \
+                        and in QUORATE MEMBERS";
+            return (is_known && !is_reached).then(|| text.to_owned());
         }
         let missing: Vec<_> = others.into_iter().filter(|voter| !counts(*voter)).collect();
         let advice = "If their data is lost, save the rest with `quorate-kv recover`";

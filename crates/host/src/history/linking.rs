@@ -76,7 +76,7 @@ impl<D: Disk> Admission<D> {
         if !other.is_outdated_by(known) || *known == KnownDisk::default() {
             *known = KnownDisk {
                 disk: other.disk,
-                admission: other.admission,
+                admission: other.admission.max(known.admission),
                 start: other.last_start(),
                 highest: known.highest.max(other.last_start()),
             };

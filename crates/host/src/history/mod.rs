@@ -66,6 +66,8 @@ pub struct Admission<D: Disk> {
     files: Option<Files<D>>,
     /// Latest credentials of each peer, and their time of arrival.
     heard: BTreeMap<NodeId, (Instant, Credentials)>,
+    /// Last time at which each of them has dialled this member.
+    dialled: BTreeMap<NodeId, Instant>,
     founding: founding::Progress,
     older: older::Claims,
     ending: Option<Ending>,
@@ -131,10 +133,11 @@ pub struct HistoryStatus {
 impl<D: Disk> Admission<D> {
     pub(crate) fn new(start: Start, record: Record, files: Option<Files<D>>, rng: Rng) -> Self {
         let settings = &start.settings;
+        let is_wary = settings.repairs || !settings.may_create;
         let founds = match &files {
             Some(files) if files.run.is_repaired() => Founds::Never,
             // A restored directory is no lost disk.
-            Some(_) if settings.repairs && record.restored.is_none() => Founds::WithAll,
+            Some(_) if is_wary && record.restored.is_none() => Founds::WithAll,
             _ => Founds::WithMajority,
         };
         let founders = files.as_ref().map(|files| &files.founders);
@@ -156,6 +159,7 @@ impl<D: Disk> Admission<D> {
             own,
             files,
             heard: BTreeMap::new(),
+            dialled: BTreeMap::new(),
             older: older::Claims::default(),
             waiting: None,
             reported: BTreeMap::new(),
@@ -231,6 +235,14 @@ impl<D: Disk> Admission<D> {
         let mut outcome = self.commit(before)?;
         outcome.accepted = accepted && self.ending.is_none() && self.own.record.covers(&wanted);
         Ok(outcome)
+    }
+
+    /// Notes that peer `id` has dialled this member. Call it before [`Self::meet`].
+    pub fn on_dialled(&mut self, now: Instant, id: NodeId) {
+        self.dialled.retain(|_, at| now.since(*at) < FRESH);
+        if self.dialled.len() < HEARD_MAX {
+            self.dialled.insert(id, now);
+        }
     }
 
     /// Sets the view of the replica. Call [`Self::tick`] afterwards.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::{Founders, Incarnation, Life, NodeId, Retention};
+use quorate_core::{Founders, Incarnation, NodeId, Retention};
 use quorate_journal::{Disk, JournalError, PeerDiskCheck};
 
 use super::ballots::Ballots;
@@ -91,7 +91,8 @@ impl<D: Disk> Admission<D> {
 
     /// Compares the disk id of peer `id` with the known one. Does not use the disk.
     ///
-    /// Returns [`PeerDiskCheck::NoRoom`] until [`Self::meet_older`] has admitted this member.
+    /// Returns [`PeerDiskCheck::NoRoom`] until [`Self::meet_older`] has admitted this member, and for
+    /// an unknown peer of a history with an id.
     pub fn recognise_older(&self, id: NodeId, disk: Incarnation) -> PeerDiskCheck {
         let said = self
             .older
@@ -103,11 +104,17 @@ impl<D: Disk> Admission<D> {
             Some(KnownDisk { disk: known, .. }) if *known != disk && !is_replaced(known) => {
                 PeerDiskCheck::Other(*known)
             }
+            None if self.is_closed_to_older() => PeerDiskCheck::NoRoom,
             _ if self.ending.is_some() || self.own.record.standing != Standing::Admitted => {
                 PeerDiskCheck::NoRoom
             }
             _ => PeerDiskCheck::Same,
         }
+    }
+
+    /// Returns `true` if only known disks are accepted: another one may be of another history.
+    const fn is_closed_to_older(&self) -> bool {
+        self.files.is_some() && self.own.record.history.is_some()
     }
 
     /// Accepts peer `id` if it has the known disk, or one that replaces it, and records that disk.
@@ -120,6 +127,12 @@ impl<D: Disk> Admission<D> {
     pub fn meet_older(&mut self, id: NodeId, disk: Incarnation) -> Result<Outcome, JournalError> {
         let is_other = matches!(self.recognise_older(id, disk), PeerDiskCheck::Other(_));
         if is_other || self.ending.is_some() {
+            return Ok(Outcome::default());
+        }
+        if self.is_closed_to_older() && !self.own.record.peers.contains_key(&id) {
+            let text = "it runs an older release, so nothing shows that its directory belongs to \
+                        this history: update it";
+            self.report(id, text.to_owned());
             return Ok(Outcome::default());
         }
         self.heard.remove(&id);
@@ -136,10 +149,7 @@ impl<D: Disk> Admission<D> {
             files.replace_disks(&self.own.record)?;
         }
         if self.files.is_some() {
-            let known = self.own.record.peers.entry(id).or_default();
-            if known.disk != disk {
-                (known.disk, known.start) = (disk, Life::ZERO);
-            }
+            self.own.record.set_disk(id, disk);
         }
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;

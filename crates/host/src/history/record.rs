@@ -193,15 +193,24 @@ impl Record {
     /// Returns `true` if `known` shows an admission or a start of this member that the directory
     /// does not know. The directory may then lack votes and entries that the member has confirmed.
     pub(super) fn is_outdated_by(&self, known: &KnownDisk) -> bool {
-        if known.admission != self.admission {
-            return known.admission > self.admission;
+        if self.admission > known.admission {
+            return false;
         }
         if known.start == Life::ZERO {
             return !self.had_disk(known.disk);
         }
-        let forgotten = self.forgotten.map(|(first, last)| first..=last);
+        // A later admission is a start, too.
+        let forgotten = self.forgotten.filter(|_| self.had_disk(known.disk));
         !self.starts.contains(&known.start)
-            && !forgotten.is_some_and(|starts| starts.contains(&known.start))
+            && !forgotten.is_some_and(|(first, last)| (first..=last).contains(&known.start))
+    }
+
+    /// Records the disk id of a peer, as a release without history ids knows it.
+    pub(super) fn set_disk(&mut self, id: NodeId, disk: Incarnation) {
+        let known = self.peers.entry(id).or_default();
+        if known.disk != disk {
+            (known.disk, known.start) = (disk, Life::ZERO);
+        }
     }
 
     /// Returns `true` if `other` shows that this directory is outdated.
@@ -229,9 +238,13 @@ impl Record {
             .peers
             .iter()
             .filter_map(|(id, ours)| other.peers.get(id).map(|theirs| theirs.disk == ours.disk));
-        both.chain(knows(self, other))
+        let shares = both
+            .chain(knows(self, other))
             .chain(knows(other, self))
-            .max()
+            .max();
+        // A history gets its id only once it knows the disks of all its members.
+        let is_closed = |one: &Self| one.history.is_some() && !one.peers.is_empty();
+        shares.or((is_closed(self) || is_closed(other)).then_some(false))
     }
 
     /// Adds what `other` knows of third members.
@@ -326,7 +339,31 @@ mod tests {
         let shares = |other: Record| three.shares_history(&other);
         assert_eq!(shares(record(1, 11, &[(2, 20), (3, 31)])), Some(true));
         assert_eq!(shares(record(1, 11, &[(2, 21), (3, 31)])), Some(false));
-        assert_eq!(shares(record(4, 40, &[(5, 50)])), None);
+        let mut unknown = record(4, 40, &[(5, 50)]);
+        assert_eq!(shares(unknown.clone()), None);
+        unknown.history = Some(History {
+            id: HistoryId(9),
+            founders: None,
+        });
+        assert_eq!(shares(unknown), Some(false));
+    }
+
+    #[test]
+    fn a_disk_that_an_older_release_has_readmitted_retires_the_former_one() {
+        let (mut former, mut present) = (record(2, 20, &[]), record(2, 21, &[]));
+        former.admission = Life(5);
+        former.add_start(Life(5));
+        present.add_start(Life(9));
+        let mut peer = record(1, 10, &[]);
+        let known = KnownDisk {
+            admission: Life(5),
+            start: Life(5),
+            ..KnownDisk::of_id(former.disk)
+        };
+        peer.peers.insert(former.member, known);
+        assert!(present.is_accused_by(&peer) && !former.is_accused_by(&peer));
+        peer.set_disk(present.member, present.disk);
+        assert!(!present.is_accused_by(&peer) && former.is_accused_by(&peer));
     }
 
     #[test]

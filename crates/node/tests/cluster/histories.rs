@@ -9,7 +9,7 @@ use quorate_raft::Raft;
 use tokio::time::sleep;
 
 use crate::harness::{Cluster, Counters, Member, count, increment_surely, within};
-use crate::returning::counts_without_the_third;
+use crate::returning::{counts_without_the_third, memory};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -190,6 +190,36 @@ async fn an_empty_member_takes_the_founders_in_place_of_the_present_members() {
     increment_surely(&returned, "b").await;
     assert!(count(&returned, ReadLevel::Local, "a").await.0 >= 20);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_member_that_nobody_reaches_leaves_the_former_disk_its_id() {
+    let mut cluster = Cluster::start(0).await;
+    start_all(&mut cluster).await;
+    cluster.stop_member(ALL[2]).await;
+    let (mut config, mut raft) = cluster.configs(ALL[2]);
+    (config.data_dir, raft.voters) = (cluster.dir(NodeId(99)), ALL.to_vec());
+    // It listens at another port, which the others are not told.
+    let builder = NodeBuilder::new(config).repairs(true);
+    let unreached = builder
+        .start::<Raft, _>(|_| raft, Counters::default)
+        .await
+        .unwrap();
+    until_it_waits_for(&unreached, "until the others reach it").await;
+    unreached.stop().await;
+    let whole = start(&mut cluster, ALL[2], &[1, 2, 3]).await;
+    increment_surely(&whole, "a").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_files_is_readmitted_also_if_it_repairs() {
+    let mut cluster = Cluster::start_tuned(0, memory).await;
+    start_all(&mut cluster).await;
+    let returned = cluster.follower().await;
+    cluster.stop_member(returned).await;
+    start(&mut cluster, returned, &[1, 2, 3]).await;
+    counts_without_the_third(cluster, returned).await;
 }
 
 #[tokio::test]

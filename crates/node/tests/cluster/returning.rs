@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use crate::harness::{Cluster, increment_surely, status, within};
 use crate::power_loss::lose_power;
 
-fn memory(config: &mut NodeConfig, _: &mut RaftConfig) {
+pub(crate) fn memory(config: &mut NodeConfig, _: &mut RaftConfig) {
     config.journal.durability = Durability::Memory;
     config.data_dir = PathBuf::new();
 }
