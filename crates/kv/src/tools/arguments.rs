@@ -1,5 +1,8 @@
 //! Arguments and settings of the subcommands.
 
+use std::path::Path;
+
+use quorate_journal::{FileDisk, inspect};
 use quorate_kv::config::{ConfigError, Options, Settings};
 
 use crate::End;
@@ -14,6 +17,24 @@ pub(super) fn parse<T: clap::Parser>(words: impl Iterator<Item = String>) -> T {
 
 pub(super) fn settings(options: &Options) -> Result<Settings, End> {
     Settings::new(options).map_err(invalid)
+}
+
+/// Returns the settings of the stopped member that owns `dir`.
+pub(super) fn settings_of(dir: &Path, options: &Options) -> Result<Settings, End> {
+    let owner = inspect(FileDisk::read_only(dir)).map_err(|error| {
+        End::new(
+            error.exit_code(),
+            format_args!("{}: {error}", dir.display()),
+        )
+    })?;
+    settings(&Options {
+        id: Some(owner.member.get()),
+        data: Some(dir.to_owned()),
+        cluster: Some(owner.cluster.get()),
+        peers: None,
+        join: None,
+        ..options.clone()
+    })
 }
 
 pub(super) fn invalid(error: ConfigError) -> End {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use quorate_core::{NodeId, Policy, Position, SnapshotSource, WriteAck};
-use quorate_journal::{Disk, FileDisk, inspect};
+use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
-use super::arguments::{invalid, parse, settings, with_log};
+use super::arguments::{invalid, parse, settings_of, with_log};
 use super::file;
 use crate::End;
 
@@ -99,16 +99,7 @@ fn read(dir: &Path, options: &Options, found: &mut Vec<Member>) -> Result<(), En
         println!("{} is empty", dir.display());
         return Ok(());
     }
-    let owner = inspect(disk).map_err(|error| failed(error.exit_code(), &error))?;
-    let options = Options {
-        id: Some(owner.member.get()),
-        data: Some(dir.to_owned()),
-        cluster: Some(owner.cluster.get()),
-        peers: None,
-        join: None,
-        ..options.clone()
-    };
-    let (present, set_aside) = with_log!(settings(&options)?.log, Log, config => {
+    let (present, set_aside) = with_log!(settings_of(dir, options)?.log, Log, config => {
         let upto = Position(u64::MAX - 1);
         (
             read_stopped_member::<Log, KvStore>(dir, config.clone(), None, KvStore::new, upto),

@@ -1,14 +1,14 @@
 //! `quorate-kv restore`: makes the directory of a founder of a new cluster from a backup.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::Position;
+use quorate_core::{Position, Restored, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
-use quorate_node::{create_from_state, read_stopped_member};
+use quorate_node::{StoppedMember, create_from_state, read_stopped_member};
 
-use super::arguments::{invalid, parse, settings, with_log};
+use super::arguments::{invalid, parse, settings, settings_of, with_log};
 use super::file;
 use crate::End;
 
@@ -47,30 +47,50 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let position = state
         .snapshot()
         .map_or(Position::ZERO, |meta| meta.position);
-    let failed = |error: quorate_node::StartError| End::new(error.exit_code(), error);
-    let restored = with_log!(settings.log, Log, config => {
-        let state = match &arguments.replay {
-            None => (position, state),
-            Some(old) => {
-                let upto = arguments.until.map_or(Position(u64::MAX - 1), Position);
-                let log = config.clone();
-                let replayed = read_stopped_member::<Log, KvStore>(old, log, Some(state), KvStore::new, upto);
-                let replayed = replayed.map_err(failed)?;
-                (replayed.position, replayed.state)
+    let state = match &arguments.replay {
+        None => (position, state),
+        Some(old) => {
+            let upto = arguments.until.map_or(Position(u64::MAX - 1), Position);
+            let own = read_log(old, &options, None, position).ok();
+            if own.is_some_and(|own| {
+                own.position == position && own.state.machine().digest() != state.machine().digest()
+            }) {
+                let why = format!(
+                    "{} had another state at position {position}: it belongs to another cluster than the backup",
+                    old.display()
+                );
+                return Err(End::new(78, why));
             }
-        };
-        let position = state.0;
-        let upto = arguments.until.map_or(position, Position);
-        if position != upto {
-            let why = format!("--until {upto}: the log ends at position {position}");
-            return Err(End::new(78, why));
+            let replayed = read_log(old, &options, Some(state), upto)?;
+            (replayed.position, replayed.state)
         }
-        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, state).map_err(failed)?;
-        position
+    };
+    let position = state.0;
+    let upto = arguments.until.map_or(position, Position);
+    if position != upto {
+        let why = format!("--until {upto}: the log ends at position {position}");
+        return Err(End::new(78, why));
+    }
+    let created = with_log!(settings.log, Log, config => {
+        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, state)
     });
+    created.map_err(|error| End::new(error.exit_code(), error))?;
     println!(
-        "position={restored} cluster={cluster} id={id} data={}",
+        "position={position} cluster={cluster} id={id} data={}",
         dir.display()
     );
     Ok(())
+}
+
+/// Applies the log of the stopped member in `dir` to `base`, or to its own snapshot.
+fn read_log(
+    dir: &Path,
+    options: &Options,
+    base: Option<Restored<KvStore>>,
+    upto: Position,
+) -> Result<StoppedMember<KvStore>, End> {
+    let member = with_log!(settings_of(dir, options)?.log, Log, config => {
+        read_stopped_member::<Log, KvStore>(dir, config, base, KvStore::new, upto)
+    });
+    member.map_err(|error| End::new(error.exit_code(), error))
 }

@@ -55,6 +55,21 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
             member.stop();
         }
     }
+    // Another member replays the same directory, but not that of another cluster.
+    let (second, third) = (dir.path().join("second"), dir.path().join("third"));
+    succeed(
+        &[
+            &replay[..],
+            &["--id", "2", "--data", text(&second), "--protocol", protocol],
+        ]
+        .concat(),
+    );
+    let other = dir.path().join("other");
+    let member = Member::start(1, &other, &more);
+    (0..9).for_each(|_| member.until("SET b 1\n", "+OK\r\n"));
+    member.stop();
+    let foreign = run(&[&replay[..3], &[text(&other)], &settings(text(&third))].concat());
+    assert!(String::from_utf8_lossy(&foreign.stderr).contains("another cluster"));
     // A member of the old cluster, or one with its settings, does not take the new one's place.
     let flags = [&settings(text(&new))[..], &ANY, &["--cluster", "1"]].concat();
     let refused = run(&flags);
@@ -171,6 +186,9 @@ fn a_restored_cluster_tells_its_number_to_a_member_that_lost_its_disk() {
         said.contains("Without member 2, 3"),
         "an empty one counts: {said}"
     );
-    let mixed = run(&["recover", text(&data(1)), text(&old)]);
+    fs::remove_file(data(1).join("0000000000000001.segment")).unwrap();
+    let said = succeed(&["recover", text(&data(1)), text(&data(3))]);
+    assert!(said.contains("Without member 1, 2"), "{said}");
+    let mixed = run(&["recover", text(&data(3)), text(&old)]);
     assert!(String::from_utf8_lossy(&mixed.stderr).contains("different histories"));
 }
