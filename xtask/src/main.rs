@@ -25,7 +25,7 @@ Commands:
   soak      Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
   overload  Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
   cluster   Starts and stops a cluster that stays up, and does to its members what can happen to them
-  upgrade   Updates a cluster under load from version 0.1.0 to this one, member by member, and back
+  upgrade   Updates a cluster under load from versions 0.1.0 and 0.1.1 to this one, member by member, and back
   ci        Run everything that must pass before a change goes in, step by step
   tidy      Check the repository's own shape
   loom      Run loom's exhaustive checks of quorate-handoff

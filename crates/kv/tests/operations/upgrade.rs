@@ -1,4 +1,4 @@
-//! Rolling upgrade from the first version, under load, and back.
+//! Rolling upgrade from each released version, under load, and back.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 
 use crate::process::{Member, NEW, peers};
 
-/// Commit of the version from which members are updated.
+/// Commits of the versions 0.1.0 and 0.1.1.
 const FIRST_VERSION: &str = "3f5634f";
+const SECOND_VERSION: &str = "498a393";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
 
-/// Builds the first version from the git history, without optimisation, and returns the path of its server.
-fn first_version() -> PathBuf {
+/// Builds a version from the git history, without optimisation, and returns the path of its server.
+fn build(commit: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let dir = root.join("target/upgrade");
-    let source = dir.join("source");
+    let source = dir.join(commit);
     let run = |line: &str, why: &str| {
         let done = Command::new("sh")
             .current_dir(&root)
@@ -30,10 +31,10 @@ fn first_version() -> PathBuf {
         assert!(done.unwrap().success(), "{why}");
     };
     if !source.join("Cargo.toml").exists() {
-        let missing = format!("this clone has no commit {FIRST_VERSION}: fetch the whole history");
-        run(&format!("git cat-file -e {FIRST_VERSION}"), &missing);
+        let missing = format!("this clone has no commit {commit}: fetch the whole history");
+        run(&format!("git cat-file -e {commit}"), &missing);
         let unpack = format!(
-            "mkdir -p target/upgrade/source && git archive {FIRST_VERSION} | tar -x -C target/upgrade/source"
+            "mkdir -p target/upgrade/{commit} && git archive {commit} | tar -x -C target/upgrade/{commit}"
         );
         run(&unpack, "git archive failed");
     }
@@ -49,11 +50,11 @@ fn first_version() -> PathBuf {
     let plain =
         crates.map(|name| format!(" --config profile.dev.package.quorate-{name}.opt-level=0"));
     let build = format!(
-        "cargo build --quiet --manifest-path target/upgrade/source/Cargo.toml -p quorate-kv --target-dir target/upgrade{}",
+        "cargo build --quiet --manifest-path target/upgrade/{commit}/Cargo.toml -p quorate-kv --target-dir target/upgrade/{commit}/target{}",
         plain.concat()
     );
-    run(&build, "the first version does not build");
-    dir.join("debug/quorate-kv")
+    run(&build, "the old version does not build");
+    source.join("target/debug/quorate-kv")
 }
 
 /// Clients that write through whichever member answers.
@@ -141,9 +142,31 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 }
 
 #[test]
-#[ignore = "builds an old version: cargo xtask upgrade"]
+#[ignore = "builds old versions: cargo xtask upgrade"]
 fn members_are_updated_one_by_one_under_load() {
-    let old = first_version();
+    update_from(SECOND_VERSION);
+    update_from(FIRST_VERSION);
+}
+
+/// Waits until all members show the same id of their history.
+fn agree_on_a_history(members: &[Member]) {
+    let history = |member: &Member| {
+        let status = member.ask("QUORATE STATUS\n");
+        let mut lines = status.lines().skip_while(|line| *line != "history");
+        lines.nth(2).unwrap().to_owned()
+    };
+    let begun = Instant::now();
+    while members
+        .iter()
+        .any(|one| history(one) == "none" || history(one) != history(&members[0]))
+    {
+        assert!(begun.elapsed() < OUTAGE_MAX, "no history");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn update_from(commit: &str) {
+    let old = build(commit);
     let (old, new) = (old.to_str().unwrap(), NEW);
     let dir = tempfile::tempdir().unwrap();
     let (list, addresses) = peers();
@@ -159,8 +182,20 @@ fn members_are_updated_one_by_one_under_load() {
     let mut members: Vec<_> = (0..3).map(|index| start(old, index)).collect();
     members[0].until("SET a 1\n", "+OK\r\n");
     let load = Load::begin(&members);
-    // The first returns to the old version before the last one is updated.
-    for (program, index) in [(new, 0), (new, 1), (old, 0), (new, 0), (new, 2)] {
+    // One returns to the old version before the last one is updated, and one after it.
+    let steps = [
+        (new, 0),
+        (new, 1),
+        (old, 0),
+        (new, 0),
+        (new, 2),
+        (old, 1),
+        (new, 1),
+    ];
+    for (program, index) in steps {
+        if (program, index) == (old, 1) {
+            agree_on_a_history(&members);
+        }
         members[index].ask("QUORATE TRANSFER\n");
         members.remove(index).stop();
         members.insert(index, start(program, index));
@@ -181,6 +216,10 @@ fn members_are_updated_one_by_one_under_load() {
                 "writer {writer} misses acknowledged writes"
             );
         }
+    }
+    agree_on_a_history(&members);
+    if commit != FIRST_VERSION {
+        return;
     }
     // With the first new command, the way back ends.
     members[0].until("MULTI\nINCR n\nEXEC\n", "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
