@@ -6,6 +6,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::rare::HISTORIES;
 pub use crate::rare::{
     ACCEPTED_AGAIN, ACCEPTED_BEHIND_A_HOLE, CHANGES, CHOSEN_BEHIND_A_HOLE, HANDOVERS, JOINT,
     PROMOTIONS, RARE, RETURNS, STOP_SIGNS,
@@ -52,7 +53,8 @@ impl Summary {
         let changes = protocol.changes_members().then_some(CHANGES);
         let transfers = protocol.transfers().then_some(HANDOVERS);
         let returns = protocol.readmits().then_some(RETURNS);
-        let orders = [changes, transfers, returns];
+        let histories = protocol.readmits().then_some(HISTORIES);
+        let orders = [changes, transfers, returns, histories];
         let orders = orders.into_iter().flatten().flatten();
         let all = RARE.iter().chain(orders).copied().chain(protocol.rare());
         all.filter(|mark| !self.marks.contains_key(mark)).collect()

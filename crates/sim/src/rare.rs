@@ -89,3 +89,10 @@ pub const RETURNS: &[&str] = &[
     "a member was readmitted that had lost data",
     "a repaired member was readmitted",
 ];
+
+/// Rare states of the runs in which a member can have several directories.
+pub(crate) const HISTORIES: &[&str] = &[
+    "a former directory was put back",
+    "a second cluster was founded",
+    "a retired or damaged directory was readmitted",
+];

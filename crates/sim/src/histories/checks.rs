@@ -178,6 +178,8 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
 
     pub(super) fn check_delivery(&mut self, from: usize, to: usize, is_retired: bool) -> Verdict {
         let (id, theirs) = (self.directories[to].id, self.directories[to].facts.history);
+        let receiver = self.directories[to].host.process.as_ref();
+        let committed = receiver.map(|process| process.replica.status().committed);
         let facts = &mut self.directories[from].facts;
         if facts.history != theirs {
             let what = format!("directory {to} takes a message of directory {from}");
@@ -189,8 +191,10 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         if !takers.contains(&id) {
             takers.push(id);
         }
-        if takers.len() >= self.places.len() / 2 {
-            let what = format!("retired directory {from} forms a quorum with members {takers:?}");
+        // A member with the no-op of the readmission could lead, and count the retired disk.
+        let knows = facts.retired_at.is_some_and(|at| committed >= Some(at));
+        if knows || takers.len() >= self.places.len() / 2 {
+            let what = format!("members {takers:?} take messages of retired directory {from}");
             return Err(Violation::new("an id has one voting disk (H3)", what));
         }
         Ok(())
@@ -248,13 +252,25 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
                 self.trace
                     .mark("a retired or damaged directory was readmitted");
             }
-            (facts.retired, facts.copied_after) = (None, None);
+            (facts.retired, facts.retired_at, facts.copied_after) = (None, None, None);
+            let committed = Some(replica.status().committed).filter(|at| at.get() > 0);
             self.line(at, || "votes".to_owned());
             for rival in self.rivals(at) {
-                rival.retired.get_or_insert_default();
+                if rival.retired.is_none() {
+                    (rival.retired, rival.retired_at) = (Some(Vec::new()), committed);
+                }
             }
         }
         Ok(())
+    }
+
+    /// Returns `true` if a process has no open command, and none was committed since the healing.
+    pub(super) fn is_unserved(&self, at: usize) -> bool {
+        let one = &self.directories[at];
+        let history = one.facts.history.map(|id| &self.checks.histories[&id]);
+        let process = one.host.process.as_ref();
+        process.is_some_and(|process| process.replica.open().0 == 0)
+            && history.and_then(|history| history.served.get(&at)) <= Some(&self.plan.heals)
     }
 
     /// Returns what has still to happen after the faults, if a majority of the disks is whole.

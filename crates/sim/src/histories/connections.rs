@@ -149,6 +149,15 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         }
     }
 
+    /// Ends the connections to a process, as if its name had moved. Those from it stay open.
+    pub(super) fn redial(&mut self, to: usize) {
+        for at in self.open_connections() {
+            if self.connections[at].to == to {
+                self.close(at);
+            }
+        }
+    }
+
     /// Closes the ends that a process has of its connections with `peer`, or with all peers. What it
     /// has sent still arrives, until the other side notices.
     pub(super) fn disconnect(&mut self, own: usize, peer: Option<NodeId>) {
@@ -248,7 +257,13 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
                 self.credentials(from, Some(to)).map(Packet::Answer)
             }
             Packet::Answer(theirs) => {
-                let life = theirs.life();
+                let (life, id) = (theirs.life(), self.directories[from].id);
+                let host = &mut self.directories[to].host;
+                if let Some(process) = &mut host.process {
+                    process
+                        .admission
+                        .on_dialled(host.clock.monotonic(self.now), id);
+                }
                 let accepted = self.meet(to, from, *theirs)?;
                 let own = self.credentials(to, Some(from));
                 if accepted {

@@ -47,6 +47,8 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
                     if matches!(fault, HistoryFault::Freeze(_)) {
                         self.directories[at].host.paused = end;
                         self.hang_up(at, Duration::from_secs(3));
+                    } else {
+                        self.redial(at);
                     }
                     self.places[member] = self.add_directory(id(member));
                     self.mount(self.places[member]);

@@ -14,7 +14,7 @@ mod process;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::{Life, NodeId, ReplicatedLog, Rng, Ticket};
+use quorate_core::{Life, NodeId, Position, ReplicatedLog, Rng, Ticket};
 use quorate_host::{HistoryId, Repairs};
 
 use self::checks::Checks;
@@ -64,6 +64,8 @@ struct Facts {
     is_contested: bool,
     /// If another directory has voted under its id since: the peers that still take its messages.
     retired: Option<Vec<NodeId>>,
+    /// Position that the other directory had committed by then.
+    retired_at: Option<Position>,
     /// Start after which it was copied, if it is a copy that was not readmitted since.
     copied_after: Option<Life>,
     is_damaged: bool,
@@ -261,7 +263,11 @@ impl<'a, P: Protocol, W: Workload> Histories<'a, P, W> {
             .rng
             .duration(Duration::ZERO, Duration::from_millis(200));
         self.after(wait, Happening::Write);
-        let running = self.running();
+        let mut running = self.running();
+        if self.is_healed {
+            // Under load, a snapshot can arrive more slowly than the log fills (docs/operations.md).
+            running.retain(|at| self.is_unserved(*at));
+        }
         self.requests += 1;
         let input = self.workload.draw(&mut self.rng, self.requests);
         let at = running.get(self.rng.below(running.len() as u64) as usize);
@@ -311,7 +317,9 @@ impl<'a, P: Protocol, W: Workload> Histories<'a, P, W> {
     fn needs_primary(&self, at: usize) -> bool {
         let history = self.directories[at].facts.history;
         let patience = self.plan.patience() * 4 + Duration::from_secs(2);
-        history.is_some_and(|id| self.checks.last_progress(id).after(patience) < self.now)
+        let is_wanted = !self.is_healed || self.outstanding().is_some();
+        is_wanted
+            && history.is_some_and(|id| self.checks.last_progress(id).after(patience) < self.now)
     }
 
     /// Returns the time, the events, the committed positions and the requests of the run.

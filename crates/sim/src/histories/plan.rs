@@ -116,11 +116,11 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
             4 => HistoryFault::CrashInCall(one, 1 + rng.below(80)),
             5 => HistoryFault::Found(one),
             6..=9 => HistoryFault::Lose(one),
-            10..=14 => HistoryFault::Return(one),
+            10..=13 => HistoryFault::Return(one),
             15 => HistoryFault::LoseAll,
             16 | 17 => HistoryFault::OlderCopy(one),
             18 => HistoryFault::Freeze(one),
-            19 => HistoryFault::Duplicate(one),
+            14 | 19 => HistoryFault::Duplicate(one),
             20 => HistoryFault::ClockAhead(one),
             _ => HistoryFault::Damage(one, rots[rng.below(rots.len() as u64) as usize]),
         };
@@ -136,6 +136,25 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
             lasts,
             ExtraFaultKind::History(fault),
         ));
+    }
+    if repairs(seed) && rng.one_in(4) {
+        // A disk comes back, and meets a member that has never met its successor.
+        let (at, other) = (rng.below(plan.heals.0 / 2), member(&mut rng));
+        let steps = [
+            (0, 8_000, HistoryFault::Cut(victim, other)),
+            (100, 100, HistoryFault::Lose(victim)),
+            (7_900, 200, HistoryFault::Return(victim)),
+        ];
+        let rest = (0..plan.members).filter(|one| *one != other);
+        let cuts = rest.map(|one| (7_900, 2_000, HistoryFault::Cut(victim, one)));
+        extra.extend(steps.into_iter().chain(cuts).map(|(after, lasts, fault)| {
+            let [after, lasts] = [after, lasts].map(Duration::from_millis);
+            ExtraFault::new(
+                Moment(at).after(after),
+                lasts,
+                ExtraFaultKind::History(fault),
+            )
+        }));
     }
     extra.sort_by_key(|fault| fault.at);
     let mut extended = ExtendedPlan::from(plan);

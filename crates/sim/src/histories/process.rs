@@ -264,6 +264,11 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
             match effect {
                 Effect::Persist { mark, record } => process.queue.push_back(entry(mark, &record).0),
                 Effect::Reclaim { below } => process.reclaim = process.reclaim.max(Some(below)),
+                Effect::Fail { failure, .. } => {
+                    let member = self.directories[at].id.0 as usize - 1;
+                    self.trace
+                        .line(self.now, Some(member), || format!("fail: {failure}"));
+                }
                 Effect::Send { to, parcel } => self.send_message(at, clock, to, &parcel),
                 effect => {
                     if let Some((_, errand)) = process.errand_of(effect) {
