@@ -163,6 +163,8 @@ impl ServerTls {
             // Any authority may have signed it, so only what the certificate itself says is checked.
             match own.check(&RootCertStore::empty()) {
                 Ok(()) | Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {}
+                // `openssl req -x509` makes such certificates, and most clients accept them.
+                Err(error) if is_of_kind(&error, "CaUsedAsEndEntity") => {}
                 Err(error) => return Err(TlsError::new(&files.cert, explain(&error))),
             }
             let verifier = match authorities {
@@ -393,7 +395,11 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|error| TlsError::new(path, error))
+    let bytes = std::fs::read(path).map_err(|error| TlsError::new(path, error))?;
+    // A byte order mark hides the line behind it. A bundle has one for each file that was joined.
+    Ok(String::from_utf8_lossy(&bytes)
+        .replace('\u{feff}', "")
+        .into_bytes())
 }
 
 /// Describes an error to an operator. The text is the same each time, so that a log can leave out repetitions.
@@ -416,8 +422,19 @@ fn explain(error: &Error) -> String {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the other side does not use TLS".to_owned()
         }
+        error if is_of_kind(error, "CaUsedAsEndEntity") => {
+            "the certificate is that of an authority: make one with basicConstraints=CA:FALSE".to_owned()
+        }
+        error if is_of_kind(error, "UnsupportedCertVersion") => {
+            "the certificate has version 1: sign it again with a subjectAltName (openssl x509 -extfile)".to_owned()
+        }
         error => error.to_string(),
     }
+}
+
+/// Returns `true` for an error of the library below rustls, which tells its kinds only by name.
+fn is_of_kind(error: &Error, name: &str) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(other)) if other.0.to_string() == name)
 }
 
 /// Failure to agree on an encrypted connection.

@@ -144,3 +144,22 @@ fn a_member_does_not_start_with_a_certificate_for_another_host() {
         "{said}"
     );
 }
+
+#[test]
+fn files_with_byte_order_marks_and_a_certificate_that_is_an_authority_are_served() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let (files, ca) = (
+        authority.sign("own", |params| params.is_ca = is_ca),
+        authority.path(),
+    );
+    let marked = |path: &Path| format!("\u{feff}{}", std::fs::read_to_string(path).unwrap());
+    std::fs::write(&ca, marked(&other.path()) + &marked(&ca)).unwrap();
+    for path in [&files.cert, &files.key] {
+        std::fs::write(path, marked(path)).unwrap();
+    }
+    quorate_transport::ServerTls::open(files.clone(), Some(ca.clone())).unwrap();
+    let refused = quorate_transport::PeerTls::open(files, ca.clone()).unwrap_err();
+    assert!(refused.why.contains("CA:FALSE"), "{refused}");
+    quorate_transport::PeerTls::open(authority.sign("member", |_| ()), ca).unwrap();
+}
