@@ -16,7 +16,7 @@ use super::hexadecimal;
 const STREAM: &str = include_str!("v1/snapshot.txt");
 
 #[test]
-fn snapshots_of_version_1_are_read_and_written_again_as_they_were() {
+fn snapshots_of_version_1_are_read_and_written_again_in_that_version() {
     let stream = bytes(STREAM);
     let meta = SnapshotMeta {
         position: Position(5),
@@ -38,7 +38,12 @@ fn snapshots_of_version_1_are_read_and_written_again_as_they_were() {
     let mut image = taken.expect("a snapshot is due");
     let chunks = std::iter::from_fn(|| image.next_chunk(1 << 20));
     let written = chunks.collect::<Vec<_>>().concat();
-    assert_eq!(hexadecimal(&written), STREAM.trim_end());
+    // The first frame gains the author as a field (tag 3, member 1), which older versions skip.
+    let (bookkeeping, rest) = STREAM.trim_end()[8..].split_at(24);
+    assert_eq!(
+        hexadecimal(&written),
+        format!("0f000000{bookkeeping}030101{rest}")
+    );
 }
 
 fn replica(state: Restored<KvStore>) -> Replica<Raft, KvStore> {
