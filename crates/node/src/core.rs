@@ -6,10 +6,9 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_core::{
-    Clock, Effects, Event, Halted, Instant, Participation, Replica, ReplicatedLog, RequestError,
+    Clock, Effects, Event, Instant, Participation, Replica, ReplicatedLog, RequestError,
     StateMachine,
 };
 use quorate_handoff::Ended;
@@ -27,6 +26,7 @@ use crate::config::RuntimeLimits;
 use crate::effects::Outputs;
 use crate::error::StopReason;
 use crate::file_check::FileChecker;
+use crate::halted::HaltedAt;
 use crate::heartbeats::has_other_threads;
 use crate::inputs::{Accepting, Inputs, Notice};
 use crate::peer_inbox::Arrival;
@@ -50,21 +50,6 @@ pub(crate) struct Core<L: ReplicatedLog, S: StateMachine> {
     pub(crate) comparison: watch::Sender<StateComparison>,
     /// `None` if the member writes nothing to disk.
     pub(crate) file_checker: Option<FileChecker>,
-}
-
-/// Command that the state machine could not apply, shared with the handles of the member.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct HaltedAt(Arc<Mutex<Option<Halted>>>);
-
-impl HaltedAt {
-    pub(crate) fn get(&self) -> Option<Halted> {
-        let halted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        halted.clone()
-    }
-
-    pub(crate) fn set(&self, halted: Option<Halted>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = halted;
-    }
 }
 
 /// Limits from the config.

@@ -99,6 +99,7 @@ mod core;
 mod effects;
 mod error;
 mod file_check;
+mod halted;
 mod heartbeats;
 mod inputs;
 mod journal_queue;

@@ -16,9 +16,9 @@ use tokio::sync::{oneshot, watch};
 use crate::admission::Verifier;
 use crate::backup::Backup;
 use crate::comparison::StateComparison;
-use crate::core::HaltedAt;
 use crate::error::StopReason;
 use crate::file_check::LastCheck;
+use crate::halted::HaltedAt;
 use crate::links::Links;
 
 use crate::request::{Applied, Digest, Request};

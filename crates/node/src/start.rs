@@ -19,10 +19,11 @@ use crate::builder::NodeBuilder;
 use crate::clock::Clocks;
 use crate::comparison::StateComparison;
 use crate::config::NodeConfig;
-use crate::core::{Core, CoreState, HaltedAt, Limits, Scratch};
+use crate::core::{Core, CoreState, Limits, Scratch};
 use crate::effects::{Outputs, RunIdentity};
 use crate::error::{StartError, StopReason};
 use crate::file_check::FileChecker;
+use crate::halted::HaltedAt;
 use crate::heartbeats::Heartbeats;
 use crate::inputs::{Durable, Inputs, Notice};
 use crate::journal_queue::{self, JournalQueue};
@@ -136,18 +137,16 @@ where
     S: StateMachine,
     F: FnOnce() -> S + Send + 'static,
 {
-    let clocks = Clocks::new();
-    let span = Span::current();
+    let (clocks, span) = (Clocks::new(), Span::current());
     let recovering = task::spawn_blocking(move || {
         let _entered = span.entered();
         let recovered = recover::<L, S>(open()?, &config, &settings, log, empty, clocks);
         let recovered = recovered.map_err(|error| StartError::of(error, &config))?;
         Ok::<_, StartError>((recovered, config))
     });
-    let (started, config) = match recovering.await {
-        Ok(recovered) => recovered?,
-        Err(error) => return Err(StartError::Panicked(error.to_string())),
-    };
+    let recovered = recovering.await;
+    let (started, config) =
+        recovered.map_err(|error| StartError::Panicked(error.to_string()))??;
     let budget = config.replica.budget;
     let (inbox, peers) = peer_inbox(&lane_limits::control(&budget), &lane_limits::bulk(&budget));
     let (notifier, notices) = batch_queue(lane_limits::bytes(budget.notices));

@@ -138,26 +138,33 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
         ));
     }
     if repairs(seed) && rng.one_in(4) {
-        // A disk comes back, and meets a member that has never met its successor.
-        let (at, other) = (rng.below(plan.heals.0 / 2), member(&mut rng));
-        let steps = [
-            (0, 8_000, HistoryFault::Cut(victim, other)),
-            (100, 100, HistoryFault::Lose(victim)),
-            (7_900, 200, HistoryFault::Return(victim)),
-        ];
-        let rest = (0..plan.members).filter(|one| *one != other);
-        let cuts = rest.map(|one| (7_900, 2_000, HistoryFault::Cut(victim, one)));
-        extra.extend(steps.into_iter().chain(cuts).map(|(after, lasts, fault)| {
-            let [after, lasts] = [after, lasts].map(Duration::from_millis);
-            ExtraFault::new(
-                Moment(at).after(after),
-                lasts,
-                ExtraFaultKind::History(fault),
-            )
-        }));
+        let at = Moment(rng.below(plan.heals.0 / 2));
+        extra.extend(unmet_successor(at, victim, member(&mut rng), plan.members));
     }
     extra.sort_by_key(|fault| fault.at);
     let mut extended = ExtendedPlan::from(plan);
     extended.extra = extra;
     extended
+}
+
+/// Returns faults after which a disk of `victim` comes back, and reaches only a member that has
+/// never met its successor.
+fn unmet_successor(
+    at: Moment,
+    victim: usize,
+    other: usize,
+    members: usize,
+) -> impl Iterator<Item = ExtraFault> {
+    let steps = [
+        (0, 8_000, HistoryFault::Cut(victim, other)),
+        (100, 100, HistoryFault::Lose(victim)),
+        (7_900, 200, HistoryFault::Return(victim)),
+    ];
+    let rest = (0..members).filter(move |one| *one != other);
+    let cuts = rest.map(move |one| (7_900, 2_000, HistoryFault::Cut(victim, one)));
+    let faults = steps.into_iter().chain(cuts);
+    faults.map(move |(after, lasts, fault)| {
+        let [after, lasts] = [after, lasts].map(Duration::from_millis);
+        ExtraFault::new(at.after(after), lasts, ExtraFaultKind::History(fault))
+    })
 }

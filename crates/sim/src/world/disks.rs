@@ -222,16 +222,11 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let empty = self.crowd.workload.machine();
         let outcome = self.hosts[host].start(self.now, &config, empty);
         match self.hosts[host].unless_dead(outcome) {
-            Ok(started) => {
-                if wiped {
-                    let what = format!("member {} starts with an empty disk", host + 1);
-                    return Err(Violation::new(
-                        "a wiped disk is not the old one (C7, B21)",
-                        what,
-                    ));
-                }
-                self.on_started(host, &started)
-            }
+            Ok(_) if wiped => Err(Violation::new(
+                "a wiped disk is not the old one (C7, B21)",
+                format!("member {} starts with an empty disk", host + 1),
+            )),
+            Ok(started) => self.on_started(host, &started),
             Err(Exit::Refused(why, _)) if misled => {
                 self.trace.mark("another list of founders was refused");
                 self.trace.line(self.now, Some(host), || why);
