@@ -1,8 +1,8 @@
 //! Directory of the file system, locked against other processes.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const LOCK: &str = "lock";
 
 /// Locked directory of the file system.
 ///
-/// The lock is released with the last clone, or at the end of the process.
+/// The lock is released with the last clone, or at the end of the process. Only the owner can read new files and directories.
 #[derive(Clone, Debug)]
 pub struct FileDisk {
     dir: Arc<PathBuf>,
@@ -95,7 +95,7 @@ fn make_dir(dir: &Path) -> io::Result<()> {
         _ => Path::new("."),
     };
     make_dir(parent)?;
-    match fs::create_dir(dir) {
+    match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         other => other?,
     }
@@ -153,6 +153,7 @@ impl Disk for FileDisk {
             .write(true)
             .create(true)
             .truncate(true)
+            .mode(0o600)
             .open(&path)
             .and_then(|file| hold(file, &path))?;
         if bytes > 0 {
