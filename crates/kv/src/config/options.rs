@@ -161,8 +161,9 @@ pub fn user_data() -> Option<PathBuf> {
 
 fn data_home(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
     let home = || variable("HOME").map(|home| home.join(".local/share"));
-    let data = variable("XDG_DATA_HOME").or_else(home);
-    data.filter(|data| data.is_absolute())
+    // The specification counts an empty or relative path as not set.
+    let mut paths = [variable("XDG_DATA_HOME"), home()].into_iter().flatten();
+    paths.find(|data| data.is_absolute())
 }
 
 impl Options {
@@ -350,6 +351,8 @@ mod tests {
     fn member_without_settings_keeps_its_data_in_the_home_directory() {
         let alone = Options::alone(|name| (name == "HOME").then(|| "/home/a".into()));
         let data = PathBuf::from("/home/a/.local/share/quorate-kv");
+        let empty = Options::alone(|name| Some(if name == "HOME" { "/home/a" } else { "" }.into()));
+        assert_eq!(empty, alone, "an empty XDG_DATA_HOME is not set");
         assert_eq!((alone.id, alone.data), (Some(1), Some(data)));
         assert_eq!(Options::alone(|_| None), Options::default());
     }
