@@ -3,7 +3,8 @@
 //! Both serve to restore a backup, and to go on after the loss of a quorum.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::Path;
 
 use quorate_core::{
     ByteBudget, ClusterId, Committed, Configuration, Epoch, Incarnation, Instant, Mark, NodeId,
@@ -12,7 +13,7 @@ use quorate_core::{
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
-    CHUNK_BYTES, FileDisk, Identity, Inspection, Journal, JournalConfig, JournalError,
+    CHUNK_BYTES, Disk, FileDisk, Identity, Inspection, Journal, JournalConfig, JournalError,
     JournalRecord, Row, SegmentItem, SetAside, SnapshotStore, inspect, read_payload,
     recorded_founders,
 };
@@ -25,6 +26,8 @@ use crate::snapshot_loading;
 
 /// Bytes of entries that are applied at once.
 const RUN_BYTES: u64 = 1 << 20;
+/// Folder in which the files of a restored member are made. It lies in the directory, which may be a mount point.
+const UNFINISHED: &str = "restore.unfinished";
 
 /// State in the directory of a member that does not run.
 #[derive(Debug)]
@@ -249,7 +252,8 @@ fn replay<L: ReplicatedLog, S: StateMachine>(
 /// Makes the directory of a founder of the new cluster `cluster`, which begins with this state behind `position`.
 ///
 /// Every founder must begin with the same state. Its members, sessions and disk ids are left behind, so members of the old cluster
-/// cannot take part. The directory appears when it is complete.
+/// cannot take part. The files appear when they are complete. A directory that exists keeps its owner and mode, and the files get
+/// that owner if this process may give them away.
 ///
 /// # Errors
 /// [`StartError`] if the directory exists and is not empty, cannot be written, or the log `L` does not support this.
@@ -260,13 +264,19 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     (position, state): (Position, Restored<S>),
 ) -> Result<(), StartError> {
     let refuse = |why: String| Err(JournalError::Config(why).into());
-    if fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some()) {
-        return refuse(format!("{} exists and is not empty", dir.display()));
-    }
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };
-    let part = unfinished(dir);
+    // Its lock keeps a member from starting here meanwhile.
+    let target = FileDisk::open(dir)?;
+    let names = target.list().map_err(|error| failed("list", dir, &error))?;
+    if names
+        .iter()
+        .any(|name| name != UNFINISHED && name != "lost+found")
+    {
+        return refuse(format!("{} exists and is not empty", dir.display()));
+    }
+    let part = dir.join(UNFINISHED);
     clear(&part)?;
     let disk = FileDisk::open(&part)?;
     let identity = Identity {
@@ -293,17 +303,27 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     })?;
     journal.close()?;
     drop(store);
-    let parent = part.parent().unwrap_or(Path::new("."));
-    let moved = fs::rename(&part, dir).and_then(|()| fs::File::open(parent)?.sync_all());
-    moved.map_err(|error| failed("rename", &part, &error))
+    move_up(&target).map_err(|error| failed("rename", &part, &error))?;
+    clear(&part)
 }
 
-/// Returns the name under which a directory is made.
-fn unfinished(dir: &Path) -> PathBuf {
-    let mut name = dir.file_name().unwrap_or_default().to_owned();
-    name.push(".unfinished");
-    let parent = dir.parent().filter(|parent| *parent != Path::new(""));
-    parent.unwrap_or(Path::new(".")).join(name)
+/// Moves the finished files into the directory. The head goes last: without it, a start refuses the others.
+fn move_up(target: &FileDisk) -> std::io::Result<()> {
+    let (dir, owner) = (target.dir(), fs::metadata(target.dir())?);
+    let mut names = FileDisk::read_only(dir.join(UNFINISHED)).list()?;
+    names.sort_by_key(|name| name == "head");
+    for name in names {
+        target.sync_dir()?;
+        target.rename(&format!("{UNFINISHED}/{name}"), &name)?;
+    }
+    for file in fs::read_dir(dir)? {
+        let file = file?;
+        // Only root may do this. Anybody else will run the member as the same user.
+        if file.file_type()?.is_file() {
+            let _ = lchown(file.path(), Some(owner.uid()), Some(owner.gid()));
+        }
+    }
+    target.sync_dir()
 }
 
 /// Removes what an interrupted attempt has left.

@@ -28,6 +28,9 @@ struct Arguments {
     /// Last log index to apply, with --replay [default: the last one in the log]
     #[arg(long, value_name = "POSITION", requires = "replay")]
     until: Option<u64>,
+    /// Raise the log index by this much, so that lock fences stay above those of the old cluster. Give every founder the same number
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1 << 48))]
+    skip: u64,
     #[command(flatten)]
     member: Options,
 }
@@ -71,8 +74,9 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         let why = format!("--until {upto}: the log ends at position {position}");
         return Err(End::new(78, why));
     }
+    let position = position.plus(arguments.skip);
     let created = with_log!(settings.log, Log, config => {
-        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, state)
+        create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, (position, state.1))
     });
     created.map_err(|error| End::new(error.exit_code(), error))?;
     println!(

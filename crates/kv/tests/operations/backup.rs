@@ -1,6 +1,7 @@
 //! Backups, restored to their position and to a later one, and what is left without a quorum.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use crate::process::{Member, field, peers, run, succeed};
@@ -91,6 +92,41 @@ fn a_backup_is_restored_with_paxos() {
 #[test]
 fn a_backup_is_restored_with_primary_backup() {
     a_backup_of_a_running_member_starts_a_new_cluster("primary-backup");
+}
+
+#[test]
+fn a_prepared_directory_is_filled_with_private_files_and_a_higher_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let [old, file, real, link] = ["old", "file", "real", "link"].map(|name| dir.path().join(name));
+    let member = Member::start(1, &old, &ANY);
+    member.until("SET a 1\n", "+OK\r\n");
+    succeed(&["backup", &member.client, text(&file)]);
+    fs::create_dir_all(real.join("lost+found")).unwrap();
+    fs::create_dir_all(real.join("restore.unfinished/left")).unwrap();
+    fs::set_permissions(&real, fs::Permissions::from_mode(0o750)).unwrap();
+    symlink(&real, &link).unwrap();
+    let restore = [
+        "restore",
+        text(&file),
+        "--id",
+        "1",
+        "--data",
+        text(&link),
+        "--skip",
+        "5000",
+    ];
+    succeed(&restore);
+    assert_eq!(run(&restore).status.code(), Some(78), "it is not empty");
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let modes = [&real, &real.join("head"), &file, &old].map(|path| mode(path));
+    assert_eq!(modes, [0o750, 0o600, 0o600, 0o700]);
+    assert!(link.is_symlink() && !real.join("restore.unfinished").exists());
+
+    let member = Member::start(1, &link, &ANY);
+    member.until("GET a\n", "$1\r\n1\r\n");
+    let said = member.ask("SET a 2\nQUORATE INDEX\n");
+    let index = said.trim_start_matches("+OK\r\n:").trim_end();
+    assert!(index.parse::<u64>().unwrap() > 5000, "{said}");
 }
 
 fn start_three(dir: &Path) -> Vec<Member> {
