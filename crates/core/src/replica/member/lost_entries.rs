@@ -45,11 +45,15 @@ impl TakingBack {
     }
 
     /// Puts entries before those of the log. Returns `false` unless they end with the last missing
-    /// one.
-    pub(super) fn prepend(&mut self, Appended { after, runs }: Appended) -> bool {
+    /// one, and all fit into `bytes_max`: a journal also holds entries that the log had dropped.
+    pub(super) fn prepend(&mut self, Appended { after, runs }: Appended, bytes_max: u64) -> bool {
         let count = runs.iter().map(|(_, batch)| batch.len()).sum();
         let last = after.0.get().checked_add(count).map(Position);
         if last.zip(runs.last().map(|(epoch, _)| *epoch)) != Some(self.log.after) {
+            return false;
+        }
+        let all = runs.iter().chain(&self.log.runs);
+        if all.map(|(_, batch)| batch.weight()).sum::<u64>() > bytes_max {
             return false;
         }
         self.log.runs.splice(..0, runs);

@@ -95,7 +95,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .returning
             .salvage
             .up_to(one.log.after, one.next, u64::MAX);
-        if own.is_some_and(|own| one.prepend(own)) && one.is_complete() {
+        if own.is_some_and(|own| one.prepend(own, self.config.budget.log)) && one.is_complete() {
             return self.take_back_entries(now, out);
         }
         one.again = now + self.config.retry_interval / 4;
@@ -143,7 +143,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
         } else {
             let after = (missing.position, missing.epoch);
-            if first.prev() != after.0 || !one.prepend(Appended { after, runs }) {
+            let bytes_max = self.config.budget.log;
+            if first.prev() != after.0 || !one.prepend(Appended { after, runs }, bytes_max) {
                 return;
             }
         }
