@@ -64,12 +64,18 @@ impl Ballots {
 
     /// Proposes in the own ballot, which `quorum` has promised. An earlier proposal may have been
     /// chosen, so the latest one that any of them has accepted takes the place of `new`.
+    ///
+    /// A proposal names a majority of the disks. If all of these were replaced, nobody can complete
+    /// it, and it counts as little as a history whose disks are lost.
     pub(super) fn propose<'a>(&mut self, quorum: impl Iterator<Item = &'a Self>, new: Proposal) {
         if self.accepted_in() == Some(self.promised) {
             return;
         }
         let earlier = quorum.filter_map(|other| other.accepted.clone());
         let earlier = earlier.chain(self.accepted.take());
+        let is_here = |(id, disk): (&NodeId, &Incarnation)| new.disks.get(id) == Some(disk);
+        let earlier =
+            earlier.filter(|(_, one)| one.disks.is_empty() || one.disks.iter().any(is_here));
         let latest = earlier.max_by_key(|(ballot, _)| *ballot);
         let proposal = latest.map_or(new, |(_, proposal)| proposal);
         self.accepted = Some((self.promised, proposal));
@@ -82,6 +88,24 @@ mod tests {
 
     use super::super::HistoryId;
     use super::*;
+
+    #[test]
+    fn an_earlier_proposal_counts_while_one_of_its_disks_is_there() {
+        let proposal = |id, disks: [u64; 2]| Proposal {
+            history: History {
+                id: HistoryId(id),
+                founders: None,
+            },
+            disks: (1..).map(NodeId).zip(disks.map(Incarnation)).collect(),
+        };
+        let mut ballots = Ballots::default();
+        for (id, disks, kept) in [(1, [1, 2], 1), (2, [1, 3], 1), (3, [4, 3], 3)] {
+            ballots.begin(NodeId(1), Incarnation(disks[0]));
+            ballots.propose(std::iter::empty(), proposal(id, disks));
+            let accepted = ballots.accepted.as_ref().map(|(_, one)| one.history.id);
+            assert_eq!(accepted, Some(HistoryId(kept)));
+        }
+    }
 
     /// Three founders begin ballots at any time, and hear any earlier state of each other.
     #[test]
