@@ -84,7 +84,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         }
         let is_admitted = status.standing == Standing::Admitted;
         if !std::mem::replace(&mut facts.is_admitted, is_admitted) && is_admitted {
-            facts.is_contested = false;
+            (facts.is_contested, facts.claim) = (false, (self.now, false));
             if has_founded {
                 // However late a founder completes the founding, it is the first disk of its id.
                 let rivals: Vec<_> = self.rivals(at).map(|rival| rival.clone()).collect();
@@ -247,13 +247,14 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         let is_voting = facts.is_admitted && replica.participation() != Participation::Excluded;
         let is_new = is_voting && !facts.is_voting && !replica.has_taken_back();
         facts.is_voting = is_voting;
-        if is_new && !facts.is_contested {
+        let committed = Some(replica.status().committed).filter(|at| at.get() > 0);
+        if is_new && !self.is_superseded(at) {
+            let facts = &mut self.directories[at].facts;
             if std::mem::replace(&mut facts.has_voted, true) {
                 self.trace
                     .mark("a retired or damaged directory was readmitted");
             }
             (facts.retired, facts.retired_at, facts.copied_after) = (None, None, None);
-            let committed = Some(replica.status().committed).filter(|at| at.get() > 0);
             self.line(at, || "votes".to_owned());
             for rival in self.rivals(at) {
                 if rival.retired.is_none() {
@@ -262,6 +263,15 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
             }
         }
         Ok(())
+    }
+
+    /// Returns `true` if the id has gone to another directory. Peers that still hear this one refuse
+    /// a later claim, which then counts for nothing.
+    fn is_superseded(&mut self, at: usize) -> bool {
+        let facts = &self.directories[at].facts;
+        let (is_contested, (claimed, _)) = (facts.is_contested, facts.claim);
+        let later = self.rivals(at).filter(|rival| rival.claim.0 > claimed);
+        is_contested && later.map(|rival| rival.claim.1).max().unwrap_or(true)
     }
 
     /// Returns `true` if a process has no open command, and none was committed since the healing.

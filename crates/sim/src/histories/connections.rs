@@ -234,6 +234,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         if accepted {
             let id = self.directories[peer].id;
             self.directories[own].facts.met.insert(id, life);
+            self.directories[peer].facts.claim.1 = true;
         }
         Ok(accepted)
     }

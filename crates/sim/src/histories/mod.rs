@@ -62,6 +62,8 @@ struct Facts {
     has_voted: bool,
     /// `true` if another directory has asked for its id since.
     is_contested: bool,
+    /// Time at which it last asked for its id, and `true` if a peer has accepted it since.
+    claim: (Moment, bool),
     /// If another directory has voted under its id since: the peers that still take its messages.
     retired: Option<Vec<NodeId>>,
     /// Position that the other directory had committed by then.

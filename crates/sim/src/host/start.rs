@@ -117,8 +117,13 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
             })?;
         state.restored = state.restored.keeping(limits);
         let (local, replica) = (self.clock.monotonic(now), replica_config(id, plan));
-        let mut member = store.recover::<TappedLog<L>, _>(log(self.life), replica, state, local)?;
-        self.founded.get_or_insert(self.run);
+        let mut log = log(self.life);
+        // A learner that only pulls is another kind of log, and records no founders.
+        let has_founders = L::founders(&mut log, None).is_some();
+        let mut member = store.recover::<TappedLog<L>, _>(log, replica, state, local)?;
+        if has_founders {
+            self.founded.get_or_insert(self.run);
+        }
         if let Some(retention) = self.retention(is_new)
             && member.replica.participation() == Participation::Full
         {
