@@ -239,8 +239,12 @@ impl Trial {
     pub fn new(seed: u64, options: &Options) -> Self {
         let mut plan = ExtendedPlan::draw(seed, options);
         // States are compared while clients write. A script ends with reads, so damage after its last change would remain.
-        let is_damage =
-            |fault: &ExtraFault| matches!(fault.kind, ExtraFaultKind::DamageState { .. });
+        let is_damage = |fault: &ExtraFault| {
+            matches!(
+                fault.kind,
+                ExtraFaultKind::DamageState { .. } | ExtraFaultKind::CorruptState { .. }
+            )
+        };
         plan.extra.retain(|fault| !is_damage(fault));
         Self {
             script: Script::of(&plan.plan),
