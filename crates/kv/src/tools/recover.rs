@@ -132,14 +132,14 @@ fn history(member: &Member) -> String {
 
 fn describe(dir: &Path, member: &Member) -> String {
     let mut line = format!(
-        "member={} last={} epoch={} time={} keys={} {} data={}",
+        "member={} last={} epoch={} time={} keys={} data={}\n  {}",
         member.id,
         member.position,
         member.last.1,
         member.written.as_millis(),
         member.state.machine().dbsize(),
-        history(member),
-        dir.display()
+        dir.display(),
+        history(member)
     );
     if member.is_set_aside {
         line += "\n  these are the files that a repair has set aside";
