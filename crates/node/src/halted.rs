@@ -1,4 +1,4 @@
-//! Where the event loop leaves the command at which it has halted.
+//! Command at which the event loop has halted.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

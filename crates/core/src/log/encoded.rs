@@ -1,4 +1,4 @@
-//! What a log sends and stores.
+//! Encoded messages and records of a log.
 
 use core::fmt::Debug;
 

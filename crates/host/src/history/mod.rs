@@ -71,7 +71,7 @@ pub struct Admission<D: Disk> {
     founding: founding::Progress,
     older: older::Claims,
     ending: Option<Ending>,
-    /// What the member waits for, and `true` once that is logged.
+    /// Reason for which the member waits, and `true` once that is logged.
     waiting: Option<(String, bool)>,
     /// Last problem that was logged for each peer.
     reported: BTreeMap<NodeId, String>,

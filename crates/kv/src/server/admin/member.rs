@@ -1,4 +1,4 @@
-//! What the commands of operators ask of a member.
+//! Requests of operators to a member.
 
 use std::future::Future;
 use std::time::Duration;

@@ -21,7 +21,7 @@ pub(crate) struct Read {
     query: Query,
 }
 
-/// What a read wants to know.
+/// Subject of a read.
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     Get,
@@ -53,7 +53,7 @@ pub(crate) enum Query {
 pub(crate) struct Work(usize);
 
 impl Work {
-    /// What the event loop does in one piece: about a millisecond.
+    /// Work that the event loop does in one piece: about a millisecond.
     pub(crate) const QUICK: Self = Self(1 << 20);
     /// No limit, for other threads.
     pub(crate) const ANY: Self = Self(usize::MAX);

@@ -31,7 +31,7 @@ pub(crate) struct CommandSpec {
     pub(crate) summary: &'static str,
 }
 
-/// What a command does with the data.
+/// Effect of a command on the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,

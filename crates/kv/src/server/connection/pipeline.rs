@@ -70,7 +70,7 @@ enum Step {
     Attend(Alone),
 }
 
-/// How the requests of a round are carried out.
+/// Way in which the requests of a round are carried out.
 #[derive(Clone, Copy)]
 struct Mode {
     leaderless: bool,

@@ -28,7 +28,7 @@ enum Item<'p> {
     End,
 }
 
-/// Where a capture begins and ends. One for a position has no end.
+/// Start and end of a capture. One for a position has no end.
 type Capture = (usize, Option<usize>);
 
 /// Repetition that may end elsewhere if the rest does not match.
