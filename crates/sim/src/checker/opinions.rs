@@ -44,6 +44,8 @@ impl Opinions {
         let Some(before) = opinion.shown.replace(*shown) else {
             return Ok(());
         };
+        // After a restart, it may fetch a state that it had once computed itself.
+        opinion.was_copied |= shown.snapshot > before.applied.max(before.snapshot);
         // New entries may have filled the log, and a received snapshot replaces it.
         let (was, is) = (before.status, shown.status);
         let is_needless = was.last == is.last && is.compacted <= was.committed;
