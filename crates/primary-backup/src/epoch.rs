@@ -60,6 +60,17 @@ pub(crate) const NOBODY: Epoch = Epoch {
     node: NodeId::ZERO,
 };
 
+/// Epoch of a restored state. It names no member, because a restore need not know the founders.
+pub(crate) const RESTORED: Epoch = Epoch {
+    round: STARTS,
+    node: NodeId(u64::MAX),
+};
+
+/// Returns `true` if no primary has served up to this epoch, so that the configured one begins.
+pub(crate) fn is_unappointed(epoch: Epoch) -> bool {
+    epoch == NOBODY || epoch == RESTORED
+}
+
 /// Returns `true` if an epoch is before all appointments, or one that [`appoint`] and later starts can give.
 pub(crate) fn is_sane(epoch: Epoch) -> bool {
     let round = appointment(epoch);

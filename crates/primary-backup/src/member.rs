@@ -11,7 +11,7 @@ use quorate_core::{
     WriteAck,
 };
 
-use crate::epoch::NOBODY;
+use crate::epoch::is_unappointed;
 use crate::restore::{State, on_disk};
 use crate::role::{Campaign, Handover, Offer, Role};
 use crate::{Message, Point, PrimaryBackupConfig, Record, Standing};
@@ -296,8 +296,8 @@ impl ReplicatedLog for PrimaryBackup {
         Some(config.founders(instead))
     }
 
-    fn first_record(config: &PrimaryBackupConfig, base: Position) -> Option<(Epoch, Record)> {
-        crate::restore::first_record(config, base)
+    fn first_record(_: &PrimaryBackupConfig, base: Position) -> Option<(Epoch, Record)> {
+        Some(crate::restore::first_record(base))
     }
 
     fn restore(
@@ -464,7 +464,7 @@ impl ReplicatedLog for PrimaryBackup {
             Participation::Excluded => self.put_off |= self.resume.take().is_some(),
             Participation::LastResort if self.put_off => self.resume = Some(now),
             // A readmitted member has followed a primary. So this is the first one, which has waited for the founding.
-            Participation::Full if self.put_off && self.agreed.standing.epoch == NOBODY => {
+            Participation::Full if self.put_off && is_unappointed(self.agreed.standing.epoch) => {
                 (self.put_off, self.resume) = (false, Some(now));
             }
             Participation::Full if self.agreed.standing.appointed => {

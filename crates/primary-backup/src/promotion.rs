@@ -18,7 +18,7 @@ use quorate_core::{
 };
 use smallvec::SmallVec;
 
-use crate::epoch::{again, appoint, appointment};
+use crate::epoch::{RESTORED, again, appoint, appointment};
 use crate::member::{Out, PrimaryBackup};
 use crate::role::{Appointing, Campaign, Cause, Role};
 use crate::{Message, Point, Standing};
@@ -109,6 +109,7 @@ impl PrimaryBackup {
     pub(crate) fn resume(&mut self, now: Instant, out: &mut Out) {
         let epoch = match self.agreed.standing.epoch {
             Epoch { round: 0, .. } => appoint(1, self.config.id),
+            RESTORED => appoint(1, self.config.id).and_then(again),
             epoch => again(epoch),
         };
         let Some(epoch) = epoch else {

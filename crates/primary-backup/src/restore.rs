@@ -10,7 +10,7 @@ use quorate_core::{
 
 use smallvec::SmallVec;
 
-use crate::epoch::{NOBODY, appoint, is_sane};
+use crate::epoch::{NOBODY, RESTORED, is_sane, is_unappointed};
 use crate::member::{Agreed, Out, PrimaryBackup};
 use crate::role::{Backup, Offer, Role};
 use crate::{ConfigError, Configured, Point, PrimaryBackupConfig, Record, Run, Standing};
@@ -37,7 +37,7 @@ impl PrimaryBackup {
         let snapshot = (memory.snapshot, memory.configuration);
         let state = join(&mut log, &mut history, snapshot)?;
         log.on_durable(mark);
-        let first = standing.epoch == NOBODY && config.primary == config.id;
+        let first = is_unappointed(standing.epoch) && config.primary == config.id;
         Ok(Self {
             members: MemberList::new(config.id, history, log.committed()),
             agreed: Agreed {
@@ -70,15 +70,12 @@ pub(crate) fn on_disk(log: &ChainedLog) -> Option<Position> {
     (durable >= log.base().position).then_some(durable)
 }
 
-/// Returns the first record of a log that begins behind `base`, in the first appointment of the configured primary.
-pub(crate) fn first_record(
-    config: &PrimaryBackupConfig,
-    base: Position,
-) -> Option<(Epoch, Record)> {
-    let epoch = appoint(1, config.primary)?;
+/// Returns the first record of a log that begins behind `base`. It is the same for all founders.
+pub(crate) fn first_record(base: Position) -> (Epoch, Record) {
+    let epoch = RESTORED;
     let standing = Standing {
         epoch,
-        appointed: config.primary == config.id,
+        appointed: false,
     };
     let base = Point {
         position: base,
@@ -89,7 +86,7 @@ pub(crate) fn first_record(
         base,
         configured: None,
     };
-    Some((epoch, record))
+    (epoch, record)
 }
 
 /// Connects the log to the snapshot from which the state machine was restored.
