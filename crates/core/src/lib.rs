@@ -142,6 +142,7 @@ pub use replica::{
     ReplicaMessage, RequestError, Restored, SnapshotStream, StateDigest, TransferCooldown,
     TransferProgress, TransferReason, UnknownReadLevel,
 };
+pub use replica::{DiskSpace, SnapshotFetch};
 pub use report::{LeadershipError, Report};
 pub use rng::Rng;
 pub use search::partition_from_end;

@@ -52,6 +52,10 @@ pub struct SenderInfo {
     pub confirmed: Option<Position>,
     /// `true` if a majority has overruled its state, and has not agreed with it since.
     pub overruled: bool,
+    /// `true` if its disk is full.
+    pub disk_full: bool,
+    /// `true` if it leads, and the members whose disks are not full are no quorum.
+    pub quorum_full: bool,
 }
 
 const WALL: u8 = 1;
@@ -72,6 +76,8 @@ const READS_JOINED: u8 = 20;
 const COPIED: u8 = 21;
 const CONFIRMED: u8 = 22;
 const OVERRULED: u8 = 23;
+const DISK_FULL: u8 = 24;
+const QUORUM_FULL: u8 = 25;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -94,6 +100,8 @@ impl SenderInfo {
             (COPIED, self.copied.then_some(1)),
             (CONFIRMED, self.confirmed.map(Position::get)),
             (OVERRULED, self.overruled.then_some(1)),
+            (DISK_FULL, self.disk_full.then_some(1)),
+            (QUORUM_FULL, self.quorum_full.then_some(1)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -117,7 +125,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; OVERRULED as usize + 1];
+        let mut facts = [None; QUORUM_FULL as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -155,6 +163,8 @@ impl SenderInfo {
             copied: holds(COPIED),
             confirmed: fact(CONFIRMED).map(Position),
             overruled: holds(OVERRULED),
+            disk_full: holds(DISK_FULL),
+            quorum_full: holds(QUORUM_FULL),
         })
     }
 }
@@ -191,6 +201,8 @@ mod tests {
             copied: true,
             confirmed: Some(Position(6)),
             overruled: true,
+            disk_full: true,
+            quorum_full: true,
         }
     }
 
@@ -220,6 +232,7 @@ mod tests {
             &[21, 1, 1],
             &[22, 1, 6],
             &[23, 1, 1],
+            &[24, 1, 1, 25, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

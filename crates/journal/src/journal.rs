@@ -3,7 +3,7 @@
 use quorate_core::{Incarnation, Life, Mark};
 
 use crate::batch::{Batch, JournalRecord};
-use crate::config::SMALL_RECORD_BYTES;
+use crate::config::{SEGMENT_BYTES_MAX, SMALL_RECORD_BYTES};
 use crate::error::{At, is_full};
 use crate::format::{RecordHeader, record_bytes, segment_name};
 use crate::head::{Head, HeadFile};
@@ -139,6 +139,23 @@ impl<D: Disk> Journal<D> {
         self.store
             .as_ref()
             .map_or(SpareSegment::Ready, |store| store.segments.room())
+    }
+
+    /// Returns `true` if half of the current segment is free. Its space is allocated, so it also takes records while the
+    /// disk is full.
+    pub(crate) fn has_reserve(&self) -> bool {
+        let tail = self.store.as_ref().map(|store| &store.segments.tail);
+        !self.blocked && tail.is_none_or(|tail| tail.offset + self.batch.bytes <= tail.capacity / 2)
+    }
+
+    /// Takes records of up to 512 MiB from now on, whatever the config says. One that exceeds
+    /// [`JournalConfig::segment_bytes`] gets a larger segment.
+    ///
+    /// A follower needs this for the entries of a leader with higher limits.
+    pub const fn allow_large_records(&mut self) {
+        if self.config.record_bytes_max < SEGMENT_BYTES_MAX / 2 {
+            self.config.record_bytes_max = SEGMENT_BYTES_MAX / 2;
+        }
     }
 
     /// Returns `true` if the current segment fills faster than the spare one is made, so that

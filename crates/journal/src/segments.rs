@@ -175,7 +175,8 @@ impl<D: Disk> Segments<D> {
     /// Returns the size of the next spare segment.
     fn next_bytes(&self) -> u64 {
         let grown = bytes_after(self.tail.capacity, self.bytes);
-        grown.max(self.least.next_power_of_two()).min(self.bytes)
+        let usual = grown.max(self.least.next_power_of_two()).min(self.bytes);
+        usual.max(self.least.next_multiple_of(PAGE))
     }
 
     pub(crate) fn room(&self) -> SpareSegment {

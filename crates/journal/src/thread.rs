@@ -4,7 +4,7 @@
 //! callers may do the same on their own thread and save the wake-ups.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
@@ -45,6 +45,7 @@ struct Shared {
     bytes: AtomicU64,
     /// Duration of the last sync, in microseconds.
     sync_us: AtomicU64,
+    has_reserve: AtomicBool,
 }
 
 #[derive(Default)]
@@ -107,6 +108,7 @@ impl JournalThread {
             wake: Condvar::new(),
             bytes: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
+            has_reserve: AtomicBool::new(false),
         });
         let shared_journal = Arc::new(Mutex::new(SharedJournal {
             journal: Some(journal),
@@ -204,6 +206,13 @@ impl JournalThread {
     /// Returns the number of payload bytes that are queued and not durable yet.
     pub fn queued_bytes(&self) -> u64 {
         self.shared.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns `true` if records are still written although the disk is full, because half of the current segment is free.
+    ///
+    /// Ask after [`JournalEvent::Room`] has reported a full disk.
+    pub fn has_reserve(&self) -> bool {
+        self.shared.has_reserve.load(Ordering::Acquire)
     }
 
     /// Writes and syncs the queued records, ends the thread, and returns the last record.
@@ -357,6 +366,10 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
             SpareSegment::Full => drop(journal.make_room()?),
             SpareSegment::Making | SpareSegment::Ready => {}
         }
+        let has_reserve = held.is_empty() && journal.has_reserve();
+        self.shared
+            .has_reserve
+            .store(has_reserve, Ordering::Release);
         let room = journal.room() != SpareSegment::Full;
         if room != self.room {
             self.room = room;

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::any_disk::AnyDisk;
 use crate::clock::Clocks;
+use crate::contacts::Contacts;
 use crate::error::StopReason;
 use crate::node::Node;
 
@@ -46,6 +47,7 @@ pub(crate) struct Verifier {
     pub(crate) status: watch::Sender<HistoryStatus>,
     /// `None` if the member writes to disk.
     replaced: Option<ReplacedDisks>,
+    pub(crate) contacts: Contacts,
     notify: Box<dyn Fn(Decision) + Send + Sync>,
     clocks: Clocks,
 }
@@ -73,6 +75,7 @@ impl Verifier {
             failure: OnceLock::new(),
             view: watch::Sender::new(view),
             replaced: (!is_persistent).then(ReplacedDisks::default),
+            contacts: Contacts::default(),
             notify: Box::new(notify),
             clocks,
         });
@@ -123,10 +126,18 @@ impl Verifier {
         }
         verdict.accepted = outcome.accepted;
         verdict.disconnect = outcome.disconnect;
-        verdict.renewed = outcome
-            .changed
-            .then(|| admission.credentials(None).to_bytes().into());
+        verdict.renewed = outcome.changed.then(|| {
+            self.contacts
+                .append_to(admission.credentials(None).to_bytes())
+        });
         verdict
+    }
+
+    /// Returns the verdict that sends the credentials again. Blocks on the disk.
+    pub(crate) fn renew(&self) -> Verdict {
+        let mut outcome = Outcome::default();
+        outcome.changed = true;
+        self.call(|_, _| Ok(outcome))
     }
 
     /// Passes time and new views to the admission, until the member ends.
@@ -264,13 +275,14 @@ impl CredentialVerifier for Verifier {
         let mut admission = self.lock();
         admission.as_mut().map_or_else(Bytes::new, |admission| {
             admission.set_view(self.view.borrow().clone());
-            admission.credentials(answering).to_bytes().into()
+            self.contacts
+                .append_to(admission.credentials(answering).to_bytes())
         })
     }
 
     fn check(&self, peer: Encounter, theirs: &[u8]) -> Verdict {
         let Encounter { id, life, .. } = peer;
-        let Some(theirs) = Credentials::from_bytes(theirs, id, life) else {
+        let Some((theirs, fields)) = Credentials::take_from_bytes(theirs, id, life) else {
             return Verdict::default();
         };
         let disk = theirs.disk();
@@ -282,6 +294,7 @@ impl CredentialVerifier for Verifier {
         });
         if verdict.accepted {
             self.note_disk(id, disk);
+            self.contacts.hear(id, fields);
         }
         verdict
     }

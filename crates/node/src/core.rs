@@ -31,8 +31,9 @@ use crate::heartbeats::has_other_threads;
 use crate::inputs::{Accepting, Inputs, Notice};
 use crate::peer_inbox::Arrival;
 use crate::request::Request;
+use crate::space::Space;
 use crate::stages::Stages;
-use crate::status::StatusPublisher;
+use crate::status::{StatusPublisher, Storage};
 
 /// Running member.
 pub(crate) struct Core<L: ReplicatedLog, S: StateMachine> {
@@ -58,6 +59,8 @@ pub(crate) struct Limits {
     pub(crate) pace: RuntimeLimits,
     /// Committed but unapplied bytes above which no more entries are accepted.
     pub(crate) backlog_bytes_max: u64,
+    /// Size of a full log, in bytes.
+    pub(crate) log_bytes_max: u64,
 }
 
 /// State of the event loop besides the replica.
@@ -69,8 +72,7 @@ pub(crate) struct CoreState {
     snapshot_failed_at: Option<Instant>,
     /// Set if there is work left that needs no further input.
     busy: bool,
-    /// Set while the disk is full.
-    pub(crate) no_room: bool,
+    pub(crate) space: Space,
     /// Set once the short election timeout was logged.
     warned_of_short_timeout: bool,
     /// Participation that was logged last.
@@ -122,6 +124,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let mut clock = self.clocks.read();
         self.take_durable(clock)?;
         self.take_notices(clock)?;
+        self.follow_space(clock);
         self.take_arrivals(clock);
         self.take_requests(clock);
         self.tick_if_due(clock);
@@ -264,14 +267,14 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let mut notices = std::mem::take(&mut self.scratch.notices);
         for notice in notices.drain(..) {
             match notice {
+                Notice::Event(Event::Room { available }) => self.state.space.on_room(available),
                 Notice::Event(Event::SnapshotFailed) => {
+                    self.state.space.on_snapshot_failed(self.replica.snapshot());
                     let retry = clock.now + self.limits.pace.snapshot_retry;
                     self.state.snapshot_failed_at = Some(retry);
                     self.outputs.orders.on_snapshot_failed();
                 }
-                Notice::Event(event) => {
-                    self.on_event(clock, event);
-                }
+                Notice::Event(event) => self.step(clock, event),
                 Notice::Loaded(restored) => {
                     let position = restored.snapshot().map(|snapshot| snapshot.position.0);
                     tracing::info!(position, "state replaced by a snapshot");
@@ -293,18 +296,6 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
         self.scratch.notices = notices;
         Ok(())
-    }
-
-    fn on_event(&mut self, clock: Clock, event: Event<L::Message>) {
-        if let Event::Room { available } = event {
-            self.state.no_room = !available;
-            if available {
-                tracing::info!("the disk has space again: entries are accepted");
-            } else {
-                tracing::error!("disk full: no entries are accepted until there is space");
-            }
-        }
-        self.step(clock, event);
     }
 
     fn take_arrivals(&mut self, clock: Clock) {
@@ -456,10 +447,14 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let status = self.outputs.status(
             &self.replica,
             &self.inputs.peers,
-            (clock.now, self.state.no_room),
+            (clock.now, self.state.space.no_room),
         );
         self.stages.note(&status);
         self.publisher.publish(status);
+        self.publisher.publish_storage(Storage {
+            space: self.replica.disk_space(clock.now),
+            fetch: self.replica.snapshot_fetch(),
+        });
     }
 
     /// Fails all pending requests, including those in the queue.

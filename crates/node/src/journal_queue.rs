@@ -139,6 +139,11 @@ impl JournalQueue {
         self.bytes_under_way() > self.limits.bytes_max
     }
 
+    /// Returns `true` if the journal still takes records on a full disk.
+    pub(crate) fn has_reserve(&self) -> bool {
+        self.writer.as_ref().is_none_or(Writer::has_reserve)
+    }
+
     fn bytes_under_way(&self) -> u64 {
         self.writer.as_ref().map_or(0, Writer::bytes_under_way)
     }

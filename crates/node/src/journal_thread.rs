@@ -19,7 +19,7 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn start<D, M, S>(
-        journal: Journal<D>,
+        mut journal: Journal<D>,
         notices: BatchSender<Notice<M, S>>,
     ) -> Result<(Self, Observer), JournalError>
     where
@@ -28,6 +28,8 @@ impl Writer {
         M: Send + 'static,
         S: Send + 'static,
     {
+        // The limits of this member apply to its own clients. The leader may have higher ones.
+        journal.allow_large_records();
         let (publisher, observer) = watermark(journal.last().0);
         let failure = Arc::<OnceLock<JournalError>>::default();
         let mut forwarder = EventForwarder {
@@ -60,6 +62,10 @@ impl Writer {
     /// Returns the number of payload bytes that are not durable yet.
     pub(crate) fn bytes_under_way(&self) -> u64 {
         self.thread.queued_bytes()
+    }
+
+    pub(crate) fn has_reserve(&self) -> bool {
+        self.thread.has_reserve()
     }
 
     /// Returns the error of the journal, or `None` if its thread panicked.

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::{Display, Write};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -30,11 +31,27 @@ const CONNECTIONS_MAX: usize = 32;
 const HEAD_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Source of a program's own metrics.
+type More = dyn Fn() -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync;
+
 /// Serves `/metrics`, `/livez` and `/readyz` on `listener` until the member ends.
 ///
 /// A member is live while its event loop answers. It is ready once it has applied everything that was committed when it started, and
 /// as long as it knows a leader.
 pub async fn serve_metrics<S: StateMachine>(node: Node<S>, listener: TcpListener) {
+    serve_metrics_with(node, listener, || async { String::new() }).await;
+}
+
+/// Serves as [`serve_metrics`] does, and adds the metrics that `more` returns in the text format of Prometheus.
+pub async fn serve_metrics_with<S, F>(
+    node: Node<S>,
+    listener: TcpListener,
+    more: impl Fn() -> F + Send + Sync + 'static,
+) where
+    S: StateMachine,
+    F: Future<Output = String> + Send + 'static,
+{
+    let more: Arc<More> = Arc::new(move || Box::pin(more()));
     let caught_up = Arc::new(AtomicBool::new(false));
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let accept = async {
@@ -44,10 +61,10 @@ pub async fn serve_metrics<S: StateMachine>(node: Node<S>, listener: TcpListener
                 sleep(PAUSE).await;
                 continue;
             };
-            let (node, caught_up) = (node.clone(), Arc::clone(&caught_up));
+            let (node, caught_up, more) = (node.clone(), Arc::clone(&caught_up), Arc::clone(&more));
             tokio::spawn(async move {
                 let _place = place;
-                serve_connection(node, caught_up, stream).await;
+                serve_connection(node, caught_up, more, stream).await;
             });
         }
     };
@@ -70,9 +87,10 @@ async fn catch_up<S: StateMachine>(node: &Node<S>, caught_up: &AtomicBool) {
 async fn serve_connection<S: StateMachine>(
     node: Node<S>,
     caught_up: Arc<AtomicBool>,
+    more: Arc<More>,
     stream: TcpStream,
 ) {
-    let service = service_fn(|request| answer(&node, &caught_up, request));
+    let service = service_fn(|request| answer(&node, &caught_up, &*more, request));
     let mut server = hyper::server::conn::http1::Builder::new();
     server
         .timer(TokioTimer::new())
@@ -85,12 +103,13 @@ async fn serve_connection<S: StateMachine>(
 async fn answer<S: StateMachine>(
     node: &Node<S>,
     caught_up: &AtomicBool,
+    more: &More,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, text) = match request.uri().path() {
         _ if !is_get => (StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned()),
-        "/metrics" => (StatusCode::OK, node.metrics().await),
+        "/metrics" => (StatusCode::OK, node.metrics().await + &more().await),
         "/livez" => match timeout(ALIVE_MAX, node.inspect(|_, _| ())).await {
             Ok(Ok(())) => (StatusCode::OK, "ok\n".to_owned()),
             _ => unavailable("the event loop does not answer"),
@@ -134,6 +153,12 @@ impl<S: StateMachine> Node<S> {
         text.one("state_differs", "gauge", help, u8::from(differs));
         let help = "1 while this member has no vote, because it lost confirmed data";
         text.one("returning", "gauge", help, u8::from(compared.returning));
+        let is_full = u8::from(self.disk_space().is_full);
+        text.one("disk_full", "gauge", "1 if the disk is full", is_full);
+        let fetch = self.snapshot_fetch();
+        let left = fetch.map_or(0, |fetch| fetch.snapshot.bytes - fetch.stored);
+        let help = "Bytes that are missing of the snapshot that this member fetches";
+        text.one("snapshot_fetch_left_bytes", "gauge", help, left);
         let check = self.file_check();
         let help = "Files that were damaged at the last check, until the member has replaced them";
         text.one("files_damaged", "gauge", help, check.damaged.len());
@@ -316,7 +341,7 @@ fn log_gauges(status: &NodeStatus) -> [Metric; 8] {
     ]
 }
 
-fn queue_gauges(status: &NodeStatus) -> [Metric; 6] {
+fn queue_gauges(status: &NodeStatus) -> [Metric; 5] {
     let NodeStatus { journal, load, .. } = status;
     [
         (
@@ -335,11 +360,6 @@ fn queue_gauges(status: &NodeStatus) -> [Metric; 6] {
             "journal_queue_bytes",
             "Bytes that wait for the disk",
             journal.bytes_under_way,
-        ),
-        (
-            "disk_full",
-            "1 if the disk is full",
-            (!journal.has_room).into(),
         ),
     ]
 }

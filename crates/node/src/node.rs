@@ -41,6 +41,7 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) links: Arc<Links>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) storage: watch::Receiver<crate::status::Storage>,
     pub(crate) ended: watch::Receiver<Option<StopReason>>,
     pub(crate) halted: HaltedAt,
     pub(crate) comparison: watch::Receiver<StateComparison>,

@@ -272,6 +272,7 @@ where
         links: outputs.members.links(),
         status: publisher.status.subscribe(),
         leadership: publisher.leadership.subscribe(),
+        storage: publisher.storage.subscribe(),
         ended: end,
         halted: halted.clone(),
         comparison: comparison.subscribe(),
@@ -311,6 +312,7 @@ fn limits(config: &NodeConfig) -> Limits {
     Limits {
         pace: config.pace,
         backlog_bytes_max: config.replica.budget.backlog,
+        log_bytes_max: config.replica.budget.log,
     }
 }
 

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use quorate_core::{
-    Configuration, Epoch, Health, Incarnation, Life, Mark, NodeId, Position, RoleKind,
-    SnapshotMeta, Status, TransferReason,
+    Configuration, DiskSpace, Epoch, Health, Incarnation, Life, Mark, NodeId, Position, RoleKind,
+    SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
 };
 use quorate_journal::Durability;
 use tokio::sync::watch;
+
+use crate::node::Node;
 
 /// Status of a member, as of the last iteration of its event loop.
 ///
@@ -57,7 +59,7 @@ pub struct JournalStatus {
     pub durable: Mark,
     /// Payload bytes that were written and are not durable yet.
     pub bytes_under_way: u64,
-    /// `false` if the disk is full, so that no entries are accepted.
+    /// `false` if the disk is full. Entries are then accepted only for a while: see [`Node::disk_space`].
     pub has_room: bool,
 }
 
@@ -112,11 +114,35 @@ impl Leadership {
     }
 }
 
+/// Parts of the status for which [`NodeStatus`] has no fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Storage {
+    pub(crate) space: DiskSpace,
+    pub(crate) fetch: Option<SnapshotFetch>,
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Returns whether this member's disk is full, or those of too many members.
+    ///
+    /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
+    /// member still takes entries for half a segment, or until the log is full. Use them to remove data,
+    /// then order two [snapshots](Node::snapshot) with a command between them, which replace the files.
+    pub fn disk_space(&self) -> DiskSpace {
+        self.handle.storage.borrow().space
+    }
+
+    /// Returns the progress of the snapshot that this member fetches, if there is one.
+    pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
+        self.handle.storage.borrow().fetch
+    }
+}
+
 /// Publishes status and leadership to their watchers.
 #[derive(Debug)]
 pub(crate) struct StatusPublisher {
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) storage: watch::Sender<Storage>,
     leader_changes: u64,
 }
 
@@ -126,7 +152,14 @@ impl StatusPublisher {
         Self {
             status: watch::Sender::new(status),
             leadership: watch::Sender::new(leadership),
+            storage: watch::Sender::default(),
             leader_changes: 0,
+        }
+    }
+
+    pub(crate) fn publish_storage(&self, storage: Storage) {
+        if *self.storage.borrow() != storage {
+            self.storage.send_replace(storage);
         }
     }
 

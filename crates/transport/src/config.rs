@@ -143,11 +143,12 @@ impl Versions {
 pub struct LaneLimits {
     /// Largest payload, in bytes, in both directions.
     pub frame_bytes_max: usize,
-    /// Bytes that may wait for one peer, headers included. Further frames are lost.
+    /// Bytes that may wait for one peer, headers included. Further frames are lost. A larger frame may wait alone.
     pub outbox_bytes_max: usize,
     /// Frames that may wait for one peer.
     pub outbox_frames_max: usize,
-    /// Payload bytes that may wait in [`Incoming`](crate::Incoming). Beyond that, the sockets are not read.
+    /// Payload bytes that may wait in [`Incoming`](crate::Incoming). Beyond that, the sockets are not read. A larger
+    /// payload may wait alone.
     pub inbox_bytes_max: usize,
     /// Payloads that may wait in [`Incoming`](crate::Incoming).
     pub inbox_frames_max: usize,
@@ -176,12 +177,6 @@ impl LaneLimits {
         let refuse = |what| Err(ConfigError::Lane { lane, what });
         if self.frame_bytes_max == 0 || self.frame_bytes_max > 1 << 30 {
             return refuse("frame_bytes_max must be between 1 byte and 1 GiB");
-        }
-        if self.outbox_bytes_max < self.frame_bytes_max + HEADER_BYTES {
-            return refuse("outbox_bytes_max must hold the largest frame and its header");
-        }
-        if self.inbox_bytes_max < self.frame_bytes_max {
-            return refuse("inbox_bytes_max must hold the largest frame");
         }
         if self.outbox_frames_max == 0 || self.inbox_frames_max == 0 {
             return refuse("outbox_frames_max and inbox_frames_max must not be zero");

@@ -129,7 +129,7 @@ impl Queue {
 
     fn has_room(&self, bytes: usize) -> bool {
         self.payloads.len() < self.limits.inbox_frames_max
-            && self.bytes + bytes <= self.limits.inbox_bytes_max
+            && (self.bytes == 0 || self.bytes + bytes <= self.limits.inbox_bytes_max)
     }
 }
 

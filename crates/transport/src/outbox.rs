@@ -256,8 +256,9 @@ impl Outbox {
         if only.is_some_and(|only| only != queue.connection) {
             return Err(SendError::NotConnected);
         }
+        let waiting = queue.tally.bytes_waiting;
         let full = queue.tally.frames_waiting >= self.limits.outbox_frames_max
-            || queue.tally.bytes_waiting + bytes > self.limits.outbox_bytes_max;
+            || (waiting > 0 && waiting + bytes > self.limits.outbox_bytes_max);
         if full { Err(SendError::Full) } else { Ok(()) }
     }
 

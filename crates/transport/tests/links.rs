@@ -90,7 +90,7 @@ async fn what_is_too_long_or_has_nowhere_to_go_is_refused_by_name() {
 #[tokio::test]
 async fn absurd_configs_are_refused_with_the_reason() {
     let mut absurd = config(1);
-    absurd.bulk.outbox_bytes_max = 10;
+    absurd.bulk.outbox_frames_max = 0;
     assert!(matches!(
         absurd.check(),
         Err(ConfigError::Lane {

@@ -37,6 +37,7 @@ mod receive;
 mod saves;
 mod session;
 mod snapshot;
+mod space;
 mod state;
 mod write;
 
@@ -67,10 +68,12 @@ use self::saves::Saves;
 #[doc(hidden)]
 pub use self::session::table::SessionLimits;
 use self::snapshot::fetch_progress::Fetch;
+pub use self::snapshot::fetch_progress::SnapshotFetch;
 pub use self::snapshot::image::{Restored, SnapshotStream};
 pub use self::snapshot::joined::joined_head;
 use self::snapshot::schedule::Snapshots;
 use self::snapshot::send_queue::Serving;
+pub use self::space::DiskSpace;
 use self::state::{Backlog, Panics, State};
 use self::write::notices::Notices;
 use self::write::queue::Writes;
@@ -101,6 +104,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     returning: Returning,
     notices: Notices<L::Message>,
     versions: Versions,
+    disks: space::Disks,
     outbox: Outbox<L>,
 }
 
@@ -167,6 +171,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             returning: Returning::new(),
             notices: Notices::default(),
             versions: Versions::default(),
+            disks: space::Disks::default(),
             outbox: Outbox::new(),
         }
     }

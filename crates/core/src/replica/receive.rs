@@ -23,6 +23,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         self.on_version(from, &parcel, &info);
         self.on_digests(from, &info);
+        self.on_disks(now, from, &info);
         if self.log.configuration().member(from).is_some()
             && let Some(trip) = self.health.echoes.on_sender(now, from, &info)
         {
@@ -138,6 +139,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.describe_return(&mut info);
         self.describe_version(&mut info);
         self.describe_state(&mut info);
+        self.describe_disks(clock.now, &mut info);
         self.log.describe(&mut info);
         info
     }

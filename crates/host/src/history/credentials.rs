@@ -77,8 +77,13 @@ impl Credentials {
     /// Decodes the credentials of start `life` of member `from`. Returns `None` if they are
     /// malformed, or name another process. Bytes behind them are left to later versions.
     pub fn from_bytes(bytes: &[u8], from: NodeId, life: Life) -> Option<Self> {
-        let this: Self = postcard::from_bytes(bytes).ok()?;
-        ((this.id(), this.life) == (from, life)).then_some(this)
+        Self::take_from_bytes(bytes, from, life).map(|(this, _)| this)
+    }
+
+    /// Decodes credentials as [`Self::from_bytes`] does, and also returns the bytes behind them.
+    pub fn take_from_bytes(bytes: &[u8], from: NodeId, life: Life) -> Option<(Self, &[u8])> {
+        let (this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        ((this.id(), this.life) == (from, life)).then_some((this, rest))
     }
 
     /// Returns the start number of the sender.

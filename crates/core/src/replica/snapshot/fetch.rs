@@ -9,7 +9,7 @@
 
 use alloc::vec::Vec;
 
-use super::fetch_progress::{Fetch, Piece, Question as Next, Seeking};
+use super::fetch_progress::{Fetch, Piece, Question as Next, Seeking, SnapshotFetch};
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{Batch, Input, Instant, NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine};
@@ -18,6 +18,12 @@ use crate::{Batch, Input, Instant, NodeId, Position, ReplicatedLog, SnapshotMeta
 pub(crate) type Held = (SnapshotMeta, Position);
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Returns the progress of the snapshot that this member fetches, if there is one.
+    pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
+        let attempt = self.snapshots.attempts.0.max(1);
+        Some(self.snapshots.fetch.as_ref()?.progress(attempt))
+    }
+
     /// Handles the log's request for a snapshot, which the leader has offered or another member holds.
     ///
     /// A fetch of the same snapshot continues.
@@ -82,6 +88,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let snapshot = fetch.snapshot;
         self.comparison.copies.fetched = Some((snapshot, fetch.from));
         self.snapshots.fetch = Some(fetch);
+        let (count, last) = self.snapshots.attempts;
+        self.snapshots.attempts = (
+            count + u64::from(last != snapshot.position),
+            snapshot.position,
+        );
         out.push(Effect::Receive { snapshot });
     }
 

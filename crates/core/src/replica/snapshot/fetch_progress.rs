@@ -7,6 +7,21 @@ use bytes::Bytes;
 
 use crate::{Instant, NodeId, SnapshotMeta};
 
+/// Progress of the snapshot that a member fetches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SnapshotFetch {
+    /// The snapshot, with its length.
+    pub snapshot: SnapshotMeta,
+    /// Member that sends it.
+    pub from: NodeId,
+    /// Bytes that are stored.
+    pub stored: u64,
+    /// Number of snapshots that this member has begun to fetch since it last applied an entry. It
+    /// rises while the leader drops its log faster than a snapshot arrives.
+    pub attempt: u64,
+}
+
 /// Search for a snapshot that can replace an offered one.
 #[derive(Debug)]
 pub(crate) struct Seeking {
@@ -95,6 +110,15 @@ impl Fetch {
             again: None,
             silent: 0,
             lacking: Vec::new(),
+        }
+    }
+
+    pub(super) const fn progress(&self, attempt: u64) -> SnapshotFetch {
+        SnapshotFetch {
+            snapshot: self.snapshot,
+            from: self.from,
+            stored: self.stored,
+            attempt,
         }
     }
 

@@ -48,6 +48,8 @@ pub(crate) struct Snapshots {
     covered: Position,
     pub(crate) fetch: Option<Fetch>,
     pub(crate) seeking: Option<Seeking>,
+    /// Number of fetches since the last applied entry, and the log index of the last one.
+    pub(super) attempts: (u64, Position),
     /// Offer whose substitute could not be fetched. If it is offered again, it is fetched itself.
     substitute_failed: Option<SnapshotMeta>,
 }
@@ -77,6 +79,7 @@ impl Snapshots {
             covered: Position::ZERO,
             fetch: None,
             seeking: None,
+            attempts: (0, Position::ZERO),
             substitute_failed: None,
         }
     }
@@ -91,6 +94,7 @@ impl Snapshots {
     /// Records applied entries, their weight in bytes, and the size of the state after them if it is known.
     pub(crate) fn on_applied(&mut self, run: Committed, bytes: u64, state_bytes: Option<u64>) {
         self.since += bytes;
+        self.attempts = (0, Position::ZERO);
         self.recent.push(run, bytes, state_bytes);
     }
 

@@ -1,0 +1,66 @@
+//! A full disk, in two steps.
+//!
+//! When no further segment fits on the disk, the current one has just been begun. The member reports
+//! a full disk then, but takes entries until half of that segment is used. So a program can still
+//! remove data, and let a smaller snapshot replace the files.
+
+use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
+
+use crate::core::Core;
+
+/// Space on this member's disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Space {
+    /// Set while no further segment fits.
+    pub(crate) no_room: bool,
+    /// Set while the log takes no entries.
+    is_stopped: bool,
+    is_full: bool,
+    /// Set if the last snapshot could not be written.
+    snapshot_failed: Option<Failed>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Failed {
+    newest: Option<SnapshotMeta>,
+}
+
+impl Space {
+    pub(crate) const fn on_room(&mut self, available: bool) {
+        self.no_room = !available;
+    }
+
+    /// Records that no snapshot could be written behind `newest`.
+    pub(crate) const fn on_snapshot_failed(&mut self, newest: Option<SnapshotMeta>) {
+        self.snapshot_failed = Some(Failed { newest });
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
+    /// Tells the replica and the operator about changes.
+    pub(crate) fn follow_space(&mut self, clock: Clock) {
+        let (space, newest) = (&mut self.state.space, self.replica.snapshot());
+        space
+            .snapshot_failed
+            .take_if(|failed| failed.newest != newest);
+        // Without a snapshot the log fills up, and then refuses deletes, too.
+        let is_filling = space.snapshot_failed.is_some()
+            && self.replica.status().bytes > self.limits.log_bytes_max / 2;
+        let is_full = space.no_room || is_filling;
+        if std::mem::replace(&mut space.is_full, is_full) != is_full {
+            self.replica.set_disk_full(is_full);
+            if is_full {
+                tracing::error!("disk full: add space, or remove data while the log takes entries");
+            } else {
+                tracing::info!("the disk has space again: entries are accepted");
+            }
+        }
+        let available = !space.no_room || self.outputs.journal.has_reserve();
+        if std::mem::replace(&mut space.is_stopped, !available) == available {
+            if !available {
+                tracing::error!("disk full: no entries are accepted until there is space");
+            }
+            self.step(clock, Event::Room { available });
+        }
+    }
+}
