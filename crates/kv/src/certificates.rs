@@ -99,6 +99,28 @@ fn is_for_host(file: &Path, host: &str) -> Option<bool> {
     Some(verify_server_name(&first, &host).is_ok())
 }
 
+/// Returns the first expiry among the certificates in a file, in seconds since 1970.
+#[cfg(feature = "metrics")]
+pub(crate) fn expiry(file: &Path) -> Option<u64> {
+    use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor as verify;
+    use tokio_rustls::rustls::pki_types::UnixTime;
+    use tokio_rustls::rustls::{CertificateError, Error, RootCertStore};
+    let text = std::fs::read_to_string(file).ok()?.replace('\u{feff}', "");
+    // The library names the date only in an error, and it checks the date before anything else.
+    let end_of_time = UnixTime::since_unix_epoch(std::time::Duration::MAX);
+    let expiry = |der: CertificateDer<'_>| {
+        let parsed = ParsedCertificate::try_from(&der).ok()?;
+        match verify(&parsed, &RootCertStore::empty(), &[], end_of_time, &[]) {
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
+                not_after, ..
+            })) => Some(not_after.as_secs()),
+            _ => None,
+        }
+    };
+    let all = CertificateDer::pem_slice_iter(text.as_bytes());
+    all.flatten().filter_map(expiry).min()
+}
+
 fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_matches(['[', ']'])
@@ -129,9 +151,9 @@ impl ToServer {
     }
 
     /// Encrypts a connection to `address`.
-    pub(crate) fn encrypt(self, address: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+    pub(crate) fn encrypt(&self, address: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let host = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other)?;
-        let session = ClientConnection::new(self.0, host).map_err(io::Error::other)?;
+        let session = ClientConnection::new(self.0.clone(), host).map_err(io::Error::other)?;
         Ok(Box::new(StreamOwned::new(session, stream)))
     }
 }

@@ -17,7 +17,7 @@ use quorate_core::{Durability, Founders, Position, ReplicatedLog};
 use quorate_journal::{FileDisk, SlowDisk, SyncDelay};
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig, Options, Settings};
-use quorate_kv::server::{Server, Users, raise_descriptor_limit};
+use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::{Halted, Keep, Node, NodeBuilder, StartError, StopReason};
 use quorate_paxos::Paxos;
@@ -135,7 +135,7 @@ impl From<Halted> for End {
 
 /// Settings of the process that do not concern the member.
 struct Surroundings {
-    metrics: Option<metrics::Address>,
+    metrics: Option<metrics::Endpoint>,
     users: Option<Users>,
     tls: Option<ForClients>,
 }
@@ -143,7 +143,7 @@ struct Surroundings {
 impl Surroundings {
     fn open(options: &Options) -> Result<Self, End> {
         Ok(Self {
-            metrics: metrics::Address::of(options),
+            metrics: metrics::Endpoint::of(options),
             users: access::users(options)?,
             tls: ForClients::open(options)?,
         })
@@ -205,8 +205,9 @@ async fn run(
             return Ok(Next::Exit);
         }
     };
+    let counters = ServerMetrics::default();
     let checked = match (check_addresses(settings, &node), &metrics) {
-        (Ok(()), Some(metrics)) => metrics.serve(&node).await,
+        (Ok(()), Some(metrics)) => metrics.serve(&node, &counters).await,
         (checked, _) => checked,
     };
     if let Err(end) = checked {
@@ -215,7 +216,7 @@ async fn run(
     }
     // Clients are accepted last: they are better refused than kept waiting.
     let (close, closing) = watch::channel(false);
-    let mut serving = match serve(settings, &node, (disk, users, tls), closing).await {
+    let mut serving = match serve(settings, &node, (disk, users, tls), counters, closing).await {
         Ok(serving) => serving,
         Err(end) => {
             node.stop().await;
@@ -326,6 +327,7 @@ async fn serve(
     settings: &Settings,
     node: &Node<KvStore>,
     (disk, users, tls): (SyncDelay, Option<Users>, Option<ForClients>),
+    counters: ServerMetrics,
     closing: watch::Receiver<bool>,
 ) -> Result<JoinHandle<()>, End> {
     let address = &settings.client_addr;
@@ -334,6 +336,7 @@ async fn serve(
         .await
         .map_err(unheard)?
         .with_disk(disk)
+        .with_metrics(counters)
         .with_answer_time(settings.node.replica.request_timeout + ANSWER_GRACE);
     let server = match users {
         Some(users) => server.with_users(users),

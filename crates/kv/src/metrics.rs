@@ -2,20 +2,23 @@
 
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
+use quorate_kv::server::ServerMetrics;
 use quorate_node::Node;
 #[cfg(feature = "metrics")]
 use tokio::net::TcpListener;
 
 use crate::End;
 
-/// Address for metrics.
-pub(crate) struct Address {
+/// Address and sources of the metrics.
+pub(crate) struct Endpoint {
     address: String,
     /// `false` for the default address. Another member of this host may use it.
     required: bool,
+    #[cfg(feature = "metrics")]
+    options: Options,
 }
 
-impl Address {
+impl Endpoint {
     /// Returns the address in these options, or the default one. `None` if metrics are off.
     pub(crate) fn of(options: &Options) -> Option<Self> {
         let port = options.id.unwrap_or_default().saturating_add(19_000);
@@ -23,17 +26,42 @@ impl Address {
         let given = options.metrics_addr.clone();
         let required = given.is_some();
         let address = given.unwrap_or_else(default);
-        (address != "off").then_some(Self { address, required })
+        (address != "off").then(|| Self {
+            address,
+            required,
+            #[cfg(feature = "metrics")]
+            options: options.clone(),
+        })
     }
 
     /// Serves metrics until the member ends.
     #[cfg(feature = "metrics")]
-    pub(crate) async fn serve(&self, node: &Node<KvStore>) -> Result<(), End> {
-        let Self { address, required } = self;
+    pub(crate) async fn serve(
+        &self,
+        node: &Node<KvStore>,
+        server: &ServerMetrics,
+    ) -> Result<(), End> {
+        let Self {
+            address,
+            required,
+            options,
+        } = self;
         match TcpListener::bind(address).await {
             Ok(listener) => {
                 tracing::info!(address, "metrics");
-                tokio::spawn(quorate_node::serve_metrics(node.clone(), listener));
+                let sources = (node.clone(), server.clone(), options.clone());
+                let more = move || {
+                    let (node, server, options) = sources.clone();
+                    async move {
+                        let files = tokio::task::spawn_blocking(move || of_files(&options));
+                        server.text(&node).await + &files.await.unwrap_or_default()
+                    }
+                };
+                tokio::spawn(quorate_node::serve_metrics_with(
+                    node.clone(),
+                    listener,
+                    more,
+                ));
                 Ok(())
             }
             Err(error) if *required => Err(End::new(
@@ -50,7 +78,7 @@ impl Address {
     /// Refuses an address that was given.
     #[cfg(not(feature = "metrics"))]
     #[allow(clippy::unused_async, reason = "the other version waits")]
-    pub(crate) async fn serve(&self, _: &Node<KvStore>) -> Result<(), End> {
+    pub(crate) async fn serve(&self, _: &Node<KvStore>, _: &ServerMetrics) -> Result<(), End> {
         let Self { address, required } = self;
         let why = format!(
             "--metrics-addr {address}: this program was built without metrics; build quorate-kv with its feature 'metrics'"
@@ -61,4 +89,38 @@ impl Address {
             Ok(())
         }
     }
+}
+
+/// Returns the metrics of the data directory and of the certificates. Blocks on the disk.
+#[cfg(feature = "metrics")]
+fn of_files(options: &Options) -> String {
+    use std::fmt::Write;
+    let files = options
+        .data
+        .iter()
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten();
+    let bytes: u64 = files
+        .filter_map(|file| Some(file.metadata().ok()?.len()))
+        .sum();
+    let name = "quorate_certificate_expiry_timestamp_seconds";
+    let mut text = format!(
+        "# HELP quorate_disk_used_bytes Size of the files in the data directory\n\
+         # TYPE quorate_disk_used_bytes gauge\n\
+         quorate_disk_used_bytes {bytes}\n\
+         # HELP {name} First expiry among the certificates in a file, in seconds since 1970\n\
+         # TYPE {name} gauge\n"
+    );
+    for (setting, file) in [
+        ("tls-cert", &options.tls_cert),
+        ("tls-ca", &options.tls_ca),
+        ("peer-tls-cert", &options.peer_tls_cert),
+        ("peer-tls-ca", &options.peer_tls_ca),
+    ] {
+        if let Some(expiry) = file.as_deref().and_then(crate::certificates::expiry) {
+            let _ = writeln!(text, "{name}{{setting=\"{setting}\"}} {expiry}");
+        }
+    }
+    text
 }

@@ -44,6 +44,11 @@ pub(crate) fn network(options: &Options, _: &str) -> Result<Network, End> {
         .map(|()| Network::Sockets)
 }
 
+#[cfg(feature = "metrics")]
+pub(crate) const fn expiry(_: &Path) -> Option<u64> {
+    None
+}
+
 pub(crate) enum ToServer {}
 
 impl ToServer {
@@ -54,8 +59,8 @@ impl ToServer {
         refuse([authorities]).map(|()| None)
     }
 
-    pub(crate) fn encrypt(self, _: &str, _: TcpStream) -> io::Result<Box<dyn Stream>> {
-        match self {}
+    pub(crate) fn encrypt(&self, _: &str, _: TcpStream) -> io::Result<Box<dyn Stream>> {
+        match *self {}
     }
 }
 

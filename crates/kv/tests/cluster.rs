@@ -17,8 +17,8 @@ use tokio::time::timeout;
 /// The config of a member among these.
 type Configure<C> = fn(NodeId, &[NodeId]) -> C;
 
-struct Member {
-    node: Node<KvStore>,
+pub(crate) struct Member {
+    pub(crate) node: Node<KvStore>,
     address: SocketAddr,
     _close: watch::Sender<bool>,
 }
@@ -36,7 +36,10 @@ impl Member {
         let mut config = NodeConfig::in_memory(ClusterId(1), id);
         config.replica.request_timeout = Duration::from_millis(1500);
         let node = Node::start::<L>(config, configure(id, voters), KvStore::new).await;
-        let node = node.unwrap();
+        Self::serve(node.unwrap(), protocol).await
+    }
+
+    pub(crate) async fn serve(node: Node<KvStore>, protocol: &str) -> Self {
         let server = ServerConfig {
             policy: format!("{protocol}/push/quorum/linearizable/memory")
                 .parse()
@@ -56,7 +59,7 @@ impl Member {
     }
 
     /// Returns the answers to these inline requests, without the last `OK`.
-    async fn ask(&self, requests: &str) -> String {
+    pub(crate) async fn ask(&self, requests: &str) -> String {
         let mut client = TcpStream::connect(self.address).await.unwrap();
         client
             .write_all(format!("{requests}\nQUIT\n").as_bytes())
@@ -98,7 +101,7 @@ where
 }
 
 /// Waits for a state that has to come.
-async fn until(mut reached: impl FnMut() -> bool) {
+pub(crate) async fn until(mut reached: impl FnMut() -> bool) {
     let wait = async {
         while !reached() {
             tokio::time::sleep(Duration::from_millis(5)).await;

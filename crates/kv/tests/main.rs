@@ -10,6 +10,8 @@ mod expiry;
 #[cfg(feature = "server")]
 mod foreign_client;
 #[cfg(feature = "server")]
+mod full_disk;
+#[cfg(feature = "server")]
 mod golden;
 #[cfg(all(feature = "server", unix))]
 mod membership;

@@ -9,9 +9,9 @@
 //! | `connection` | sockets, logins, and the order of a pipeline |
 //! | `commands` | the table of commands, their parsers, and what they do with a state |
 //! | `script` | `EVAL` and its Lua |
-//! | `shard` | the way to the log, and what all connections share about it |
+//! | `shard` | the router, the way to the log, and what all connections share about it |
 //! | `events` | subscriptions to changes of keys |
-//! | `admin` | status, members, users and Sentinel |
+//! | `admin` | status, health, metrics, members, users and Sentinel |
 //!
 //! To embed the server:
 //! ```
@@ -75,6 +75,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::KvStore;
+pub use admin::metrics::ServerMetrics;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
@@ -85,8 +86,7 @@ use connection::encryption::ServerTls;
 use connection::stream::Stream;
 use connection::{Connection, descriptors, encryption};
 use shard::Member;
-use shard::ShardState;
-use shard::evaluator::Evaluator;
+use shard::router::{Database, Route, Router};
 use shared::{Shared, closed};
 
 /// A server that listens for clients.
@@ -97,6 +97,7 @@ pub struct Server {
     disk: SyncDelay,
     users: Option<Users>,
     tls: Option<ServerTls>,
+    metrics: ServerMetrics,
     unread_max: Duration,
     answer_max: Duration,
 }
@@ -127,6 +128,7 @@ impl Server {
             disk: SyncDelay::default(),
             users: None,
             tls: None,
+            metrics: ServerMetrics::default(),
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
         })
@@ -156,6 +158,11 @@ impl Server {
         Self { users, ..self }
     }
 
+    /// Counts commands, errors and clients in `metrics`.
+    pub fn with_metrics(self, metrics: ServerMetrics) -> Self {
+        Self { metrics, ..self }
+    }
+
     /// Accepts only encrypted connections.
     #[cfg(feature = "tls")]
     pub fn with_tls(self, tls: ServerTls) -> Self {
@@ -174,11 +181,16 @@ impl Server {
     /// Serves clients until `closing` is `true` or its sender is dropped. Then every connection finishes its requests
     /// in progress, within [`CLOSE_GRACE`].
     pub async fn serve(self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
+        if let Ok(address) = self.local_addr() {
+            node.set_contact(address.to_string()).await;
+        }
         let leadership = node.leadership();
-        let backing = shard::node::Backing::new(node, &self.config, self.disk.clone());
+        let backing = shard::node::Backing::new(node.clone(), &self.config, self.disk.clone());
         let following = backing.leaderless.clone().follow(leadership);
         tokio::select! {
             () = following => {}
+            never = admin::health::log_fetches(&node) => match never {},
+            never = shard::space::free_space(&node) => match never {},
             () = self.serve_member(backing, closing) => {}
         }
     }
@@ -186,10 +198,14 @@ impl Server {
     async fn serve_member<M: Member>(mut self, member: M, closing: watch::Receiver<bool>) {
         let limits = &mut self.config.limits;
         limits.connections_max = descriptors::clients_max(limits.connections_max);
-        let state = Arc::new(ShardState::default());
+        let router = Router::new(member, &self.config);
+        let Route {
+            member,
+            state,
+            evaluator,
+        } = router.route(Database::default());
         let shared = Arc::new(Shared {
-            evaluator: Arc::new(Evaluator::new(state.clone(), self.config.clone())),
-            shard: state.clone(),
+            metrics: self.metrics,
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
             config: self.config,
             admission: AdmissionQueue::new(),
@@ -202,11 +218,11 @@ impl Server {
         });
         tokio::select! {
             never = shared.admission.attend() => match never {},
-            never = state.stay_attached(&member) => match never {},
-            never = state.events.deliver(&member) => match never {},
-            never = admin::sentinel::serve(&state, &member, self.listener.local_addr().ok()) => match never {},
-            never = shared.evaluator.serve(member.clone()) => match never {},
-            () = take_all((&self.listener, self.tls), member.clone(), &shared, closing) => {}
+            never = state.stay_attached(member) => match never {},
+            never = state.events.deliver(member) => match never {},
+            never = admin::sentinel::announce_leaders(&state.events, member) => match never {},
+            never = evaluator.serve(member.clone()) => match never {},
+            () = take_all((&self.listener, self.tls), &router, &shared, closing) => {}
         }
     }
 }
@@ -214,7 +230,7 @@ impl Server {
 /// Accepts connections until the server closes, and waits for the remaining ones.
 async fn take_all<M: Member>(
     (listener, tls): (&TcpListener, Option<ServerTls>),
-    member: M,
+    router: &Router<M>,
     shared: &Arc<Shared>,
     mut closing: watch::Receiver<bool>,
 ) {
@@ -236,15 +252,15 @@ async fn take_all<M: Member>(
                     if let Err(error) = keep_alive(&stream) {
                         tracing::debug!(%error, "no keepalive for a client");
                     }
-                    let (member, shared) = (member.clone(), shared.clone());
+                    let (route, shared) = (router.route(Database::default()).clone(), shared.clone());
                     let Some(tls) = tls.clone() else {
                         let stream = Stream::new(stream, None);
-                        connections.spawn(Connection::new(stream, last_id, address, member, shared).run());
+                        connections.spawn(Connection::new(stream, last_id, address, route, shared).run());
                         continue;
                     };
                     connections.spawn(async move {
                         match encryption::accept(stream, &tls).await {
-                            Ok(stream) => Connection::new(stream, last_id, address, member, shared).run().await,
+                            Ok(stream) => Connection::new(stream, last_id, address, route, shared).run().await,
                             Err(error) => on_tls_error(address, &error),
                         }
                     });

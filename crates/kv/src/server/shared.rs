@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
+use crate::server::admin::metrics::ServerMetrics;
 use crate::server::admin::users::Users;
 use crate::server::config::ServerConfig;
 use crate::server::connection::admission::AdmissionQueue;
 use crate::server::connection::budget::Budget;
 use crate::server::connection::clients::Clients;
-use crate::server::shard::ShardState;
-use crate::server::shard::evaluator::Evaluator;
 
 /// State that all connections share.
 #[derive(Debug)]
@@ -23,8 +22,7 @@ pub(crate) struct Shared {
     /// A permit for each thread that may answer slow reads.
     pub(crate) slow_reads: Arc<Semaphore>,
     pub(crate) clients: Clients,
-    pub(crate) shard: Arc<ShardState>,
-    pub(crate) evaluator: Arc<Evaluator>,
+    pub(crate) metrics: ServerMetrics,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
     pub(crate) unread_max: Duration,

@@ -198,6 +198,21 @@ impl<'a> Command<'a> {
         matches!(self, Self::Set { get: true, .. } | Self::Take { .. })
     }
 
+    /// Returns `true` if it can make the state larger.
+    #[cfg(feature = "server")]
+    pub(super) const fn adds_data(&self) -> bool {
+        match self {
+            Self::Set { .. } | Self::SetMany { .. } | Self::Add { .. } | Self::Append { .. } => {
+                true
+            }
+            Self::Delete { .. }
+            | Self::Take { .. }
+            | Self::Expire { .. }
+            | Self::Persist { .. }
+            | Self::Clear => false,
+        }
+    }
+
     /// Returns the keys that it may write, or `None` for all.
     #[cfg(feature = "server")]
     pub(crate) fn keys(&self) -> Option<Vec<&'a [u8]>> {
@@ -225,14 +240,7 @@ impl<'a> Command<'a> {
 
     /// Decodes a command. Returns `None` if the bytes are not exactly one command.
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (version, body) = split_version(bytes);
-        if version != 1 {
-            return None;
-        }
-        match postcard::take_from_bytes::<Self>(body) {
-            Ok((command, [])) => Some(command),
-            Ok(_) | Err(_) => None,
-        }
+        decode_exactly(bytes, 1)
     }
 
     /// Returns the version of the stored format that a program needs for these bytes, if it is later than
@@ -253,18 +261,32 @@ pub(super) fn stored_version(bytes: &[u8]) -> u16 {
     split_version(bytes).0
 }
 
-/// Returns the first bytes of a command of `version`, which is later than 1.
-pub(super) fn marked(version: u16) -> Vec<u8> {
-    let mut bytes = MARK.to_vec();
-    bytes.extend_from_slice(&version.to_le_bytes());
-    bytes
+/// Encodes a command of `version`, which is later than 1.
+pub(super) fn encode_marked(command: &impl Serialize, version: u16) -> Bytes {
+    let head = [&MARK[..], &version.to_le_bytes()].concat();
+    let encoded = postcard::to_extend(command, head);
+    encoded
+        .expect("a command holds nothing that postcard refuses")
+        .into()
+}
+
+/// Decodes a command of `version`. Returns `None` if the bytes are not exactly one.
+pub(super) fn decode_exactly<'a, T: Deserialize<'a>>(bytes: &'a [u8], version: u16) -> Option<T> {
+    let (stored, body) = split_version(bytes);
+    if stored != version {
+        return None;
+    }
+    match postcard::take_from_bytes(body) {
+        Ok((command, [])) => Some(command),
+        Ok(_) | Err(_) => None,
+    }
 }
 
 /// The first bytes of every command of version 2 or later. No command of version 1 begins like this.
 const MARK: [u8; 4] = *b"\xffQKV";
 
 /// Splits stored bytes into their version and the encoded command.
-pub(super) fn split_version(bytes: &[u8]) -> (u16, &[u8]) {
+fn split_version(bytes: &[u8]) -> (u16, &[u8]) {
     let marked = bytes.strip_prefix(&MARK);
     match marked.and_then(<[u8]>::split_first_chunk) {
         // Version 1 has no mark: with one, these bytes are no command.
@@ -319,7 +341,7 @@ mod tests {
     fn a_later_version_is_told_from_bytes_that_are_no_command() {
         let clear = Command::Clear.encode();
         assert_eq!(clear[..], [8], "version 1 is stored without a mark");
-        let marked = |version: u16| [&marked(version), &clear[..]].concat();
+        let marked = |version: u16| [&MARK[..], &version.to_le_bytes(), &clear[..]].concat();
         assert_eq!(Command::needed_version(&marked(4)), Some(4));
         assert_eq!(Command::needed_version(&marked(0x0301)), Some(0x0301));
         for nonsense in [

@@ -49,7 +49,7 @@ pub(crate) struct Table {
     growth: Growth,
 }
 
-/// What versions 1 and 2 of the stored format need for the digest of paged values.
+/// Digests of paged values, as versions 1 and 2 of the stored format need them.
 #[derive(Clone, Debug, Default)]
 struct FlatDigests {
     /// Set from version 3 on. The other fields are then zero.

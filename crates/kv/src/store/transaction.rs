@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_core::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, Raw, marked, split_version};
+use super::command::{Command, Raw, decode_exactly, encode_marked};
 use super::entry::{Entry, NEVER};
 use super::{KvStore, Reply};
 
@@ -19,7 +19,7 @@ pub struct Transaction<'a> {
     /// Keys, and the fingerprint that each must have; `None` is a key that must be absent.
     #[serde(borrow)]
     conditions: Vec<(Raw<'a>, Option<u64>)>,
-    steps: Vec<Step<'a>>,
+    pub(super) steps: Vec<Step<'a>>,
     values_bytes_max: u64,
 }
 
@@ -77,21 +77,12 @@ impl<'a> Transaction<'a> {
 
     /// Returns the bytes to propose.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, marked(Self::VERSION))
-            .expect("a transaction holds nothing that postcard refuses")
-            .into()
+        encode_marked(self, Self::VERSION)
     }
 
     /// Decodes a transaction. Returns `None` if the bytes are not exactly one.
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (version, body) = split_version(bytes);
-        if version != Self::VERSION {
-            return None;
-        }
-        match postcard::take_from_bytes::<Self>(body) {
-            Ok((transaction, [])) => Some(transaction),
-            Ok(_) | Err(_) => None,
-        }
+        decode_exactly(bytes, Self::VERSION)
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct Trial {
     full: bool,
 }
 
-/// What a trial has done with a key.
+/// Use of a key by a trial.
 #[derive(Clone, Debug, Default)]
 struct Used {
     is_written: bool,
@@ -52,7 +52,7 @@ struct Used {
     source: Option<Bytes>,
 }
 
-/// What `WATCH` has noted of a key.
+/// State of a key at the time of `WATCH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Watch {
     /// The token of [`Update::watch`].
@@ -303,7 +303,7 @@ impl Trial {
     }
 
     /// Returns the changes so far, or `None` if nothing was written.
-    pub(crate) fn effect(&self, note: Note<'_>) -> Option<Effect> {
+    pub(crate) fn effect(&self, note: Note) -> Option<Effect> {
         let mut update = Update {
             note,
             ..Update::default()

@@ -1,10 +1,10 @@
 //! Transactions with watches and partial writes: version 3 of the stored format.
 
 use bytes::Bytes;
-use quorate_core::{ApplyContext, NodeId, Timestamp};
+use quorate_core::{ApplyContext, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::command::{Raw, marked, split_version};
+use super::command::{Raw, decode_exactly, encode_marked};
 use super::entry::{Entry, NEVER};
 use super::table::HashedEntry;
 use super::{KvStore, Outcome, Outcomes, Reply, Step};
@@ -20,8 +20,8 @@ use super::{KvStore, Outcome, Outcomes, Reply, Step};
 /// `ff 51 4b 56`, the version (`03 00`), and the postcard encoding. Its fields never change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update<'a> {
+    pub(crate) note: Note,
     #[serde(borrow)]
-    pub(crate) note: Note<'a>,
     pub(crate) conditions: Vec<Condition<'a>>,
     pub(crate) steps: Vec<Step<'a>>,
     /// Applied after the steps.
@@ -46,7 +46,7 @@ pub(crate) enum Condition<'a> {
 
 /// Message to the servers of all members. It has no effect on the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Note<'a> {
+pub(crate) enum Note {
     #[default]
     None,
     /// The server that knows this tag takes the entries of [`Step::Read`] from its own store, so
@@ -55,10 +55,6 @@ pub(crate) enum Note<'a> {
     /// If a condition fails, the proposer with this tag asks the others to leave the keys of the
     /// conditions alone for a moment. Otherwise it ends that claim.
     Claim { tag: u64, millis: u32 },
-    /// Asks the server of this member for the address at which it takes clients.
-    AskAddress(NodeId),
-    /// Answers that question.
-    Address(NodeId, &'a str),
 }
 
 /// Sets a key to a large value, of which only the differences from another one are stored.
@@ -116,21 +112,12 @@ impl<'a> Update<'a> {
 
     /// Returns the bytes to propose.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, marked(Self::VERSION))
-            .expect("an update holds nothing that postcard refuses")
-            .into()
+        encode_marked(self, Self::VERSION)
     }
 
     /// Decodes an update. Returns `None` if the bytes are not exactly one.
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (version, body) = split_version(bytes);
-        if version != Self::VERSION {
-            return None;
-        }
-        match postcard::take_from_bytes::<Self>(body) {
-            Ok((update, [])) => Some(update),
-            Ok(_) | Err(_) => None,
-        }
+        decode_exactly(bytes, Self::VERSION)
     }
 }
 

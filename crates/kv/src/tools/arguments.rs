@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_core::{Policy, Protocol};
 use quorate_journal::{FileDisk, inspect};
 use quorate_kv::config::{ConfigError, Options, Settings};
 
@@ -17,6 +18,15 @@ pub(super) fn parse<T: clap::Parser>(words: impl Iterator<Item = String>) -> T {
 
 pub(super) fn settings(options: &Options) -> Result<Settings, End> {
     Settings::new(options).map_err(invalid)
+}
+
+/// Returns the protocol that these options name, if they name a valid one.
+pub(super) fn protocol(options: &Options) -> Option<Protocol> {
+    let policy = || Some(options.policy.as_ref()?.parse::<Policy>().ok()?.protocol);
+    options
+        .protocol
+        .as_ref()
+        .map_or_else(policy, |name| name.parse().ok())
 }
 
 /// Returns the settings of the stopped member that owns `dir`.

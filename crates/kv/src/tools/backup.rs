@@ -1,16 +1,19 @@
 //! `quorate-kv backup`: copies the state of a running member to a file.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Parser;
-use quorate_core::Position;
+use quorate_core::{Policy, Position};
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::arguments::parse;
-use super::client::Client;
+use super::client::{Login, fields};
 use super::file;
 use crate::End;
-use crate::certificates::ToServer;
+
+/// Time limit for an answer. A member answers sooner.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// Copy the state of a running member to a file, while reads and writes go on.
 ///
@@ -22,18 +25,8 @@ struct Arguments {
     /// Address for clients of any member
     #[arg(value_name = "HOST:PORT")]
     member: String,
-    /// User with the right `admin`. The variable `REDISCLI_AUTH` holds the password
-    #[arg(long, value_name = "NAME", default_value = "default")]
-    user: String,
-    /// Encrypt the connection, and accept only a member whose certificate one of these authorities has signed
-    #[arg(long, value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
-    /// Certificate for a member that asks for one
-    #[arg(long, value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
-    tls_cert: Option<PathBuf>,
-    /// Private key of --tls-cert
-    #[arg(long, value_name = "FILE", requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    login: Login,
     /// New file
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -42,18 +35,15 @@ struct Arguments {
 pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let Arguments {
         member,
-        user,
-        tls_ca,
-        tls_cert,
-        tls_key,
+        login,
         file: path,
     } = parse(words);
-    let tls = ToServer::open(tls_ca.as_deref(), tls_cert.zip(tls_key))?;
     let failed = |error| End::new(69, format_args!("{member}: {error}"));
-    let mut client = Client::connect(&member, tls).map_err(failed)?;
-    if let Ok(password) = std::env::var("REDISCLI_AUTH") {
-        client.ask(&["AUTH", &user, &password]).map_err(failed)?;
-    }
+    let mut client = login.open()?.connect(&member, ANSWER_MAX).map_err(failed)?;
+    let policy = client.ask(&["QUORATE", "POLICY"]).map_err(failed)?;
+    let policy = fields(&policy)
+        .remove("policy")
+        .and_then(|text| text.parse::<Policy>().ok());
     let begun = client.ask(&["QUORATE", "BACKUP"]).map_err(failed)?;
     let Some((position, digest)) = described(&begun) else {
         let why = format!("{member} answers as no member does: {begun:?}");
@@ -64,8 +54,8 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         Ok(_) => Ok(None),
         Err(error) => Err(failed(error)),
     };
-    let meta = file::write(&path, position, next)?;
-    let (_, restored) = file::read(&path)?;
+    let meta = file::write(&path, position, policy.map(|it| it.protocol), next)?;
+    let restored = file::read(&path)?.state;
     if format!("{:016x}", restored.digest()) != digest {
         let _ = std::fs::remove_file(&path);
         let why = "the copy is not the state of the member: nothing was kept";

@@ -1,20 +1,98 @@
 //! Connection to a running member.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode_bytes_mut;
 use redis_protocol::resp2::types::BytesFrame;
 
+use crate::End;
 use crate::certificates::ToServer;
 
-/// Time limit for an answer. A member answers sooner.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 64 << 10;
 
+// Settings of a connection. A doc comment would replace the help of the commands that use them.
+#[derive(clap::Args)]
+pub(super) struct Login {
+    /// User: a backup needs the right `admin`, a status `read`. The variable `REDISCLI_AUTH` holds the password
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    user: String,
+    /// Encrypt the connection, and accept only a member whose certificate one of these authorities has signed
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// Certificate for a member that asks for one
+    #[arg(long, value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
+    tls_cert: Option<PathBuf>,
+    /// Private key of --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+}
+
+impl Login {
+    /// Reads the certificates.
+    pub(super) fn open(self) -> Result<Connector, End> {
+        let tls = ToServer::open(self.tls_ca.as_deref(), self.tls_cert.zip(self.tls_key))?;
+        let user = self.user;
+        Ok(Connector { user, tls })
+    }
+}
+
+/// Source of connections to members.
+pub(super) struct Connector {
+    user: String,
+    tls: Option<ToServer>,
+}
+
+impl Connector {
+    /// Connects to a member and logs in. That, and each later answer, may take `timeout`.
+    pub(super) fn connect(&self, address: &str, timeout: Duration) -> io::Result<Client> {
+        let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
+        for resolved in address.to_socket_addrs()? {
+            stream = stream.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
+        }
+        let stream = stream?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_nodelay(true)?;
+        let mut client = Client {
+            is_local: stream.peer_addr()?.ip().is_loopback(),
+            stream: match &self.tls {
+                None => Box::new(stream),
+                Some(tls) => tls.encrypt(address, stream)?,
+            },
+            received: BytesMut::new(),
+        };
+        if let Ok(password) = std::env::var("REDISCLI_AUTH") {
+            client.ask(&["AUTH", &self.user, &password])?;
+        }
+        Ok(client)
+    }
+}
+
+/// Names and values of an answer.
+pub(super) type Fields = BTreeMap<String, String>;
+
+/// Reads an answer in which names and values alternate. Any other has no fields.
+pub(super) fn fields(answer: &BytesFrame) -> Fields {
+    let BytesFrame::Array(parts) = answer else {
+        return Fields::new();
+    };
+    let text = |part: &BytesFrame| match part {
+        BytesFrame::BulkString(text) => Some(String::from_utf8_lossy(text).into_owned()),
+        _ => None,
+    };
+    let pairs = parts.as_chunks().0.iter();
+    pairs
+        .filter_map(|[name, value]| text(name).zip(text(value)))
+        .collect()
+}
+
 pub(super) struct Client {
+    /// `true` if the member runs on this host.
+    pub(super) is_local: bool,
     stream: Box<dyn Stream>,
     received: BytesMut,
 }
@@ -25,19 +103,6 @@ pub(crate) trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 impl Client {
-    /// Connects to a member, encrypted if there are settings for it.
-    pub(super) fn connect(address: &str, tls: Option<ToServer>) -> io::Result<Self> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
-        stream.set_nodelay(true)?;
-        let stream: Box<dyn Stream> = match tls {
-            None => Box::new(stream),
-            Some(tls) => tls.encrypt(address, stream)?,
-        };
-        let received = BytesMut::new();
-        Ok(Self { stream, received })
-    }
-
     /// Sends a command and returns its answer. An error of the member is an error here.
     pub(super) fn ask(&mut self, words: &[&str]) -> io::Result<BytesFrame> {
         let words = words
@@ -65,6 +130,9 @@ impl Client {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                Err(io::ErrorKind::TimedOut.into())
+            }
             Err(error) => Err(error),
         }
     }

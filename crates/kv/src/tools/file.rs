@@ -2,13 +2,14 @@
 //!
 //! A backup is a snapshot file, as `docs/journal.md` describes it. Instead of the number of its cluster, it holds that
 //! of the cluster that it will found. This number is random, so no member of the old cluster accepts a restored one.
+//! Instead of an epoch, it names the protocol of the old cluster.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Epoch, Position, Restored, SnapshotMeta};
+use quorate_core::{ClusterId, Epoch, Position, Protocol, Restored, SnapshotMeta};
 use quorate_journal::{CHUNK_BYTES, FileDisk, SnapshotChunks, SnapshotStore};
 use quorate_kv::KvStore;
 
@@ -17,10 +18,26 @@ use crate::End;
 /// Upper limit for the numbers of new clusters, so that people can read and type them.
 const CLUSTERS: u64 = 1_000_000_000_000;
 
+/// Protocols, and the round by which a backup names them. Backups of version 0.1.1 have round 0.
+const PROTOCOLS: [(Protocol, u64); 3] = [
+    (Protocol::Raft, 1),
+    (Protocol::Paxos, 2),
+    (Protocol::PrimaryBackup, 3),
+];
+
+/// Content of a backup.
+pub(super) struct Backup {
+    /// Number of the cluster that it founds.
+    pub(super) cluster: ClusterId,
+    pub(super) protocol: Option<Protocol>,
+    pub(super) state: Restored<KvStore>,
+}
+
 /// Writes a backup and reads it back. The file gets its name once it is complete and durable.
 pub(super) fn write(
     path: &Path,
     position: Position,
+    protocol: Option<Protocol>,
     mut next: impl FnMut() -> Result<Option<Bytes>, End>,
 ) -> Result<SnapshotMeta, End> {
     if path.exists() {
@@ -34,7 +51,12 @@ pub(super) fn write(
     let disk = FileDisk::open(&dir).map_err(|error| End::new(error.exit_code(), error))?;
     let cluster = ClusterId(2 + RandomState::new().hash_one(position) % CLUSTERS);
     let (store, _) = SnapshotStore::open(disk, cluster, CHUNK_BYTES).map_err(broken)?;
-    let mut writer = store.write(position, Epoch::default()).map_err(broken)?;
+    let known = PROTOCOLS.into_iter().find(|(it, _)| Some(*it) == protocol);
+    let epoch = Epoch {
+        round: known.map_or(0, |(_, round)| round),
+        ..Epoch::default()
+    };
+    let mut writer = store.write(position, epoch).map_err(broken)?;
     while let Some(chunk) = next()? {
         writer.write(&chunk).map_err(broken)?;
     }
@@ -51,8 +73,8 @@ pub(super) fn write(
     Ok(meta)
 }
 
-/// Reads a backup. Returns the number of the cluster that it founds, and the state.
-pub(super) fn read(path: &Path) -> Result<(ClusterId, Restored<KvStore>), End> {
+/// Reads a backup.
+pub(super) fn read(path: &Path) -> Result<Backup, End> {
     let invalid = |error: &dyn std::fmt::Display| {
         let why = format!("{} is no valid backup: {error}", path.display());
         End::new(65, why)
@@ -67,9 +89,14 @@ pub(super) fn read(path: &Path) -> Result<(ClusterId, Restored<KvStore>), End> {
     if let Some(error) = failed {
         return Err(invalid(&error));
     }
-    restored
-        .map(|restored| (cluster, restored))
-        .map_err(|error| invalid(&error))
+    let known = PROTOCOLS
+        .into_iter()
+        .find(|(_, round)| *round == meta.epoch.round);
+    Ok(Backup {
+        cluster,
+        protocol: known.map(|(protocol, _)| protocol),
+        state: restored.map_err(|error| invalid(&error))?,
+    })
 }
 
 fn parent(path: &Path) -> &Path {

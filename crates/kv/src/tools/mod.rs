@@ -7,6 +7,7 @@ mod cluster;
 mod file;
 mod recover;
 mod restore;
+mod status;
 
 pub(crate) use client::Stream;
 
@@ -22,6 +23,7 @@ pub(crate) fn run() -> Option<Result<(), End>> {
         "restore" => restore::run(words()),
         "password" => password(),
         "recover" => recover::run(words()),
+        "status" => status::run(words()),
         _ => return None,
     })
 }

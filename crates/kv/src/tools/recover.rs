@@ -5,13 +5,13 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{NodeId, Policy, Position, SnapshotSource, WriteAck};
+use quorate_core::{NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
-use super::arguments::{invalid, parse, settings_of, with_log};
+use super::arguments::{invalid, parse, protocol, settings_of, with_log};
 use super::file;
 use crate::End;
 
@@ -80,8 +80,11 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         );
         return Err(End::new(78, why));
     }
+    let protocol = protocol(&options).or(Some(Protocol::Raft));
     let mut stream = best.state.into_new_cluster();
-    file::write(&path, best.position, || Ok(stream.next_chunk(256 << 10)))?;
+    file::write(&path, best.position, protocol, || {
+        Ok(stream.next_chunk(256 << 10))
+    })?;
     println!("position={} file={}", best.position, path.display());
     Ok(())
 }

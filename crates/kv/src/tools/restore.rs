@@ -15,7 +15,7 @@ use crate::End;
 /// Make the directory of a member of a new cluster from a backup.
 ///
 /// Use the settings with which the member will start (flags, variables or --config), and restore every founder from the same file.
-/// The new cluster has a number of its own, so its members and those of the old one refuse each other.
+/// The protocol is that of the backup, unless the settings name one. The new cluster has a number of its own, so its members and those of the old one refuse each other.
 #[derive(Parser)]
 #[command(name = "restore")]
 struct Arguments {
@@ -37,8 +37,15 @@ struct Arguments {
 
 pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
-    let options = arguments.member.complete().map_err(invalid)?;
-    let (cluster, state) = file::read(&arguments.backup)?;
+    let mut options = arguments.member.complete().map_err(invalid)?;
+    let file::Backup {
+        cluster,
+        protocol,
+        state,
+    } = file::read(&arguments.backup)?;
+    if options.protocol.is_none() && options.policy.is_none() {
+        options.protocol = protocol.map(|protocol| protocol.to_string());
+    }
     if let Some(given) = options.cluster.filter(|given| *given != cluster.get()) {
         let why = format!(
             "--cluster {given}: the restored cluster has the number {cluster}. Use that, or remove the setting"
@@ -54,6 +61,11 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         None => (position, state),
         Some(old) => {
             let upto = arguments.until.map_or(Position(u64::MAX - 1), Position);
+            // The new cluster may have another protocol than the log.
+            if let Some(protocol) = protocol {
+                (options.protocol, options.policy) = (Some(protocol.to_string()), None);
+                (options.read_level, options.lease_drift_ppm) = (None, None);
+            }
             let own = read_log(old, &options, None, position).ok();
             if own.is_some_and(|own| {
                 own.position == position && own.state.machine().digest() != state.machine().digest()
@@ -80,8 +92,9 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     });
     created.map_err(|error| End::new(error.exit_code(), error))?;
     println!(
-        "position={position} cluster={cluster} id={id} data={}",
-        dir.display()
+        "position={position} cluster={cluster} id={id} data={}\nprotocol={}",
+        dir.display(),
+        settings.server.policy.protocol
     );
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-use crate::process::{Member, field, peers, run, succeed};
+use crate::process::{Member, field, peers, run, start_three, succeed};
 
 const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];
 
@@ -12,7 +12,7 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
+fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str, number: u8) {
     let dir = tempfile::tempdir().unwrap();
     let [old, file, new, later] = ["old", "file", "new", "later"].map(|name| dir.path().join(name));
     let more = [&ANY[..], &["--protocol", protocol]].concat();
@@ -27,6 +27,12 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
         run(&["backup", &member.client, text(&file)]).status.code(),
         Some(0)
     );
+    let named = [number, 0, 0, 0, 0, 0, 0, 0];
+    assert_eq!(
+        fs::read(&file).unwrap()[32..40],
+        named,
+        "as docs/journal.md says"
+    );
     let indexed = member.ask("SET a 2\nQUORATE INDEX\nSET a 3\n");
     let until = indexed
         .split("\r\n")
@@ -35,7 +41,7 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
         .trim_start_matches(':');
     member.stop();
 
-    let settings = |data| ["--id", "1", "--data", data, "--protocol", protocol];
+    let settings = |data| ["--id", "1", "--data", data];
     let said = succeed(&[&["restore", text(&file)][..], &settings(text(&new))].concat());
     let cluster = field(&said, "cluster").to_owned();
     let replay = [
@@ -72,7 +78,7 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
     let foreign = run(&[&replay[..3], &[text(&other)], &settings(text(&third))].concat());
     assert!(String::from_utf8_lossy(&foreign.stderr).contains("another cluster"));
     // A member of the old cluster, or one with its settings, does not take the new one's place.
-    let flags = [&settings(text(&new))[..], &ANY, &["--cluster", "1"]].concat();
+    let flags = [&settings(text(&new))[..], &more, &["--cluster", "1"]].concat();
     let refused = run(&flags);
     assert_eq!(refused.status.code(), Some(78));
     let said = String::from_utf8(refused.stderr).unwrap();
@@ -81,17 +87,17 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str) {
 
 #[test]
 fn a_backup_is_restored_with_raft() {
-    a_backup_of_a_running_member_starts_a_new_cluster("raft");
+    a_backup_of_a_running_member_starts_a_new_cluster("raft", 1);
 }
 
 #[test]
 fn a_backup_is_restored_with_paxos() {
-    a_backup_of_a_running_member_starts_a_new_cluster("paxos");
+    a_backup_of_a_running_member_starts_a_new_cluster("paxos", 2);
 }
 
 #[test]
 fn a_backup_is_restored_with_primary_backup() {
-    a_backup_of_a_running_member_starts_a_new_cluster("primary-backup");
+    a_backup_of_a_running_member_starts_a_new_cluster("primary-backup", 3);
 }
 
 #[test]
@@ -129,19 +135,50 @@ fn a_prepared_directory_is_filled_with_private_files_and_a_higher_index() {
     assert!(index.parse::<u64>().unwrap() > 5000, "{said}");
 }
 
-fn start_three(dir: &Path) -> Vec<Member> {
-    let (list, addresses) = peers();
-    let members = addresses.iter().zip(1..).map(|(address, id)| {
-        let more = ["--peers", &list, "--peer-addr", address];
-        Member::start(id, &dir.join(id.to_string()), &more)
-    });
-    members.collect()
+#[test]
+fn primary_backup_is_restored_without_its_protocol_and_its_founders() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (dir.path().join("old"), dir.path().join("file"));
+    let protocol = ["--protocol", "primary-backup"];
+    let member = Member::start(1, &old, &[ANY, protocol].concat());
+    member.until("SET a 1\n", "+OK\r\n");
+    succeed(&["backup", &member.client, text(&file)]);
+    for id in ["1", "2", "3"] {
+        succeed(&[
+            "restore",
+            text(&file),
+            "--id",
+            id,
+            "--data",
+            text(&dir.path().join(id)),
+        ]);
+    }
+    let members = start_three(dir.path(), &protocol);
+    members[2].until("GET a\n", "$1\r\n1\r\n");
+    members[1].until("SET a 2\n", "+OK\r\n");
+    assert_eq!(members[0].status("role"), "leader");
+}
+
+#[test]
+fn a_backup_of_version_0_1_1_is_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, file) = (dir.path().join("data"), dir.path().join("file"));
+    let digits = include_str!("../golden/v2/backup.txt").trim();
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+    fs::write(
+        &file,
+        (0..digits.len()).step_by(2).map(byte).collect::<Vec<_>>(),
+    )
+    .unwrap();
+    let said = succeed(&["restore", text(&file), "--id", "1", "--data", text(&data)]);
+    assert_eq!(field(&said, "protocol"), "raft");
+    Member::start(1, &data, &ANY).until("GET a\n", "$1\r\n1\r\n");
 }
 
 #[test]
 fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
-    let members = start_three(dir.path());
+    let members = start_three(dir.path(), &[]);
     members[0].until("SET a 1\n", "+OK\r\n");
     // It has reached every member.
     members[2].until("GET a\n", "$1\r\n1\r\n");
@@ -174,7 +211,7 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
         fs::create_dir_all(&new).unwrap();
         succeed(&["restore", text(&file), "--id", id, "--data", text(&data)]);
     }
-    let members = start_three(&new);
+    let members = start_three(&new, &[]);
     members[1].until("GET a\n", "$1\r\n1\r\n");
     members[2].until("SET a 2\n", "+OK\r\n");
     members[0].until("GET a\n", "$1\r\n2\r\n");

@@ -5,10 +5,12 @@
 #[path = "../../../transport/tests/authority.rs"]
 mod authority;
 mod backup;
+mod limits;
 mod metrics;
 #[path = "../../../transport/tests/ports.rs"]
 mod ports;
 mod process;
+mod status;
 mod tls;
 mod upgrade;
 mod users;

@@ -5,7 +5,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::process::{Member, peers};
+use crate::authority::Authority;
+use crate::process::{Member, peers, until};
 
 /// Returns status code and body of an HTTP answer.
 fn get(address: &str, path: &str) -> (u16, String) {
@@ -63,6 +64,54 @@ fn a_member_is_ready_while_it_hears_a_leader() {
     until_ready(&metrics[0], 503);
     assert_eq!(get(&metrics[0], "/livez").0, 200);
     assert_eq!(get(&metrics[0], "/other").0, 404);
+}
+
+#[test]
+fn metrics_cover_clients_data_and_certificates() {
+    let (authority, metrics) = (Authority::new(), peers().1.remove(0));
+    let files = authority.sign("own", |it| it.not_after = rcgen::date_time_ymd(2100, 1, 1));
+    let ca = authority.path();
+    let more = [
+        ["--peer-addr", "127.0.0.1:0"],
+        ["--metrics-addr", &metrics],
+        ["--peer-tls-cert", files.cert.to_str().unwrap()],
+        ["--peer-tls-key", files.key.to_str().unwrap()],
+        ["--peer-tls-ca", ca.to_str().unwrap()],
+    ];
+    let member = Member::start(1, &authority.dir.path().join("1"), more.as_flattened());
+    until_ready(&metrics, 200);
+    let value = |name: &str| {
+        let said = get(&metrics, "/metrics").1;
+        let value = |line: &str| {
+            line.strip_prefix("quorate_")?
+                .strip_prefix(name)?
+                .trim()
+                .parse::<u64>()
+                .ok()
+        };
+        said.lines()
+            .find_map(value)
+            .unwrap_or_else(|| panic!("no {name} in {said}"))
+    };
+    member.ask("SET a x\nSET b x EX 100\nINCR a\nEVALSHA 0 0\n");
+    let _open = TcpStream::connect(&member.client).unwrap();
+    until(|| value("connections_total") == 2 && value("clients") == 1);
+    for (name, expected) in [
+        ("commands_total{command=\"set\"}", 2),
+        ("errors_total{error=\"ERR\"}", 1),
+        ("errors_total{error=\"NOSCRIPT\"}", 1),
+        ("keys", 2),
+        ("keys_expiring", 1),
+        (
+            "certificate_expiry_timestamp_seconds{setting=\"peer-tls-cert\"}",
+            4_102_444_800,
+        ),
+    ] {
+        assert_eq!(value(name), expected, "{name}");
+    }
+    assert!(value("certificate_expiry_timestamp_seconds{setting=\"peer-tls-ca\"}") > 4_102_444_800);
+    assert!(value("disk_used_bytes") > 4 << 20);
+    assert!(value("memory_bytes") > 1 << 20 || !cfg!(target_os = "linux"));
 }
 
 /// Returns the names of metrics in a text.

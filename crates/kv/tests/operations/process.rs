@@ -55,10 +55,21 @@ impl Member {
 
     /// Starts a member of another version.
     pub(crate) fn start_as(program: &str, id: u64, dir: &Path, more: &[&str]) -> Self {
+        Self::start_with(program, id, dir, more, Stdio::inherit())
+    }
+
+    /// Starts a member that writes its log to `log`.
+    pub(crate) fn start_with(
+        program: &str,
+        id: u64,
+        dir: &Path,
+        more: &[&str],
+        log: Stdio,
+    ) -> Self {
         let (id, dir) = (id.to_string(), dir.to_str().unwrap());
         let words = ["--id", &id, "--data", dir, "--client-addr", "127.0.0.1:0"];
         let mut command = command(program, &[&words, more].concat());
-        command.stdout(Stdio::piped()).stderr(Stdio::inherit());
+        command.stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().unwrap();
         let mut line = String::new();
         let said = child.stdout.take().unwrap();
@@ -95,6 +106,17 @@ impl Member {
         }
     }
 
+    /// Returns a field of its status.
+    pub(crate) fn status(&self, name: &str) -> String {
+        let info = self.ask("INFO quorate\n");
+        let value = info
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        value
+            .unwrap_or_else(|| panic!("no {name} in {info}"))
+            .to_owned()
+    }
+
     /// Stops the member as an operator does.
     pub(crate) fn stop(mut self) {
         self.signal("-TERM");
@@ -128,4 +150,32 @@ pub(crate) fn peers() -> (String, Vec<String>) {
         .map(|(address, id)| format!("{id}={address}"))
         .collect();
     (named.join(","), addresses)
+}
+
+/// Waits for a state that has to come.
+#[track_caller]
+pub(crate) fn until(mut reached: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !reached() {
+        assert!(begun.elapsed() < LONG, "not reached in time");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Returns the request that sets `key` to a value of this length.
+pub(crate) fn set(key: char, bytes: usize) -> String {
+    format!(
+        "*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${bytes}\r\n{}\r\n",
+        "v".repeat(bytes)
+    )
+}
+
+/// Starts three founders in `dir`.
+pub(crate) fn start_three(dir: &Path, more: &[&str]) -> Vec<Member> {
+    let (list, addresses) = peers();
+    let members = addresses.iter().zip(1..).map(|(address, id)| {
+        let own = ["--peers", &list, "--peer-addr", address];
+        Member::start(id, &dir.join(id.to_string()), &[&own, more].concat())
+    });
+    members.collect()
 }

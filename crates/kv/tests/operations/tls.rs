@@ -11,7 +11,7 @@ use rcgen::date_time_ymd;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::authority::Authority;
-use crate::process::{Member, field, peers, run, succeed};
+use crate::process::{Member, field, peers, run, succeed, until};
 
 /// Returns the answers to these inline requests as text, or what ended the connection.
 fn ask(address: &str, config: &Arc<ClientConfig>, requests: &str) -> std::io::Result<String> {
@@ -82,6 +82,11 @@ fn a_cluster_with_certificates_serves_clients_that_have_one() {
     let words = ["backup", &members[2].client, text(&backup)];
     let said = succeed(&[&words[..], &own].concat());
     assert!(field(&said, "bytes").parse::<usize>().unwrap() > length);
+    until(|| {
+        run(&[&["status", &members[2].client][..], &own].concat())
+            .status
+            .success()
+    });
 }
 
 #[test]

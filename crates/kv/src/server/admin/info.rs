@@ -3,41 +3,25 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_core::{Policy, RoleKind, WriteAck};
-use quorate_node::Leadership;
+use quorate_core::{RoleKind, WriteAck};
 
+use super::status::Status;
 use crate::server::commands::answer::Answer;
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
 
-type Fields = [(&'static str, String)];
-
 /// Returns the requested sections of `INFO`.
-pub(crate) fn info(
-    sections: &[Bytes],
-    fields: &Fields,
-    leadership: Leadership,
-    clients: usize,
-) -> Answer {
-    let field = |name: &str| {
-        let found = fields.iter().find(|(field, _)| *field == name);
-        found.map_or("", |(_, value)| value)
-    };
-    let role = if leadership.role == RoleKind::Leader {
+pub(crate) fn info(sections: &[Bytes], status: &Status, clients: usize) -> Answer {
+    let role = if status.node.log.role == RoleKind::Leader {
         "master"
     } else {
         "slave"
     };
-    let keys = match field("keys") {
-        "" | "none" | "0" => String::new(),
-        keys => {
-            let expires = field("keys_expiring");
-            format!("db0:keys={keys},expires={expires},avg_ttl=0\r\n")
-        }
-    };
+    let keys = status.store.filter(|store| store.keys > 0);
+    let keys = keys.map(|it| format!("db0:keys={},expires={},avg_ttl=0\r\n", it.keys, it.expiring));
     let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
-    for (name, value) in fields {
+    for (name, value) in status.fields() {
         write!(own, "{name}:{value}\r\n").expect("a string takes all");
     }
     // The section of this server comes first. Clients that read names without sections use the last one, which must be
@@ -56,9 +40,9 @@ pub(crate) fn info(
         ("Persistence", "loading:0\r\n".to_owned()),
         (
             "Replication",
-            format!("role:{role}\r\nmaster_repl_offset:{}\r\n", field("commit")),
+            format!("role:{role}\r\nmaster_repl_offset:{}\r\n", status.commit()),
         ),
-        ("Keyspace", keys),
+        ("Keyspace", keys.unwrap_or_default()),
     ];
     let everything = ["default", "all", "everything"];
     let wanted = |name: &str| {
@@ -74,7 +58,7 @@ pub(crate) fn info(
 }
 
 /// Returns the memory of this process in bytes; 0 where the system does not say.
-fn used_memory() -> u64 {
+pub(super) fn used_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kibibytes = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
@@ -82,29 +66,27 @@ fn used_memory() -> u64 {
 }
 
 /// Answers `ROLE`. The leader is the master, although every member takes writes.
-pub(crate) fn role(fields: &Fields, leadership: Leadership) -> Answer {
-    let field = |name: &str| {
-        let found = fields.iter().find(|(field, _)| *field == name);
-        found.map_or("", |(_, value)| value)
-    };
-    let offset = Answer::count(field("commit").parse().unwrap_or(0));
-    if leadership.role == RoleKind::Leader {
+pub(crate) fn role(status: &Status) -> Answer {
+    let (log, offset) = (&status.node.log, Answer::count(status.commit().get()));
+    if log.role == RoleKind::Leader {
         return Answer::Array(vec![
             Answer::text("master"),
             offset,
             Answer::Array(Vec::new()),
         ]);
     }
-    let state = if leadership.leader.is_none() {
+    let leader = log
+        .leader
+        .and_then(|id| status.addresses.get(&id)?.1.as_ref());
+    let state = if log.leader.is_none() {
         "connect"
     } else {
         "connected"
     };
     Answer::Array(vec![
         Answer::text("slave"),
-        // Members do not know where others listen for clients.
-        Answer::text(""),
-        Answer::Integer(0),
+        Answer::text(leader.map_or("", |address| &address.host)),
+        Answer::Integer(leader.map_or(0, |address| address.port.into())),
         Answer::text(state),
         offset,
     ])
@@ -112,10 +94,9 @@ pub(crate) fn role(fields: &Fields, leadership: Leadership) -> Answer {
 
 /// Answers `WAIT` with the number of members besides the leader that have each acknowledged write. No write is
 /// acknowledged earlier.
-pub(crate) fn acknowledged(policy: Policy, fields: &Fields) -> Answer {
-    let members = fields.iter().find(|(field, _)| *field == "members");
-    let members = members.map_or(1, |(_, ids)| ids.split(',').count());
-    Answer::count(match policy.write_ack {
+pub(crate) fn acknowledged(status: &Status) -> Answer {
+    let members = status.node.configuration.voters().len().max(1);
+    Answer::count(match status.policy.write_ack {
         WriteAck::Quorum => members / 2,
         WriteAck::All => members - 1,
         _ => 0,

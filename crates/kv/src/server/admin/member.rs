@@ -1,6 +1,8 @@
 //! Requests of operators to a member.
 
+use std::fmt;
 use std::future::Future;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_core::{NodeId, RequestError};
@@ -9,6 +11,7 @@ use tokio::sync::watch;
 
 use super::members::{MemberOrder, Ordered};
 use super::order::{DirectOrder, PromoteOrder};
+use super::status::Status;
 use crate::store::KvSnapshot;
 
 /// Status and control of a member. Tests have their own.
@@ -18,17 +21,13 @@ pub(crate) trait Admin {
     /// Returns who leads, as this member knows it.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// Returns the address at which a member takes the connections of other members.
-    fn peer_address(&self, id: NodeId) -> Option<String>;
+    /// Returns the address at which a member takes clients, if it has told one.
+    fn client_address(&self, id: NodeId) -> Option<ClientAddress>;
 
-    /// Returns the status of the member as names and values, in display order.
-    fn fields(&self) -> impl Future<Output = Vec<(&'static str, String)>> + Send;
+    fn status(&self) -> impl Future<Output = Status> + Send;
 
     /// Returns the ids of the other members.
     fn peers(&self) -> Vec<NodeId>;
-
-    /// Returns the policy in force and the replication mode of each link, as names and values in display order.
-    fn policy(&self) -> impl Future<Output = Vec<(&'static str, String)>> + Send;
 
     /// Changes the replication mode of links.
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError>;
@@ -46,14 +45,36 @@ pub(crate) trait Admin {
     fn order(&self, order: MemberOrder)
     -> impl Future<Output = Result<Ordered, OrderError>> + Send;
 
-    /// Returns the status of each member as names and values, in display order.
-    fn members(&self) -> impl Future<Output = Vec<Vec<(&'static str, String)>>> + Send;
-
     /// Returns a copy of the state.
     fn backup(&self) -> impl Future<Output = Result<Backup<KvSnapshot>, RequestError>> + Send;
 
     /// Injects a fault into links or the disk, or ends it.
     fn fault(&self, order: &FaultOrder);
+}
+
+/// Host and port at which a member takes clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientAddress {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl From<SocketAddr> for ClientAddress {
+    fn from(address: SocketAddr) -> Self {
+        let (host, port) = (address.ip().to_string(), address.port());
+        Self { host, port }
+    }
+}
+
+impl fmt::Display for ClientAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port } = self;
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
+        }
+    }
 }
 
 /// Order to inject a fault, or to end it.

@@ -176,19 +176,6 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
     })
 }
 
-/// Returns the answer to `QUORATE MEMBERS`, with one map for each member.
-pub(crate) fn listed(members: Vec<Vec<(&'static str, String)>>) -> Answer {
-    let member = |fields: Vec<(&'static str, String)>| {
-        let fields = fields.into_iter();
-        Answer::Map(
-            fields
-                .map(|(name, value)| (Answer::text(name), Answer::text(value)))
-                .collect(),
-        )
-    };
-    Answer::Array(members.into_iter().map(member).collect())
-}
-
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
     const LINES: [&str; 29] = [

@@ -2,12 +2,15 @@
 
 pub(crate) mod backup;
 pub(crate) mod fault;
+pub(crate) mod health;
 pub(crate) mod info;
 pub(crate) mod member;
 pub(crate) mod members;
+pub(crate) mod metrics;
 pub(crate) mod order;
 pub(crate) mod overview;
 pub(crate) mod sentinel;
+pub(crate) mod status;
 pub(crate) mod users;
 
 use bytes::Bytes;
@@ -264,8 +267,8 @@ pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
     )
 }
 
-/// Returns the answer to `QUORATE STATUS`.
-pub(crate) fn status(fields: Vec<(&'static str, String)>) -> Answer {
+/// Returns names and values as an answer.
+pub(crate) fn map(fields: status::Fields) -> Answer {
     let fields = fields.into_iter();
     Answer::Map(
         fields

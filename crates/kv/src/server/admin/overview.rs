@@ -1,148 +1,104 @@
 //! Status of all members, as one member knows it.
 
-use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
-use quorate_core::{AutoPromotion, Configuration, Member, NodeId, VotingRole};
-use quorate_node::{Node, NodeStatus, PeerProgress};
-use quorate_transport::LaneStatus;
+use quorate_core::{AutoPromotion, Member, NodeId, Position, VotingRole};
+use quorate_node::Node;
 
+use super::member::ClientAddress;
+use super::status::{Fields, Status, joined, or, yes_no};
 use crate::KvStore;
 
-/// Configuration and progress of all members.
-pub(crate) struct Overview {
-    status: NodeStatus,
-    /// Progress of the other members. Empty unless this member leads.
-    progress: BTreeMap<NodeId, PeerProgress>,
-    links: Vec<LaneStatus>,
-    own_address: String,
-}
-
-/// Names and values in display order.
-pub(crate) type Fields = Vec<(&'static str, String)>;
-
-impl Overview {
-    pub(crate) async fn of(node: &Node<KvStore>) -> Self {
-        // A stopped member has no progress to report.
-        let progress = node.peers().await.unwrap_or_default();
-        Self {
-            status: node.status().borrow().clone(),
-            progress: progress.into_iter().map(|peer| (peer.id, peer)).collect(),
-            links: node.links(),
-            own_address: node.address().to_owned(),
-        }
-    }
-
-    /// Returns a list of fields for each member.
-    pub(crate) fn members(&self) -> Vec<Fields> {
-        let members = self.status.configuration.members();
-        members.iter().map(|member| self.member(member)).collect()
+impl Status {
+    /// Returns the fields of each member, for `QUORATE MEMBERS`.
+    pub(crate) fn members(&self) -> impl Iterator<Item = Fields> {
+        let members = self.node.configuration.members();
+        members.iter().map(|member| self.member(member))
     }
 
     fn member(&self, member: &Member) -> Fields {
-        let none = || "none".to_owned();
-        let log = &self.status.log;
-        let own = member.id == self.status.id;
-        let progress = self.progress.get(&member.id);
-        let matched = if own {
-            Some(log.durable)
-        } else {
-            progress.map(|peer| peer.matched)
+        let (id, log) = (member.id, &self.node.log);
+        let progress = self.progress.get(&id);
+        let (link, matched) = match self.links().get(&id) {
+            _ if id == self.node.id => ("self", Some(log.durable)),
+            Some(true) => ("up", progress.map(|peer| peer.matched)),
+            _ => ("down", progress.map(|peer| peer.matched)),
         };
-        let silent = progress.map(|peer| peer.silent_for.as_millis().to_string());
-        let lag = matched.map(|matched| log.last.get().saturating_sub(matched.get()));
-        let leads = log.leader == Some(member.id);
+        let standing = match member.standing {
+            VotingRole::Voter => "voter",
+            VotingRole::Learner => "learner",
+            VotingRole::Leaving => "leaving",
+        };
+        let promotion = member.wish.map(|promotion| match promotion {
+            AutoPromotion::Vote => "vote".to_owned(),
+            AutoPromotion::Replace(old) => format!("replace {old}"),
+        });
+        let silent = progress.map(|peer| peer.silent_for.as_millis());
+        let (address, client) = &self.addresses[&id];
         vec![
-            ("id", member.id.to_string()),
-            ("standing", standing(member.standing).to_owned()),
-            ("leader", if leads { "yes" } else { "no" }.to_owned()),
-            ("address", self.address(member)),
-            ("link", self.link(member.id).to_owned()),
+            ("id", id.to_string()),
+            ("standing", standing.to_owned()),
+            ("leader", yes_no(log.leader == Some(id))),
+            ("address", or(address.as_ref(), "unknown")),
+            ("link", link.to_owned()),
             ("priority", member.priority.to_string()),
-            ("auto_promotion", member.wish.map_or_else(none, wish)),
-            ("wish", member.wish.map_or_else(none, wish)),
-            ("matched", matched.map_or_else(none, |at| at.to_string())),
-            ("lag", lag.map_or_else(none, |lag| lag.to_string())),
-            ("silent_ms", silent.unwrap_or_else(none)),
+            ("auto_promotion", or(promotion.as_ref(), "none")),
+            ("wish", or(promotion, "none")),
+            ("matched", or(matched, "none")),
+            ("lag", or(matched.map(|at| self.lag(at)), "none")),
+            ("silent_ms", or(silent, "none")),
+            ("client_address", or(client.as_ref(), "unknown")),
         ]
     }
 
-    fn address(&self, member: &Member) -> String {
-        if !member.address.is_empty() {
-            return member.address.clone();
-        }
-        if member.id == self.status.id {
-            return self.own_address.clone();
-        }
-        let link = self.links.iter().find(|link| link.peer == member.id);
-        link.map_or_else(|| "unknown".to_owned(), |link| link.address.clone())
-    }
-
-    fn link(&self, id: NodeId) -> &'static str {
-        if id == self.status.id {
-            return "self";
-        }
-        let mut lanes = self.links.iter().filter(|link| link.peer == id).peekable();
-        let up = lanes.peek().is_some() && lanes.all(|lane| lane.outgoing.connected_for.is_some());
-        if up { "up" } else { "down" }
+    fn lag(&self, matched: Position) -> u64 {
+        self.node.log.last.get().saturating_sub(matched.get())
     }
 
     /// Returns the fields of a status about the configuration and the progress of the others.
-    pub(crate) fn fields(&self) -> Fields {
-        let configuration = &self.status.configuration;
-        let behind = |peer: &PeerProgress| {
-            let lag = self
-                .status
-                .log
-                .last
-                .get()
-                .saturating_sub(peer.matched.get());
-            format!(
-                "{}={}:{lag}:{}ms",
-                peer.id,
-                peer.matched,
-                peer.silent_for.as_millis()
-            )
-        };
-        let peers: Vec<_> = self.progress.values().map(behind).collect();
+    pub(super) fn configuration_fields(&self) -> Fields {
+        let configuration = &self.node.configuration;
+        let peers = self.progress.values().map(|peer| {
+            let (lag, silent) = (self.lag(peer.matched), peer.silent_for.as_millis());
+            format!("{}={}:{lag}:{silent}ms", peer.id, peer.matched)
+        });
         vec![
             ("configuration", configuration.to_string()),
-            ("configured", self.status.log.configured.to_string()),
-            ("learners", joined(&configuration.learners())),
-            (
-                "joint",
-                if configuration.is_joint() {
-                    "yes"
-                } else {
-                    "no"
-                }
-                .to_owned(),
-            ),
-            ("peers", peers.join(",")),
+            ("configured", self.node.log.configured.to_string()),
+            ("learners", joined(configuration.learners())),
+            ("joint", yes_no(configuration.is_joint())),
+            ("peers", joined(peers)),
         ]
     }
 }
 
-/// Returns the ids of the voters.
-pub(crate) fn voters(configuration: &Configuration) -> String {
-    joined(&configuration.voters())
-}
-
-fn joined(ids: &[NodeId]) -> String {
-    let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
-    ids.join(",")
-}
-
-const fn standing(standing: VotingRole) -> &'static str {
-    match standing {
-        VotingRole::Voter => "voter",
-        VotingRole::Learner => "learner",
-        VotingRole::Leaving => "leaving",
+/// Returns the address at which a member takes the connections of other members.
+pub(super) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
+    let status = node.status().borrow().clone();
+    match status.configuration.member(id) {
+        Some(member) if !member.address.is_empty() => Some(member.address.clone()),
+        _ if id == status.id => Some(node.address().to_owned()),
+        _ => Some(
+            node.links()
+                .into_iter()
+                .find(|link| link.peer == id)?
+                .address,
+        ),
     }
 }
 
-fn wish(wish: AutoPromotion) -> String {
-    match wish {
-        AutoPromotion::Vote => "vote".to_owned(),
-        AutoPromotion::Replace(old) => format!("replace {old}"),
+/// Returns the address at which a member takes clients, if it has told one.
+pub(crate) fn client_address(node: &Node<KvStore>, id: NodeId) -> Option<ClientAddress> {
+    let told: SocketAddr = node.contact(id)?.parse().ok()?;
+    if !told.ip().is_unspecified() {
+        return Some(told.into());
     }
+    // It listens at all addresses of its host, so also at that for members.
+    let peer = peer_address(node, id)?;
+    let host = peer.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let is_unspecified = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+    (!is_unspecified).then(|| ClientAddress {
+        host: host.to_owned(),
+        port: told.port(),
+    })
 }

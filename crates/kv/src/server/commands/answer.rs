@@ -101,6 +101,21 @@ impl Answer {
             }
     }
 
+    /// Returns the number of bytes that can be copied in the time that it takes to make or encode it.
+    pub(crate) fn work(&self) -> usize {
+        /// Time of one frame, which is allocated and formatted.
+        const FRAME: usize = 256;
+        FRAME
+            + match self {
+                Self::Array(answers) | Self::Push(answers) => answers.iter().map(Self::work).sum(),
+                Self::Map(pairs) => pairs
+                    .iter()
+                    .map(|(key, value)| key.work() + value.work())
+                    .sum(),
+                single => single.weight(),
+            }
+    }
+
     /// Appends the encoded answer to `out`.
     pub(crate) fn encode(self, protocol: Protocol, out: &mut BytesMut) {
         if matches!(self, Self::Simple("OK")) {
@@ -230,7 +245,7 @@ pub(crate) fn failure(failure: RequestError) -> Answer {
             )
         }
         RequestError::NoRoom => {
-            "ERR no room on disk: nothing was written, free space and retry".into()
+            "ERR no room on disk: nothing was written. Delete keys or add space, and retry".into()
         }
         RequestError::TooLarge { .. } | RequestError::Session(SessionError::TooMany) => {
             format!("ERR {failure}")

@@ -26,7 +26,8 @@ use self::item::Item;
 use self::level::Terms;
 use self::read::Read;
 use self::subscription::{NO_PUBLISH, Subscription};
-use self::table::find;
+use self::table::{CommandSpec, find};
+use crate::server::shard::router::Database;
 
 /// Result of a parser: the request, or the answer to an invalid one.
 pub(crate) type Parsed = Result<Request, Answer>;
@@ -86,10 +87,23 @@ pub(crate) enum Alone {
 
 /// Parses a request, whose first argument is the name. An invalid one is answered at once.
 pub(crate) fn parse(arguments: &[Bytes], sizes: &Sizes) -> Request {
+    parse_as(
+        arguments.first().and_then(|name| find(name)),
+        arguments,
+        sizes,
+    )
+}
+
+/// Parses a request whose name has been looked up.
+pub(crate) fn parse_as(
+    spec: Option<&'static CommandSpec>,
+    arguments: &[Bytes],
+    sizes: &Sizes,
+) -> Request {
     let Some((name, rest)) = arguments.split_first() else {
         return Request::Ready(Answer::err("empty request"));
     };
-    let Some(spec) = find(name) else {
+    let Some(spec) = spec else {
         return Request::Unfit(unknown(name, rest));
     };
     if !spec.arguments.contains(&rest.len()) {
@@ -125,9 +139,9 @@ fn ping(a: &Arguments<'_>) -> Parsed {
 }
 
 fn select(a: &Arguments<'_>) -> Parsed {
-    match integer(&a[0])? {
-        0 => Ok(Request::Ready(Answer::OK)),
-        _ => Err(Answer::err("DB index is out of range")),
+    match Database::numbered(integer(&a[0])?) {
+        Some(_) => Ok(Request::Ready(Answer::OK)),
+        None => Err(Answer::err("DB index is out of range")),
     }
 }
 

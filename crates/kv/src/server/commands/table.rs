@@ -288,18 +288,18 @@ pub(crate) static COMMANDS: [CommandSpec; 85] = [
 
 /// Returns the command with this name, in any case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
+    index_of(name).map(|index| &COMMANDS[index])
+}
+
+/// Returns the index of that command in [`COMMANDS`].
+pub(crate) fn index_of(name: &[u8]) -> Option<usize> {
     let mut lower = [0; 16];
     let lower = lower.get_mut(..name.len())?;
     lower.copy_from_slice(name);
     lower.make_ascii_lowercase();
     // Most names differ in the first byte, which is not worth a call of `memcmp`.
     let found = COMMANDS.binary_search_by(|spec| spec.name.bytes().cmp(lower.iter().copied()));
-    found.ok().map(|index| &COMMANDS[index])
-}
-
-/// Returns `true` if the command depends on the data, so that it costs the member something.
-pub(crate) fn asks_for_data(name: &[u8]) -> bool {
-    find(name).is_some_and(|spec| spec.access != Server)
+    found.ok()
 }
 
 #[cfg(test)]

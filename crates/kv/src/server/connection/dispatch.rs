@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_node::Leadership;
 
 use super::{Connection, End};
 use crate::server::admin::{self, Caller, fault, info, members, order, sentinel};
@@ -30,30 +29,23 @@ impl<M: Member> Connection<M> {
             }
             Alone::Config(words) => admin::config(&words, &self.shared.config),
             Alone::Info(sections) => {
-                let fields = self.member.fields().await;
-                info::info(
-                    &sections,
-                    &fields,
-                    self.leadership(),
-                    self.shared.clients.count(),
-                )
+                let status = self.member.status().await;
+                info::info(&sections, &status, self.shared.clients.count())
             }
-            Alone::Role => info::role(&self.member.fields().await, self.leadership()),
-            Alone::Wait => {
-                info::acknowledged(self.shared.config.policy, &self.member.fields().await)
-            }
+            Alone::Role => info::role(&self.member.status().await),
+            Alone::Wait => info::acknowledged(&self.member.status().await),
             Alone::Quorate(words) if words[0].eq_ignore_ascii_case(b"backup") => {
                 self.back_up(&words).await
             }
             Alone::Quorate(words) => self.quorate(&words).await,
             Alone::Watch(keys) => self.watch(keys).await,
             Alone::Script(words) => {
-                let scripts = Arc::clone(&self.shared.evaluator.scripts);
+                let scripts = Arc::clone(&self.evaluator.scripts);
                 self.on_thread(move || scripts.order(&words)).await
             }
             Alone::Sentinel(words) => {
                 let own = self.stream.local_addr().ok();
-                sentinel::answer(&words, &self.shared.shard, &self.member, own).await
+                sentinel::answer(&words, &self.member, own).await
             }
             Alone::Subscribe(order) => {
                 self.subscribe(order).await?;
@@ -90,8 +82,8 @@ impl<M: Member> Connection<M> {
     async fn quorate(&self, words: &[Bytes]) -> Answer {
         let rest = &words[1..];
         match &words[0].to_ascii_lowercase()[..] {
-            b"status" if rest.is_empty() => admin::status(self.member.fields().await),
-            b"policy" if rest.is_empty() => admin::status(self.member.policy().await),
+            b"status" if rest.is_empty() => admin::map(self.member.status().await.fields()),
+            b"policy" if rest.is_empty() => admin::map(self.member.status().await.policy_fields()),
             b"policy" => match order::parse_direct(rest, &self.member.peers()) {
                 Ok(order) => match self.member.direct(order) {
                     Ok(()) => Answer::OK,
@@ -123,7 +115,14 @@ impl<M: Member> Connection<M> {
                 Err(refusal) => refusal,
             },
             b"index" if rest.is_empty() => Answer::count(self.seen.get()),
-            b"members" if rest.is_empty() => members::listed(self.member.members().await),
+            b"members" if rest.is_empty() => Answer::Array(
+                self.member
+                    .status()
+                    .await
+                    .members()
+                    .map(admin::map)
+                    .collect(),
+            ),
             b"help" => members::help(),
             _ => self.order(words).await,
         }
@@ -153,10 +152,6 @@ impl<M: Member> Connection<M> {
             }
         };
         answer.unwrap_or_else(failure)
-    }
-
-    fn leadership(&self) -> Leadership {
-        *self.member.leadership().borrow()
     }
 
     /// Updates what `CLIENT LIST` shows of this client.

@@ -8,10 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use super::admission::AdmissionResult;
 use super::wire::{Frame, ProtocolError, Scanner};
+use crate::server::admin::metrics::ServerMetrics;
 use crate::server::commands::answer::failure;
 use crate::server::commands::arguments::Sizes;
-use crate::server::commands::table::asks_for_data;
-use crate::server::commands::{Request, Write, parse};
+use crate::server::commands::table::{Access, COMMANDS, index_of};
+use crate::server::commands::{Request, Write, parse_as};
 use crate::server::config::Limits;
 use crate::server::shared::Shared;
 
@@ -34,6 +35,7 @@ pub(crate) struct Input {
     pub(crate) buffer: BytesMut,
     scanner: Scanner,
     sizes: Sizes,
+    metrics: ServerMetrics,
     /// Bytes that this connection holds of the budget for large requests.
     charged: usize,
     /// Result of the last admission.
@@ -43,11 +45,12 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    pub(crate) fn new(limits: &Limits) -> Self {
+    pub(crate) fn new(limits: &Limits, metrics: ServerMetrics) -> Self {
         Self {
             buffer: BytesMut::new(),
             scanner: Scanner::new(limits.request_bytes_max),
             sizes: Sizes::new(limits),
+            metrics,
             charged: 0,
             admitted: AdmissionResult::Served,
             asks_for_data: false,
@@ -75,6 +78,11 @@ impl Input {
     /// Returns the request in a frame, and the largest size of it and its answer. A rejected connection's request is not
     /// parsed.
     fn request(&self, frame: Frame) -> (Request, usize) {
+        let index = index_of(frame.name());
+        let spec = index.map(|index| {
+            self.metrics.on_command(index);
+            &COMMANDS[index]
+        });
         let refused = match self.admitted {
             AdmissionResult::Served => None,
             AdmissionResult::Refused { retry_after } => {
@@ -82,13 +90,13 @@ impl Input {
             }
         };
         if let Some(refused) = refused
-            && asks_for_data(frame.name())
+            && spec.is_some_and(|spec| spec.access != Access::Server)
         {
             // As part of a transaction, it is not queued.
             return (Request::Unfit(failure(refused)), 0);
         }
         let arguments = frame.arguments();
-        let request = match (parse(&arguments, &self.sizes), refused) {
+        let request = match (parse_as(spec, &arguments, &self.sizes), refused) {
             // `QUORATE READ …` and the like.
             (Request::Write(_) | Request::Read(..), Some(refused)) => {
                 Request::Ready(failure(refused))
@@ -101,8 +109,7 @@ impl Input {
                 answers_value: true,
                 ..
             }) => self.sizes.value_bytes_max.min(ANSWER_WEIGHT_MAX),
-            // Making such an answer takes longer than copying as many bytes.
-            Request::Ready(ref answer) => 8 * answer.weight(),
+            Request::Ready(ref answer) => 8 * answer.work(),
             _ => 0,
         };
         (request, weight + answer)
@@ -158,7 +165,7 @@ mod tests {
 
     #[test]
     fn who_is_refused_is_still_answered_what_costs_the_member_nothing() {
-        let mut input = Input::new(&Limits::default());
+        let mut input = Input::new(&Limits::default(), ServerMetrics::default());
         let asked = b"PING\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\nGET k\nQUORATE READ LOCAL GET k\nQUORATE STATUS\nSET";
         let mut take = |admitted| {
             input.buffer.extend_from_slice(asked);
@@ -187,8 +194,17 @@ mod tests {
     }
 
     #[test]
+    fn a_round_holds_few_answers_that_take_long_to_make() {
+        let mut input = Input::new(&Limits::default(), ServerMetrics::default());
+        input
+            .buffer
+            .extend_from_slice("COMMAND\n".repeat(100).as_bytes());
+        assert!((1..=8).contains(&input.take_round().0.len()));
+    }
+
+    #[test]
     fn an_operator_is_told_from_a_client_by_what_it_asks() {
-        let mut input = Input::new(&Limits::default());
+        let mut input = Input::new(&Limits::default(), ServerMetrics::default());
         for (asked, asks_for_data) in [
             ("HELLO 3\nCLIENT SETINFO LIB-NAME x\n", false),
             ("QUORATE STATUS\n", false),

@@ -39,7 +39,9 @@ use crate::server::admin::Caller;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::multi::Multi;
 use crate::server::events::Subscriber;
-use crate::server::shard::Member;
+use crate::server::shard::evaluator::Evaluator;
+use crate::server::shard::router::Route;
+use crate::server::shard::{Member, ShardState};
 use crate::server::shared::{Shared, closed};
 use crate::store::KvSnapshot;
 
@@ -57,6 +59,8 @@ const UNREAD: &str = "OVERLOADED answers are not read: this request and all behi
 pub(crate) struct Connection<M> {
     pub(crate) stream: Stream,
     pub(crate) member: M,
+    shard: Arc<ShardState>,
+    evaluator: Arc<Evaluator>,
     pub(crate) shared: Arc<Shared>,
     closing: watch::Receiver<bool>,
     /// Notified when another client ends this connection.
@@ -93,15 +97,18 @@ impl<M: Member> Connection<M> {
         stream: Stream,
         id: u64,
         address: SocketAddr,
-        member: M,
+        route: Route<M>,
         shared: Arc<Shared>,
     ) -> Self {
-        let input = Input::new(&shared.config.limits);
+        let input = Input::new(&shared.config.limits, shared.metrics.clone());
         let address = address.to_string();
         let killed = shared.clients.join(id, &address);
+        shared.metrics.on_connected();
         Self {
             stream,
-            member,
+            member: route.member,
+            shard: route.state,
+            evaluator: route.evaluator,
             closing: shared.closing.clone(),
             caller: Caller::new(id, address),
             shared,
@@ -128,6 +135,7 @@ impl<M: Member> Connection<M> {
         self.multi.end(&self.shared.large_requests);
         self.unsubscribe().await;
         self.shared.clients.leave(self.caller.id);
+        self.shared.metrics.on_disconnected();
     }
 
     async fn rounds(&mut self) -> io::Result<()> {
@@ -231,6 +239,9 @@ impl<M: Member> Connection<M> {
 
     /// Queues an answer.
     pub(crate) fn say(&mut self, answer: Answer) -> io::Result<()> {
+        if let Answer::Error(text) = &answer {
+            self.shared.metrics.on_error(text);
+        }
         answer.encode(self.caller.protocol, &mut self.output.gathering);
         self.output.on_answer(&mut self.stream)
     }
@@ -247,8 +258,8 @@ impl<M: Member> Connection<M> {
             self.output.push(encoded.await?);
             return self.output.send(&mut self.stream);
         }
+        self.worked += answer.work().max(WORK_BYTES / 4096);
         self.say(answer)?;
-        self.worked += weight.max(WORK_BYTES / 4096);
         if self.worked >= WORK_BYTES {
             self.worked = 0;
             yield_now().await;

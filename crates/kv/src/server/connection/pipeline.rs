@@ -129,7 +129,7 @@ impl<M: Member> Connection<M> {
             if decides && self.multi.compares_keys() && !self.settle(&mut open).await? {
                 return Ok(Some(End::Unread));
             }
-            mode.joins = !open.items.is_empty() && self.shared.shard.version.has_updates();
+            mode.joins = !open.items.is_empty() && self.shard.version.has_updates();
             let step = self.prepare(request, mode);
             if open.blocks(&step) {
                 if !self.settle(&mut open).await? {
@@ -141,7 +141,7 @@ impl<M: Member> Connection<M> {
                 Step::Answer(answer) => Slot::Ready(answer),
                 Step::Leaderless => {
                     sent_away = true;
-                    Slot::Ready(no_leader())
+                    Slot::Ready(no_leader(self.member.is_disk_full()))
                 }
                 Step::Attend(alone) => match self.attend(alone).await? {
                     Some(end) => return Ok(Some(end)),
@@ -206,7 +206,7 @@ impl<M: Member> Connection<M> {
         if mode.leaderless && self.needs_leader(&request) {
             return Step::Leaderless;
         }
-        let has_updates = self.shared.shard.version.has_updates();
+        let has_updates = self.shard.version.has_updates();
         let is_small = |read: &Read, terms: Terms| {
             terms.is_plain() && (1..=KEYS_MAX).contains(&read.keys().len())
         };
@@ -271,7 +271,7 @@ impl<M: Member> Connection<M> {
 
     /// Does what has to precede a write. Most need nothing.
     async fn before_write(&mut self, write: &Write) {
-        let version = &self.shared.shard.version;
+        let version = &self.shard.version;
         if write.command.len() > PAGE_BYTES {
             version.on_large_value();
         }
@@ -282,7 +282,7 @@ impl<M: Member> Connection<M> {
         {
             Box::pin(self.ask_version()).await;
         }
-        if self.shared.shard.turns.has_claims() {
+        if self.shard.turns.has_claims() {
             Box::pin(self.await_turn([&write.command].into_iter())).await;
         }
     }
@@ -354,7 +354,6 @@ impl<M: Member> Connection<M> {
         }
         loop {
             let done = self
-                .shared
                 .evaluator
                 .evaluate(&self.member, items, self.deadline)
                 .await;
@@ -400,7 +399,13 @@ impl<M: Member> Connection<M> {
 
 /// Returns the answer of a member that has heard no leader for long. Clients that know `LOADING` connect again and
 /// repeat the command.
-fn no_leader() -> Answer {
-    let why = "LOADING NOTLEADER this member has heard no leader for 2 s: nothing was done. Connect to another member";
-    Answer::Error(why.into())
+fn no_leader(is_disk_full: bool) -> Answer {
+    let disk = if is_disk_full {
+        ", and has no room on disk"
+    } else {
+        ""
+    };
+    Answer::Error(format!(
+        "LOADING NOTLEADER this member has heard no leader for 2 s{disk}: nothing was done. Connect to another member"
+    ))
 }

@@ -27,7 +27,7 @@ pub(super) async fn woken(subscriber: Option<&Subscriber>) {
 impl<M: Member> Connection<M> {
     /// Executes `SUBSCRIBE`, `UNSUBSCRIBE` and the like.
     pub(crate) async fn subscribe(&mut self, mut order: Subscription) -> io::Result<()> {
-        let shard = Arc::clone(&self.shared.shard);
+        let shard = Arc::clone(&self.shard);
         let (events, topic) = (&shard.events, order.topic);
         let about_keys =
             topic == Topic::Pattern || order.channels.iter().any(|it| is_about_keys(it));
@@ -69,8 +69,7 @@ impl<M: Member> Connection<M> {
         if let Some(mut client) = self.subscriber.take() {
             for topic in [Topic::Channel, Topic::Pattern] {
                 for name in client.names(topic) {
-                    self.shared
-                        .shard
+                    self.shard
                         .events
                         .unsubscribe(&mut client, topic, &name)
                         .await;

@@ -30,12 +30,12 @@ impl<M: Member> Connection<M> {
     /// Returns the version of commands that may be proposed, as far as it is known without waiting
     /// for the other members.
     pub(super) async fn ask_version(&mut self) -> u16 {
-        let asked = timeout_at(self.deadline, self.shared.shard.ask_version(&self.member));
+        let asked = timeout_at(self.deadline, self.shard.ask_version(&self.member));
         asked.await.ok().and_then(Result::ok).unwrap_or(1)
     }
 
     async fn await_version(&mut self) -> Result<u16, RequestError> {
-        let known = timeout_at(self.deadline, self.shared.shard.await_version(&self.member));
+        let known = timeout_at(self.deadline, self.shard.await_version(&self.member));
         known.await.unwrap_or(Err(NO_ANSWER))
     }
 
@@ -44,7 +44,7 @@ impl<M: Member> Connection<M> {
         let keys = |command: &'c Bytes| Command::decode(command)?.keys();
         let keys = commands.map(keys).collect::<Option<Vec<_>>>();
         let writer = Writer::new(None, keys.map(|keys| keys.concat()).as_deref());
-        let turns = &self.shared.shard.turns;
+        let turns = &self.shard.turns;
         // The write itself needs time, too.
         let latest = self.deadline - self.shared.answer_max / 4;
         let _ = timeout_at(latest, turns.wait(&writer)).await;
@@ -102,7 +102,7 @@ impl<M: Member> Connection<M> {
         if version == 1 {
             return Err(Answer::err(TOO_OLD));
         }
-        if self.shared.shard.turns.has_claims() {
+        if self.shard.turns.has_claims() {
             let commands = block.items.iter().filter_map(|item| match item {
                 Item::Write(command, _) => Some(command),
                 _ => None,
@@ -112,7 +112,7 @@ impl<M: Member> Connection<M> {
                 self.await_turn(commands.into_iter()).await;
             }
         }
-        let reader = (version >= Update::VERSION).then(|| self.shared.shard.readers.register());
+        let reader = (version >= Update::VERSION).then(|| self.shard.readers.register());
         let bytes_max = self.shared.config.limits.answer_bytes_max;
         let command = block.encode(reader.as_ref().map(|reader| reader.tag), bytes_max);
         Ok((command, Proposed { block, reader }))

@@ -4,6 +4,8 @@ pub(crate) mod evaluator;
 pub(crate) mod leaderless;
 pub(crate) mod node;
 pub(crate) mod readers;
+pub(crate) mod router;
+pub(crate) mod space;
 pub(crate) mod turns;
 pub(crate) mod version;
 
@@ -22,7 +24,6 @@ use self::readers::Readers;
 use self::turns::Turns;
 use self::version::KnownVersion;
 use crate::server::admin::member::Admin;
-use crate::server::admin::sentinel::Addresses;
 use crate::server::events::Events;
 use crate::store::{Entry, KeyChange, KvStore, Note, Observer, Reply, Update, View};
 
@@ -66,6 +67,9 @@ pub(crate) trait Shard: Clone + Send + Sync + 'static {
     /// Returns `true` if the member knows a leader now.
     fn knows_leader(&self) -> bool;
 
+    /// Returns `true` if the disk of the member is full.
+    fn is_disk_full(&self) -> bool;
+
     /// Adds an observer to the state.
     fn observe(
         &self,
@@ -73,14 +77,13 @@ pub(crate) trait Shard: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), RequestError>> + Send;
 }
 
-/// What the connections of a server share about one shard. It observes the store.
+/// State of one shard that all connections share. It observes the store.
 #[derive(Debug, Default)]
 pub(crate) struct ShardState {
     pub(crate) version: KnownVersion,
     pub(crate) events: Events,
     pub(crate) turns: Turns,
     pub(crate) readers: Readers,
-    pub(crate) addresses: Addresses,
     observes: AtomicBool,
 }
 
@@ -126,8 +129,6 @@ impl Observer for ShardState {
             Note::None | Note::Reader(_) => {}
             Note::Claim { tag, .. } if applied => self.turns.release(tag),
             Note::Claim { tag, millis } => self.turns.claim(tag, millis, &update.conditions),
-            Note::AskAddress(id) => self.addresses.on_question(id),
-            Note::Address(id, address) => self.addresses.on_answer(id, address),
         }
     }
 

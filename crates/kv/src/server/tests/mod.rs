@@ -17,10 +17,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection, RequestError,
-    RoleKind, SessionError, SessionId, StateMachine, Timestamp,
+    ApplyContext, ClusterId, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection,
+    RequestError, RoleKind, SessionError, SessionId, StateMachine, Timestamp,
 };
-use quorate_node::{Applied, Backup, FoundingError, Leadership, OrderError, Promoted};
+use quorate_node::{
+    Applied, Backup, FoundingError, Leadership, Node, NodeConfig, OrderError, Promoted,
+};
+use quorate_raft::{Raft, RaftConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -28,9 +31,10 @@ use tokio::task::JoinHandle;
 
 use super::{Limits, Server, ServerConfig};
 use crate::KvStore;
-use crate::server::admin::member::{Admin, FaultOrder};
+use crate::server::admin::member::{Admin, ClientAddress, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
+use crate::server::admin::status::Status;
 use crate::server::shard::Shard;
 use crate::store::{KvSnapshot, Observer, Reply};
 
@@ -52,6 +56,7 @@ struct State {
     places: Vec<(SessionId, u64)>,
     directed: Vec<DirectOrder>,
     leaderless: bool,
+    is_disk_full: bool,
     /// Version of the stored commands that every member knows, if it is later than 1.
     version: u16,
     /// Number of the commands that were proposed, and their size with that of their replies.
@@ -180,6 +185,10 @@ impl Shard for Fake {
         !self.is_leaderless()
     }
 
+    fn is_disk_full(&self) -> bool {
+        self.state.lock().unwrap().is_disk_full
+    }
+
     async fn observe(&self, observer: Arc<dyn Observer>) -> Result<(), RequestError> {
         self.state.lock().unwrap().store.observe(observer);
         Ok(())
@@ -201,20 +210,25 @@ impl Admin for Fake {
         .1
     }
 
-    fn peer_address(&self, _: NodeId) -> Option<String> {
+    fn client_address(&self, _: NodeId) -> Option<ClientAddress> {
         None
     }
 
-    async fn fields(&self) -> Vec<(&'static str, String)> {
-        vec![("role", "leader".into())]
+    /// Returns that of a real member that leads alone.
+    async fn status(&self) -> Status {
+        let id = self.id();
+        let config = NodeConfig::in_memory(ClusterId(1), id);
+        let node = Node::start::<Raft>(config, RaftConfig::new(id, &[id]), KvStore::new);
+        let node = node.await.unwrap();
+        node.leadership()
+            .wait_for(|now| now.leader.is_some())
+            .await
+            .unwrap();
+        Status::of(&node, Policy::default()).await
     }
 
     fn peers(&self) -> Vec<NodeId> {
         vec![NodeId(2), NodeId(3)]
-    }
-
-    async fn policy(&self) -> Vec<(&'static str, String)> {
-        vec![("policy", Policy::default().to_string())]
     }
 
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError> {
@@ -244,10 +258,6 @@ impl Admin for Fake {
             MemberOrder::Transfer(_) => Err(OrderError::Undecided),
             MemberOrder::Snapshot => Err(OrderError::Empty),
         }
-    }
-
-    async fn members(&self) -> Vec<Vec<(&'static str, String)>> {
-        vec![vec![("id", "1".into())], vec![("id", "2".into())]]
     }
 
     async fn backup(&self) -> Result<Backup<KvSnapshot>, RequestError> {

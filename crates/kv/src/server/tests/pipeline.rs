@@ -105,7 +105,7 @@ async fn every_failure_reaches_its_own_client_under_its_own_name() {
         .expect(
             "-CLUSTERDOWN NOTLEADER no leader took the request in time (leader: 2, epoch: 7)\r\n\
              -TRYAGAIN OVERLOADED retry after 20 ms\r\n\
-             -ERR no room on disk: nothing was written, free space and retry\r\n\
+             -ERR no room on disk: nothing was written. Delete keys or add space, and retry\r\n\
              -UNKNOWN the outcome is not known: it may have been applied, or may be later\r\n\
              -STOPPED the member has stopped before it took the request\r\n\
              +OK\r\n",
@@ -186,10 +186,10 @@ async fn faults_are_ordered_only_where_they_are_allowed() {
     assert_eq!(member.state.lock().unwrap().faults.len(), 0);
     let mut client = Client::connect(&open).await;
     client
-        .send("QUORATE FAULT 2 in cut\nQUORATE FAULT 9 in cut\nQUORATE STATUS\n")
+        .send("QUORATE FAULT 2 in cut\nQUORATE FAULT 9 in cut\n")
         .await;
     client
-        .expect("+OK\r\n-ERR 9 is no peer of this member\r\n*2\r\n$4\r\nrole\r\n$6\r\nleader\r\n")
+        .expect("+OK\r\n-ERR 9 is no peer of this member\r\n")
         .await;
     let faults = member.state.lock().unwrap().faults.clone();
     let [FaultOrder::Links(order)] = &faults[..] else {
@@ -207,7 +207,7 @@ async fn an_operator_directs_links_and_promotes() {
     client
         .send("QUORATE POLICY\nQUORATE POLICY pull\nQUORATE POLICY auto 3\nQUORATE POLICY auto 4\n")
         .await;
-    let policy = "*2\r\n$6\r\npolicy\r\n$35\r\nraft/push/quorum/linearizable/fsync\r\n";
+    let policy = "*4\r\n$6\r\npolicy\r\n$35\r\nraft/push/quorum/linearizable/fsync\r\n$5\r\nflows\r\n$0\r\n\r\n";
     client.expect(policy).await;
     client
         .expect("+OK\r\n+OK\r\n-ERR 4 is no peer of this member\r\n")
@@ -234,11 +234,13 @@ async fn an_operator_lists_and_changes_members() {
     let member = Fake::new(UNLIMITED);
     let server = serve(&member, config()).await;
     let mut client = Client::connect(&server).await;
+    let members = client.ask("QUORATE MEMBERS").await;
+    assert!(
+        members.starts_with("*1 *24 $2 id $1 1 $8 standing $5 voter"),
+        "{members}"
+    );
     client
-        .send("QUORATE MEMBERS\nQUORATE ADD 4 h:1 VOTE\nQUORATE TRANSFER\nQUORATE SNAPSHOT\n")
-        .await;
-    client
-        .expect("*2\r\n*2\r\n$2\r\nid\r\n$1\r\n1\r\n*2\r\n$2\r\nid\r\n$1\r\n2\r\n")
+        .send("QUORATE ADD 4 h:1 VOTE\nQUORATE TRANSFER\nQUORATE SNAPSHOT\n")
         .await;
     client
         .expect("*2\r\n$10\r\nconfigured\r\n$1\r\n7\r\n")

@@ -50,6 +50,17 @@ async fn a_script_leaves_nothing_for_the_next_one() {
 }
 
 #[tokio::test]
+async fn a_script_that_takes_minutes_to_compile_ends_in_time() {
+    let (_member, _server, mut client) = updated(3, UNLIMITED).await;
+    let slow = format!(
+        "local a {}",
+        format!("if {} a then end ", "a or ".repeat(50_000)).repeat(30)
+    );
+    let said = client.call(&["SCRIPT", "LOAD", &slow]).await;
+    assert!(said.starts_with("-BUSY"), "{said}");
+}
+
+#[tokio::test]
 async fn every_slow_script_ends_and_frees_its_thread() {
     let (_member, server, mut client) = updated(3, UNLIMITED).await;
     let slow = [

@@ -273,9 +273,11 @@ async fn a_client_is_sent_away_from_a_member_without_a_leader() {
     client
         .expect("+PONG\r\n:0\r\n*8\r\n$5\r\nvalue\r\n$-1\r\n")
         .await;
+    member.state.lock().unwrap().is_disk_full = true;
     client.send("SET a 1\nINFO\nGET a\n").await;
     let rest = client.rest().await;
     assert_eq!(rest.matches("-LOADING NOTLEADER ").count(), 2, "{rest}");
+    assert_eq!(rest.matches("no room on disk").count(), 2, "{rest}");
     assert!(rest.contains("role:leader"), "{rest}");
     assert!(!member.seen().contains('w'));
 }

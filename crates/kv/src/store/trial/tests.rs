@@ -296,7 +296,7 @@ fn a_trial_holds_a_limited_number_of_bytes() {
 /// These bytes never change. The other formats are in `tests/golden`.
 #[test]
 fn updates_have_the_bytes_of_version_3() {
-    let (key, id) = (Raw(b"key"), quorate_core::NodeId(2));
+    let key = Raw(b"key");
     let whole = Update {
         note: Note::Claim {
             tag: 300,
@@ -319,12 +319,7 @@ fn updates_have_the_bytes_of_version_3() {
         watch: vec![key],
         values_bytes_max: 1 << 26,
     };
-    let notes = [
-        Note::None,
-        Note::Reader(300),
-        Note::AskAddress(id),
-        Note::Address(id, "[::1]:1"),
-    ];
+    let notes = [Note::None, Note::Reader(300)];
     let all = notes.map(|note| Update {
         note,
         ..Update::default()

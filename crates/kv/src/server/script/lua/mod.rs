@@ -13,7 +13,6 @@ use std::cell::Cell;
 use std::time::Instant;
 
 use bytes::Bytes;
-use mlua::chunk::ChunkMode;
 use mlua::{
     Error, Function, HookTriggers, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
     VmState,
@@ -33,6 +32,8 @@ const QUICK_MEMORY_MAX: usize = 4 << 20;
 const KEPT_BYTES_MAX: usize = 2 << 20;
 /// Number of instructions between checks of the time limit. One may copy all memory of a script.
 const CHECK_EVERY: u32 = 64;
+/// Bytes of a script that are compiled between checks of the time limit.
+const PIECE_BYTES: usize = 256;
 
 thread_local! {
     static KEPT: Cell<Option<Interpreter>> = const { Cell::new(None) };
@@ -55,14 +56,49 @@ pub(super) fn sha1(script: &[u8]) -> String {
 pub(super) fn check(text: &[u8]) -> std::result::Result<(), Answer> {
     let lua = Lua::new_with(StdLib::NONE, LuaOptions::default()).map_err(Answer::err)?;
     lua.set_memory_limit(MEMORY_MAX).map_err(Answer::err)?;
-    compile(&lua, text)
-        .map(drop)
-        .map_err(|error| Answer::err(message(&error)))
+    let limits = Limits::new(Instant::now() + TIME_MAX);
+    let compiled = compile(&lua, text, &limits);
+    match limits.end() {
+        Some(Exceeded(answer)) => Err(answer),
+        None => compiled
+            .map(drop)
+            .map_err(|error| Answer::err(message(&error))),
+    }
 }
 
-fn compile(lua: &Lua, text: &[u8]) -> Result<Function> {
-    let chunk = lua.load(text).set_name("@user_script");
-    chunk.set_mode(ChunkMode::Text).into_function()
+/// Compiles a script piece by piece, because some texts take a time that grows with the square of
+/// their length.
+fn compile(lua: &Lua, text: &[u8], limits: &Limits) -> Result<Function> {
+    let refuse = |message| Error::SyntaxError {
+        message,
+        incomplete_input: false,
+    };
+    // Lua does not check bytecode, which begins with this byte.
+    if text.starts_with(b"\x1b") {
+        return Err(refuse("attempt to load a binary chunk".into()));
+    }
+    let (load, mut pieces) = (
+        lua.globals().raw_get::<Function>("load")?,
+        text.chunks(PIECE_BYTES),
+    );
+    let (function, error): (Option<Function>, Value) = lua.scope(|scope| {
+        let next = scope.create_function_mut(|lua, ()| {
+            limits.check()?;
+            pieces
+                .next()
+                .map(|piece| lua.create_string(piece))
+                .transpose()
+        })?;
+        load.call((next, "@user_script"))
+    })?;
+    match (function, error) {
+        (Some(function), _) => Ok(function),
+        (None, Value::Error(error)) => Err(*error),
+        (None, error) => Err(match error.to_string()? {
+            text if text == NO_MEMORY => Error::MemoryError(text),
+            text => refuse(text),
+        }),
+    }
 }
 
 /// Returns the text of an error, as Lua would have it.
@@ -123,6 +159,12 @@ impl Interpreter {
         let sha1hex = |_: &Lua, text: LuaString| Ok(sha1(&text.as_bytes()));
         native.set("sha1hex", lua.create_function(sha1hex)?)?;
         let own = limits.clone();
+        let load = move |lua: &Lua, text: LuaString| compile(lua, &text.as_bytes(), &own);
+        native.set("compile", lua.create_function(load)?)?;
+        let begun = Instant::now();
+        let clock = move |_: &Lua, ()| Ok(begun.elapsed().as_secs_f64());
+        native.set("clock", lua.create_function(clock)?)?;
+        let own = limits.clone();
         let caught = move |lua: &Lua, error: Value| {
             let error = match error {
                 Value::Error(error) => Value::String(lua.create_string(message(&error))?),
@@ -169,7 +211,7 @@ impl Interpreter {
         let function = if let Some(function) = self.compiled.raw_get(&*script.name)? {
             function
         } else {
-            let function = compile(lua, &script.text)?;
+            let function = compile(lua, &script.text, limits)?;
             self.compiled.raw_set(&*script.name, &function)?;
             function
         };

@@ -15,7 +15,7 @@ local function readonly(content)
     return guard
 end
 
--- Nothing here may load code or bytecode, or write to the output of the server.
+-- Nothing here may load files or bytecode, or write to the output of the server.
 local globals = {}
 for _, name in ipairs({
     "_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "pairs", "rawequal",
@@ -50,6 +50,14 @@ end
 function globals.xpcall(body, handler)
     return handled(handler, pcall(body))
 end
+function globals.loadstring(text)
+    local ok, result = as_text(pcall(native.compile, text))
+    if ok then
+        return setfenv(result, globals._G)
+    end
+    return nil, result
+end
+globals.os = readonly({ clock = native.clock })
 
 -- The time limit is only checked between instructions of Lua. So functions that could take long for
 -- small arguments are replaced.

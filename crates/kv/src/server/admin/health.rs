@@ -1,0 +1,116 @@
+//! Health of a member in a few words, and the next step for its operator.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_core::{Protocol, RoleKind, SnapshotFetch};
+use quorate_node::Node;
+use tokio::time::sleep;
+
+use super::status::Status;
+use crate::KvStore;
+
+/// Time between two lines of the log about one fetch, in seconds.
+const LOG_EVERY: u32 = 5;
+
+const TOO_SLOW: &str = "the leader drops its log before a snapshot has arrived: raise \
+    --snapshot-bytes-per-second or --budget-bytes on the other members, or write less";
+
+/// Most urgent problem of a member.
+pub(crate) struct Health {
+    /// `ok` if there is none.
+    pub(crate) name: &'static str,
+    pub(crate) next_step: String,
+}
+
+impl Health {
+    pub(crate) fn of(status: &Status) -> Self {
+        let Status {
+            comparison, space, ..
+        } = status;
+        let log = &status.node.log;
+        let fetch = status
+            .fetch
+            .map(|it| format!("wait: it has {}", describe_fetch(it)));
+        let (name, next_step) = if status.is_halted {
+            ("halted", "a command cannot be applied: see its log")
+        } else if comparison.differs_since.is_some() {
+            (
+                "state differs",
+                "it rebuilds its state: check the memory of its host",
+            )
+        } else if space.is_full {
+            ("disk full", "add space, or delete keys")
+        } else if !status.files.damaged.is_empty() {
+            ("files damaged", "it replaces them: check its disk")
+        } else if let Some(what) = &status.history.waits_for {
+            ("waiting", &what[..])
+        } else if status.fetch.is_some_and(|fetch| fetch.attempt > 1) {
+            ("cannot catch up", TOO_SLOW)
+        } else if let Some(fetch) = &fetch {
+            ("catching up", &fetch[..])
+        } else if log.leader.is_none() {
+            ("no leader", without_leader(status))
+        } else if comparison.returning {
+            ("returning", "wait: it votes again once it has caught up")
+        } else if comparison.disputed_since.is_some() {
+            (
+                "state disputed",
+                "start all members, then compare their digests",
+            )
+        } else if space.is_quorum_full {
+            (
+                "deletes only",
+                "add space on the members with a full disk, or delete keys",
+            )
+        } else {
+            ("ok", "none")
+        };
+        let next_step = next_step.to_owned();
+        Self { name, next_step }
+    }
+}
+
+fn without_leader(status: &Status) -> &'static str {
+    if status.node.log.role == RoleKind::Learner {
+        "check its links, and that QUORATE ADD has added it"
+    } else if status.policy.protocol == Protocol::PrimaryBackup {
+        "start the primary, or order QUORATE PROMOTE on the most complete member"
+    } else {
+        "start a majority of the voters, and check their links"
+    }
+}
+
+pub(super) fn describe_fetch(fetch: SnapshotFetch) -> String {
+    let SnapshotFetch {
+        stored,
+        from,
+        attempt,
+        ..
+    } = fetch;
+    let bytes = fetch.snapshot.bytes;
+    format!("{stored} of {bytes} bytes of a snapshot from member {from} in attempt {attempt}")
+}
+
+/// Logs the progress of the snapshots that the member fetches. Never returns.
+pub(crate) async fn log_fetches(node: &Node<KvStore>) -> Infallible {
+    let (mut attempt, mut seconds) = (0, 0);
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        let Some(fetch) = node.snapshot_fetch() else {
+            attempt = 0;
+            continue;
+        };
+        seconds += 1;
+        if fetch.attempt == attempt && seconds < LOG_EVERY {
+            continue;
+        }
+        (attempt, seconds) = (fetch.attempt, 0);
+        let progress = describe_fetch(fetch);
+        if attempt > 1 {
+            tracing::warn!("this member cannot catch up; it has {progress}; {TOO_SLOW}");
+        } else {
+            tracing::info!("catching up: this member has {progress}");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Metrics of a server, in the text format of Prometheus.
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_node::Node;
+
+use super::info::used_memory;
+use super::status::StoreStatus;
+use crate::KvStore;
+use crate::server::commands::table::COMMANDS;
+
+/// First words of errors that are counted separately. A script can make up any other.
+const ERRORS: [&str; 15] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "ERR",
+    "EXECABORT",
+    "LOADING",
+    "NOAUTH",
+    "NOPERM",
+    "NOSCRIPT",
+    "NOTLEADER",
+    "OVERLOADED",
+    "STALE",
+    "TRYAGAIN",
+    "UNKNOWN",
+    "WRONGPASS",
+    "other",
+];
+
+/// Counters of a [`Server`](crate::server::Server). Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ServerMetrics(Arc<Counters>);
+
+#[derive(Debug)]
+struct Counters {
+    /// In the order of [`COMMANDS`].
+    commands: Box<[AtomicU64]>,
+    errors: [AtomicU64; ERRORS.len()],
+    connections: AtomicU64,
+    clients: AtomicU64,
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        Self {
+            commands: COMMANDS.iter().map(|_| AtomicU64::new(0)).collect(),
+            errors: Default::default(),
+            connections: AtomicU64::new(0),
+            clients: AtomicU64::new(0),
+        }
+    }
+}
+
+impl ServerMetrics {
+    /// Counts the command at this index of [`COMMANDS`].
+    pub(crate) fn on_command(&self, index: usize) {
+        self.0.commands[index].fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_error(&self, text: &str) {
+        let word = text.split(' ').next();
+        let index = ERRORS.iter().position(|known| Some(*known) == word);
+        self.0.errors[index.unwrap_or(ERRORS.len() - 1)].fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_connected(&self) {
+        self.0.connections.fetch_add(1, Ordering::Relaxed);
+        self.0.clients.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_disconnected(&self) {
+        self.0.clients.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Returns the counters, the size of the store of `node`, and the memory of the process, in the
+    /// text format of Prometheus.
+    pub async fn text(&self, node: &Node<KvStore>) -> String {
+        let (counters, mut text) = (&*self.0, String::new());
+        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let mut family = |name: &str, help: &str, samples: &[(String, u64)]| {
+            let kind = if name.ends_with("_total") {
+                "counter"
+            } else {
+                "gauge"
+            };
+            let _ = writeln!(
+                text,
+                "# HELP quorate_{name} {help}\n# TYPE quorate_{name} {kind}"
+            );
+            for (labels, value) in samples {
+                let _ = writeln!(text, "quorate_{name}{labels} {value}");
+            }
+        };
+        let labelled = |label: &str, names: &[&str], counters: &[AtomicU64]| {
+            let sample = |(name, counter)| (format!("{{{label}=\"{name}\"}}"), get(counter));
+            names.iter().zip(counters).map(sample).collect::<Vec<_>>()
+        };
+        let names: Vec<_> = COMMANDS.iter().map(|spec| spec.name).collect();
+        let commands = labelled("command", &names, &counters.commands);
+        family(
+            "commands_total",
+            "Commands of clients, also refused ones",
+            &commands,
+        );
+        let errors = labelled("error", &ERRORS, &counters.errors);
+        family(
+            "errors_total",
+            "Errors that clients got, by their first word",
+            &errors,
+        );
+        let store = StoreStatus::of(node).await;
+        let single = [
+            (
+                "connections_total",
+                "Connections that were accepted",
+                Some(get(&counters.connections)),
+            ),
+            ("clients", "Connected clients", Some(get(&counters.clients))),
+            ("keys", "Keys", store.map(|it| it.keys)),
+            (
+                "keys_expiring",
+                "Keys with an expiry",
+                store.map(|it| it.expiring),
+            ),
+            (
+                "data_bytes",
+                "Size of all keys and values in a snapshot",
+                store.map(|it| it.bytes),
+            ),
+            (
+                "memory_bytes",
+                "Resident memory of the process; 0 if unknown",
+                Some(used_memory()),
+            ),
+        ];
+        for (name, help, value) in single {
+            family(
+                name,
+                help,
+                value.map(|value| (String::new(), value)).as_slice(),
+            );
+        }
+        text
+    }
+}
