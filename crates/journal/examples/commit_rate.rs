@@ -8,7 +8,7 @@
 //! many records in flight.
 
 use std::error::Error;
-use std::os::unix::fs::FileExt;
+use std::io::{Seek, Write};
 use std::path::Path;
 use std::sync::mpsc::channel;
 use std::time::Instant;
@@ -76,12 +76,13 @@ fn entry(mark: Mark) -> JournalRecord {
 fn bare_loop(dir: &Path, records: u64) -> std::io::Result<f64> {
     let bytes = [7; (48 + RECORD).next_multiple_of(8)];
     let path = dir.join("bare");
-    let file = std::fs::File::create(&path)?;
-    file.write_all_at(&vec![0; bytes.len() * records as usize], 0)?;
+    let mut file = std::fs::File::create(&path)?;
+    file.write_all(&vec![0; bytes.len() * records as usize])?;
+    file.rewind()?;
     file.sync_all()?;
     let start = Instant::now();
-    for record in 0..records {
-        file.write_all_at(&bytes, record * bytes.len() as u64)?;
+    for _ in 0..records {
+        file.write_all(&bytes)?;
         file.sync_data()?;
     }
     let rate = records as f64 / start.elapsed().as_secs_f64();

@@ -41,7 +41,7 @@ pub trait DiskFile {
     /// Writes all parts in order from `offset` on, or returns an error. Extends the file if necessary.
     fn write_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()>;
 
-    /// Makes the content and the length of the file survive a crash (`fdatasync`).
+    /// Makes the content and the length of the file survive a crash (`fdatasync`, `F_FULLFSYNC`, `FlushFileBuffers`).
     fn sync(&self) -> io::Result<()>;
 
     /// Returns the length of the file, in bytes.
@@ -49,7 +49,8 @@ pub trait DiskFile {
 
     /// Drops cached data of the file, so that the next read comes from the medium.
     ///
-    /// After a failed sync, the cache may hold data that never reached the medium.
+    /// After a failed sync, the cache may hold data that never reached the medium. A [`File`](std::fs::File) does this only
+    /// on Linux.
     fn forget_cached(&self) -> io::Result<()>;
 
     /// Asks that writes go to the device without a copy in the cache (`O_DIRECT`). Returns `true` if they do. They still need a

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use quorate_core::{ClusterId, Mark, NodeId};
-use rustix::io::Errno;
 
 /// Error of the journal. Once a fatal error has occurred, every call returns it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -23,7 +22,8 @@ pub enum JournalError {
     /// The data on disk is not what was written. Nothing was changed.
     #[error(
         "journal is corrupt: {file} at byte {offset}{}: {why}. Nothing was changed: \
-         repair this member (--repair), replace it by a new one (--join), or restore the file from a copy",
+         repair this member (`repair()`), replace it by a new one that starts as one of the `learners`, \
+         or restore the file from a copy",
         match mark { Some(mark) => format!(" (record {mark})"), None => String::new() }
     )]
     Corrupt {
@@ -66,7 +66,7 @@ pub enum JournalError {
     /// The directory holds no journal, and the caller did not allow a new one.
     #[error(
         "there is no journal here, but this member must have one: \
-         if its disk is lost, start a new member with another id and --join"
+         if its disk is lost, start a new member with another id, as one of the `learners`"
     )]
     Missing,
     /// Another process uses the directory.
@@ -173,11 +173,7 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
 /// Returns `true` if a call failed because space or file descriptors are used up. It had no effect and may be tried
 /// again.
 pub(crate) fn is_exhausted(error: &io::Error) -> bool {
-    is_full(error)
-        || matches!(
-            Errno::from_io_error(error),
-            Some(Errno::MFILE | Errno::NFILE)
-        )
+    is_full(error) || crate::system::is_out_of_descriptors(error)
 }
 
 /// Returns `true` if a call failed because the disk is full.

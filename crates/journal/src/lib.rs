@@ -57,7 +57,6 @@ mod pages;
 mod peer_disks;
 mod records;
 mod recover;
-mod removed_file;
 mod repair;
 mod run_record;
 mod scan;
@@ -68,6 +67,7 @@ mod slow_disk;
 mod snapshot;
 mod survey;
 mod surviving;
+mod system;
 mod thread;
 mod watermark;
 

@@ -20,7 +20,7 @@ fn run_until(n: u64, fault: DiskFault, durability: Durability) -> Option<(MemDis
 
 /// Returns combinations of unsynced changes that survive: all of them if there are few, otherwise the extremes and some
 /// random ones.
-fn fates(pieces: usize, seed: u64) -> Vec<Vec<bool>> {
+pub fn fates(pieces: usize, seed: u64) -> Vec<Vec<bool>> {
     if pieces <= 4 {
         return (0..1u32 << pieces)
             .map(|mask| (0..pieces).map(|piece| mask >> piece & 1 == 1).collect())
@@ -41,7 +41,7 @@ fn fates(pieces: usize, seed: u64) -> Vec<Vec<bool>> {
     ]
 }
 
-fn lose_power(disk: &MemDisk, fate: &[bool]) {
+pub fn lose_power(disk: &MemDisk, fate: &[bool]) {
     let mut fate = fate.iter().copied();
     // A lost directory change hides the following ones, so not every value is used.
     disk.power_loss(|| fate.next().unwrap_or(false));

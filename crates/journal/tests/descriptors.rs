@@ -32,7 +32,12 @@ impl Exhaustible {
 
     fn descriptor(&self) -> io::Result<()> {
         if self.exhausted.load(Ordering::SeqCst) {
-            return Err(rustix::io::Errno::MFILE.into());
+            // ERROR_TOO_MANY_OPEN_FILES, or EMFILE.
+            return Err(io::Error::from_raw_os_error(if cfg!(windows) {
+                4
+            } else {
+                24
+            }));
         }
         Ok(())
     }

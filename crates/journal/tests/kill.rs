@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 
 use crate::common::{entry, open};
 use quorate_core::Mark;
-use quorate_journal::{FileDisk, JournalEvent, JournalThread};
+use quorate_journal::{Disk, FileDisk, JournalEvent, JournalThread};
 
 /// Environment variable with the directory of the child process. If it is set, this test binary is that process.
 const CHILD: &str = "QUORATE_JOURNAL_CHILD";
@@ -18,15 +18,24 @@ fn size(mark: u64) -> usize {
 
 #[test]
 fn nothing_acknowledged_is_lost_however_often_the_process_is_killed() {
+    let test = "kill::nothing_acknowledged_is_lost_however_often_the_process_is_killed";
+    kill_repeatedly(test, |dir| FileDisk::open(dir).unwrap());
+}
+
+/// Kills processes that commit on `disk`, and checks what they leave. `test` names the caller.
+pub fn kill_repeatedly<D>(test: &str, disk: fn(&Path) -> D)
+where
+    D: Disk<File: Send> + Send + 'static,
+{
     if let Some(dir) = std::env::var_os(CHILD) {
-        commit_until_killed(Path::new(&dir));
+        commit_until_killed(&disk(Path::new(&dir)));
     }
     let dir = tempfile::tempdir().unwrap();
     let mut life = 0;
     let mut reached = 0;
     for round in 1..=8 {
-        let acknowledged = run_and_kill(dir.path(), reached + 40 * round);
-        let (journal, recovery) = open(&FileDisk::open(dir.path()).unwrap()).unwrap();
+        let acknowledged = run_and_kill(test, dir.path(), reached + 40 * round);
+        let (journal, recovery) = open(&disk(dir.path())).unwrap();
         assert!(recovery.last.0 >= acknowledged, "round {round}");
         assert!(recovery.life.0 > life);
         life = recovery.life.0;
@@ -41,14 +50,9 @@ fn nothing_acknowledged_is_lost_however_often_the_process_is_killed() {
 }
 
 /// Starts the process and kills it once it has acknowledged `upto`. Returns the last record that it acknowledged.
-fn run_and_kill(dir: &Path, upto: u64) -> u64 {
+fn run_and_kill(test: &str, dir: &Path, upto: u64) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "kill::nothing_acknowledged_is_lost_however_often_the_process_is_killed",
-            "--exact",
-            "--nocapture",
-            "--test-threads=1",
-        ])
+        .args([test, "--exact", "--nocapture", "--test-threads=1"])
         .env(CHILD, dir)
         .stdout(Stdio::piped())
         .spawn()
@@ -71,8 +75,8 @@ fn run_and_kill(dir: &Path, upto: u64) -> u64 {
     acknowledged
 }
 
-fn commit_until_killed(dir: &Path) -> ! {
-    let (journal, recovery) = open(&FileDisk::open(dir).unwrap()).unwrap();
+fn commit_until_killed(disk: &(impl Disk<File: Send> + Send + 'static)) -> ! {
+    let (journal, recovery) = open(disk).unwrap();
     let (send, events) = channel();
     let thread = JournalThread::spawn(journal, move |event| drop(send.send(event))).unwrap();
     let mut next = recovery.last.0 + 1;

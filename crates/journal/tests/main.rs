@@ -15,5 +15,6 @@ mod growth;
 mod inline_commit;
 mod inspect;
 mod kill;
+mod portable;
 mod snapshots;
 mod thread;

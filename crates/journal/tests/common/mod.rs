@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_core::{ClusterId, Incarnation, Mark, NodeId};
 use quorate_journal::{
     Disk, Durability, Identity, Journal, JournalConfig, JournalError, JournalEvent, JournalRecord,
-    JournalThread, MemDisk, Recovery,
+    JournalThread, Recovery,
 };
 
 pub const SEGMENT: u64 = 64 << 10;
@@ -86,7 +86,7 @@ impl History {
     /// Opens the journal and performs `steps` until one fails.
     pub fn run(
         &mut self,
-        disk: &MemDisk,
+        disk: &impl Disk,
         durability: Durability,
         steps: &[Step],
     ) -> Result<(), JournalError> {
@@ -114,7 +114,7 @@ impl History {
     }
 
     /// Checks a journal that was opened after the run.
-    pub fn check(&self, recovery: &Recovery<MemDisk>) {
+    pub fn check<D: Disk>(&self, recovery: &Recovery<D>) {
         let (first, last) = (recovery.first.0, recovery.last.0);
         assert!(
             last >= self.acknowledged,
