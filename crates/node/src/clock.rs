@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_core::{Clock, ClockDifference, Instant, Timestamp};
 use tokio::time::{Instant as TokioInstant, Sleep, sleep_until};
 
+use crate::system::suspended;
+
 /// Reads the monotonic clock and the wall clock.
 ///
 /// The monotonic clock starts at zero with this value. It includes the time in which the host was suspended: leases
@@ -54,35 +56,6 @@ impl Clocks {
     fn of_tokio(&self, at: Instant) -> TokioInstant {
         self.origin + at.since(Instant::ZERO).saturating_sub(self.asleep())
     }
-}
-
-/// Returns the time in which the host was suspended since it booted. Never decreases.
-///
-/// Zero on systems other than Linux.
-#[cfg(target_os = "linux")]
-fn suspended() -> Duration {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use rustix::time::{ClockId, clock_gettime};
-
-    static SEEN: AtomicU64 = AtomicU64::new(0);
-    let nanos = |clock| {
-        let time = clock_gettime(clock);
-        time.tv_sec.cast_unsigned() * 1_000_000_000 + time.tv_nsec.cast_unsigned()
-    };
-    // In this order, the time between the two readings never counts as suspension.
-    let all = nanos(ClockId::Boottime);
-    let awake = nanos(ClockId::Monotonic);
-    let (now, seen) = (all.saturating_sub(awake), SEEN.load(Ordering::Relaxed));
-    if now <= seen {
-        return Duration::from_nanos(seen);
-    }
-    Duration::from_nanos(SEEN.fetch_max(now, Ordering::Relaxed).max(now))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn suspended() -> Duration {
-    Duration::ZERO
 }
 
 /// Returns the time since 1970, or zero if the wall clock is before 1970.

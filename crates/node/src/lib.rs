@@ -128,6 +128,7 @@ mod space;
 mod stages;
 mod start;
 mod status;
+mod system;
 
 pub use backup::Backup;
 pub use builder::NodeBuilder;

@@ -3,7 +3,6 @@
 //! Both serve to restore a backup, and to go on after the loss of a quorum.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use quorate_core::{
@@ -309,15 +308,19 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
 
 /// Moves the finished files into the directory. The head goes last: without it, a start refuses the others.
 fn move_up(target: &FileDisk) -> std::io::Result<()> {
-    let (dir, owner) = (target.dir(), fs::metadata(target.dir())?);
+    let dir = target.dir();
     let mut names = FileDisk::read_only(dir.join(UNFINISHED)).list()?;
     names.sort_by_key(|name| name == "head");
     for name in names {
         target.sync_dir()?;
         target.rename(&format!("{UNFINISHED}/{name}"), &name)?;
     }
+    // On Windows, the files have inherited the rights of the directory.
+    #[cfg(unix)]
     for file in fs::read_dir(dir)? {
-        let file = file?;
+        use std::os::unix::fs::{MetadataExt, lchown};
+
+        let (file, owner) = (file?, fs::metadata(dir)?);
         // Only root may do this. Anybody else will run the member as the same user.
         if file.file_type()?.is_file() {
             let _ = lchown(file.path(), Some(owner.uid()), Some(owner.gid()));

@@ -69,18 +69,14 @@ pub(crate) const fn settings(config: &NodeConfig) -> Settings {
 
 /// Reads the wall clock and the boot of the host, and draws a seed.
 pub(crate) fn environment() -> Environment {
-    Environment::new(unix_time().as_micros() as u64, boot(), random())
+    Environment::new(
+        unix_time().as_micros() as u64,
+        crate::system::boot(),
+        random(),
+    )
 }
 
 /// Draws a random number. The standard library seeds its hashers from the operating system.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(unix_time())
-}
-
-/// Returns an id of the current boot of the host, or `None` on systems other than Linux.
-fn boot() -> Option<u64> {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let digits: String = id.chars().filter(char::is_ascii_hexdigit).collect();
-    let id = u128::from_str_radix(&digits, 16).ok()?;
-    Some((id >> 64) as u64 ^ id as u64)
 }

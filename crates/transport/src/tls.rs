@@ -2,7 +2,10 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
+#[cfg(windows)]
+use std::os::windows::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -237,8 +240,8 @@ struct Reloaded<T> {
     state: Mutex<(Stamps, T)>,
 }
 
-/// Inode, size and time of the last change of each file.
-type Stamps = Vec<Option<(u64, u64, i64, i64)>>;
+/// Size, inode (zero on Windows) and time of the last change of each file.
+type Stamps = Vec<Option<(u64, u64, i128)>>;
 
 impl<T: Clone> Reloaded<T> {
     fn open(
@@ -279,7 +282,12 @@ impl<T: Clone> Reloaded<T> {
 fn stamps(files: &TlsFiles, authorities: Option<&Path>) -> Stamps {
     let stamp = |path: &Path| {
         let data = std::fs::metadata(path).ok()?;
-        Some((data.ino(), data.len(), data.ctime(), data.ctime_nsec()))
+        #[cfg(unix)]
+        let changed = i128::from(data.ctime()) << 32 | i128::from(data.ctime_nsec());
+        #[cfg(unix)]
+        return Some((data.len(), data.ino(), changed));
+        #[cfg(windows)]
+        return Some((data.len(), 0, data.last_write_time().into()));
     };
     [Some(&*files.cert), Some(&*files.key), authorities]
         .into_iter()

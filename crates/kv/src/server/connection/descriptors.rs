@@ -3,15 +3,30 @@
 //! Without descriptors, a member can open no file for its log and no connection to another member. So clients get only
 //! what the member does not need itself.
 
+#[cfg(unix)]
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors for the journal, snapshots, links to other members with their handshakes, and the runtime.
 const RESERVED: u64 = 256;
-/// Default of `fs.nr_open`, the largest limit that Linux allows a process.
-const USUAL_MAX: u64 = 1 << 20;
+/// Largest limit that a process may ask for: the default of `fs.nr_open` on Linux, and `OPEN_MAX`
+/// on macOS.
+#[cfg(unix)]
+const USUAL_MAX: u64 = if cfg!(target_os = "macos") {
+    10_240
+} else {
+    1 << 20
+};
 
 /// Raises the soft limit for open files to the hard one. Call it at the start of a server process.
+///
+/// Does nothing on Windows, which has no such limit.
 pub fn raise_descriptor_limit() {
+    #[cfg(unix)]
+    raise();
+}
+
+#[cfg(unix)]
+fn raise() {
     let limit = getrlimit(Resource::Nofile);
     let most = limit.maximum.unwrap_or(USUAL_MAX);
     if limit.current.is_none_or(|current| current >= most) {
@@ -28,7 +43,11 @@ pub fn raise_descriptor_limit() {
 
 /// Returns how many of `wanted` clients fit beside what the member needs.
 pub(crate) fn clients_max(wanted: usize) -> usize {
-    let Some(limit) = getrlimit(Resource::Nofile).current else {
+    #[cfg(unix)]
+    let limit = getrlimit(Resource::Nofile).current;
+    #[cfg(not(unix))]
+    let limit = None;
+    let Some(limit) = limit else {
         return wanted;
     };
     let fitting = fitting(limit, wanted);

@@ -1,0 +1,84 @@
+//! Facts about the host that each operating system tells in its own way.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Returns the time in which the host was suspended while [`std::time::Instant`] stood still. Never
+/// decreases.
+pub(crate) fn suspended() -> Duration {
+    static SEEN: AtomicU64 = AtomicU64::new(0);
+    let (now, seen) = (os::suspended_nanos(), SEEN.load(Ordering::Relaxed));
+    if now <= seen {
+        return Duration::from_nanos(seen);
+    }
+    Duration::from_nanos(SEEN.fetch_max(now, Ordering::Relaxed).max(now))
+}
+
+/// Returns an id of the current boot of the host, or `None` if the system does not tell one.
+pub(crate) fn boot() -> Option<u64> {
+    let uuid = os::boot_uuid()?;
+    let digits: String = uuid.chars().filter(char::is_ascii_hexdigit).collect();
+    let id = u128::from_str_radix(&digits, 16).ok()?;
+    Some((id >> 64) as u64 ^ id as u64)
+}
+
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+fn nanos(clock: rustix::time::ClockId) -> u64 {
+    let time = rustix::time::clock_gettime(clock);
+    time.tv_sec.cast_unsigned() * 1_000_000_000 + time.tv_nsec.cast_unsigned()
+}
+
+#[cfg(target_os = "linux")]
+mod os {
+    use rustix::time::ClockId;
+
+    pub(super) fn suspended_nanos() -> u64 {
+        // In this order, the time between the two readings never counts as suspension.
+        let all = super::nanos(ClockId::Boottime);
+        all.saturating_sub(super::nanos(ClockId::Monotonic))
+    }
+
+    pub(super) fn boot_uuid() -> Option<String> {
+        std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+    }
+}
+
+#[cfg(target_os = "macos")]
+mod os {
+    use std::process::Command;
+    use std::sync::LazyLock;
+    use std::time::Instant;
+
+    use rustix::time::ClockId;
+
+    /// Here `CLOCK_MONOTONIC` goes on during sleep, and `Instant` does not.
+    pub(super) fn suspended_nanos() -> u64 {
+        // In these two orders, the time between the readings never counts as suspension.
+        static ORIGIN: LazyLock<(Instant, u64)> =
+            LazyLock::new(|| (Instant::now(), super::nanos(ClockId::Monotonic)));
+        let (awake, before) = *ORIGIN;
+        let all = super::nanos(ClockId::Monotonic).saturating_sub(before);
+        all.saturating_sub(awake.elapsed().as_nanos() as u64)
+    }
+
+    /// Asks the program, because the system call needs unsafe code.
+    pub(super) fn boot_uuid() -> Option<String> {
+        let mut sysctl = Command::new("/usr/sbin/sysctl");
+        let output = sysctl.args(["-n", "kern.bootsessionuuid"]).output().ok()?;
+        String::from_utf8(output.stdout)
+            .ok()
+            .filter(|_| output.status.success())
+    }
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+mod os {
+    /// On Windows, `Instant` reads `QueryPerformanceCounter`, which goes on during sleep.
+    pub(super) fn suspended_nanos() -> u64 {
+        0
+    }
+
+    pub(super) fn boot_uuid() -> Option<String> {
+        None
+    }
+}
