@@ -1,14 +1,13 @@
 //! Members that lost data although their disk should have kept it, and get it back from the others.
 
 use std::fs;
-use std::time::Duration;
 
 use quorate_core::NodeId;
 use quorate_journal::{FileDisk, SegmentItem};
 use quorate_node::{Keep, StopReason, repair};
 
 use crate::harness::{Cluster, increment, increment_surely, status, within};
-use crate::returning::counts_without_the_third;
+use crate::returning::{counts_without_the_third, until_readmitted};
 
 async fn written(size: u64) -> Cluster {
     let cluster = Cluster::start(size).await;
@@ -77,14 +76,9 @@ async fn a_member_that_was_down_meanwhile_accepts_the_new_disk() {
     repair_and_start(&mut cluster, lost, Keep::Undamaged).await;
     increment_surely(cluster.member(leader), "a").await;
     cluster.agree().await;
-    // The readmission records the former disk.
-    let record = cluster.dir(lost).join("former");
-    let recorded = async {
-        while !record.exists() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    within(recorded).await;
+    // Otherwise it would not count for the quorum below.
+    until_readmitted(&cluster, lost).await;
+    assert!(cluster.dir(lost).join("former").exists());
     cluster.stop_member(lost).await;
     cluster.start_member(lost).await.unwrap();
     cluster.start_member(late).await.unwrap();

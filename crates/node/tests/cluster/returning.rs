@@ -23,15 +23,20 @@ fn buffered(config: &mut NodeConfig, _: &mut RaftConfig) {
     config.journal.durability = Durability::Buffered;
 }
 
-/// Checks that the returned member counts: without the third one, the two of them can write.
-pub(crate) async fn counts_without_the_third(mut cluster: Cluster, returned: NodeId) {
-    cluster.agree().await;
+/// Waits until the log has readmitted a member that has returned.
+pub(crate) async fn until_readmitted(cluster: &Cluster, returned: NodeId) {
     let readmitted = async {
         while cluster.member(returned).state_comparison().returning {
             sleep(Duration::from_millis(5)).await;
         }
     };
     within(readmitted).await;
+}
+
+/// Checks that the returned member counts: without the third one, the two of them can write.
+pub(crate) async fn counts_without_the_third(mut cluster: Cluster, returned: NodeId) {
+    cluster.agree().await;
+    until_readmitted(&cluster, returned).await;
     let leader = cluster.leader().await;
     let mut others = cluster.members.keys().copied();
     let third = others.find(|id| ![leader, returned].contains(id));
