@@ -4,6 +4,7 @@
 
 mod crates;
 mod documents;
+mod messages;
 mod source;
 mod workspace;
 
@@ -18,7 +19,7 @@ use self::workspace::Workspace;
 type Rule = (&'static str, fn(&Workspace) -> Result<Vec<String>>);
 
 #[rustfmt::skip]
-const RULES: [Rule; 12] = [
+const RULES: [Rule; 13] = [
     ("the arrows between crates point where the architecture says", crates::check_arrows),
     ("the pure crates are no_std and forbid unsafe code", crates::check_pure),
     ("every crate has a front page with a code example", crates::check_examples),
@@ -26,6 +27,7 @@ const RULES: [Rule; 12] = [
     ("no package needs a later Rust than the README says", crates::check_rust_versions),
     ("every dependency has a licence that is allowed", crates::check_licences),
     ("no word stands in a file that must not", source::check_words),
+    ("the libraries name no flag of the server", messages::check_flags),
     ("every relative link in the documentation leads somewhere", documents::check_links),
     ("the code in the README is an example that is compiled", source::check_readme),
     ("docs/scenarios.md has every letter, and what it names exists", documents::check_scenarios),

@@ -129,10 +129,11 @@ fn ids(configuration: &Configuration) -> Vec<NodeId> {
 pub enum FoundersError {
     /// The list names neither the founders nor the members in force.
     #[error(
-        "started with {}, but this data belongs to a cluster founded by {}{}: another list would found a second cluster \
-         on old data, so name these (--peers)",
+        "started with {}, but this data belongs to a cluster founded by {}{}{}: another list would found a second cluster \
+         on old data, so name these (`voters` in the config of the log)",
         given,
-        recorded,
+        Members(&recorded.voters),
+        Learners(&recorded.learners),
         Now(in_force.as_deref())
     )]
     Other {
@@ -146,7 +147,7 @@ pub enum FoundersError {
     /// There is no record, and the list lacks members that this one has met.
     #[error(
         "started with {}, but this data was written in a cluster with {}: another list would found a second cluster on old \
-         data, so name all founders (--peers)",
+         data, so name all founders (`voters` in the config of the log)",
         given,
         Members(missing)
     )]
@@ -172,6 +173,18 @@ impl fmt::Display for Members<'_> {
             write!(f, "{} {id}", if at == 0 { "" } else { "," })?;
         }
         Ok(())
+    }
+}
+
+/// The learners of a recorded list, if it has any. A member that joined is one, and no founder.
+struct Learners<'a>(&'a [NodeId]);
+
+impl fmt::Display for Learners<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            [] => Ok(()),
+            ids => write!(f, " and joined by {}", Members(ids)),
+        }
     }
 }
 
@@ -258,6 +271,12 @@ mod tests {
             ..KNOWN
         };
         assert_eq!(known.confirm(&list(&[3, 5], &[1])), Ok(joined.clone()));
+        let refused = known.confirm(&list(&[1], &[])).expect_err("it founds");
+        let text = refused.to_string();
+        assert!(
+            text.contains("by members 2, 3 and joined by member 1:"),
+            "{text}"
+        );
         assert!(known.confirm(&list(&[1, 2, 3], &[])).is_err(), "no founder");
     }
 

@@ -5,7 +5,7 @@ use quorate_journal::{JournalError, Keep, SnapshotError};
 
 use crate::Failure;
 
-/// Error that prevented the recovery of a member.
+/// Error that prevented the recovery of a member. A driver adds what only it knows, such as the path.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoveryError {
@@ -21,22 +21,12 @@ pub enum RecoveryError {
     /// The snapshots cannot be opened.
     #[error(transparent)]
     Snapshots(#[from] SnapshotError),
-    /// A snapshot is intact, but this state machine cannot read it.
-    #[error("snapshot at position {}: {why}", snapshot.position)]
-    MalformedSnapshot {
-        /// The snapshot.
-        snapshot: SnapshotMeta,
-        /// Error of the state machine.
-        why: MalformedSnapshot,
-    },
-    /// A journal record is intact, but this log cannot decode it.
-    #[error("record {mark} cannot be read: {source}")]
-    Record {
-        /// Journal sequence number of the record.
-        mark: Mark,
-        /// Decoding error.
-        source: DecodeError,
-    },
+    /// This snapshot is intact, but the state machine cannot read it.
+    #[error("the state machine cannot read the snapshot at position {}: {}", .0.position, .1)]
+    MalformedSnapshot(SnapshotMeta, MalformedSnapshot),
+    /// This record is intact, but the log cannot decode it.
+    #[error("record {0} cannot be read: {1}")]
+    Record(Mark, #[source] DecodeError),
     /// The records do not form a valid log.
     #[error(transparent)]
     Restore(#[from] RestoreError),

@@ -63,7 +63,7 @@ pub(crate) fn warn_of_minority(settings: &Settings, given: &Founders, voters: &[
         tracing::warn!(
             "the list of founders names {named}, but the voters are now {voters}. After lost \
              disks, a minority could found a second cluster with it: name the present members \
-             (--peers)"
+             (`voters` in the config of the log)"
         );
     }
 }

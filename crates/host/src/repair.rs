@@ -114,7 +114,7 @@ pub fn repair<D: Disk>(
     if is_sole_voter {
         return refuse(
             "this member is the only voter, so its files may be the only copy. They were left \
-             alone: save what they hold with `quorate-kv recover`, or restore a backup",
+             alone: save what they hold with `read_stopped_member`, or restore a backup",
         );
     }
     let retired = record.as_ref().and_then(|record| record.retired);

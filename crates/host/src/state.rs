@@ -68,7 +68,7 @@ impl<D: Disk> Store<D> {
         let restored = match (&on_disk, found.newest.zip(loaded)) {
             (Some(restore), _) => self.resume(&snapshots, machine, restore, load)?,
             (None, Some((snapshot, loaded))) => {
-                loaded.map_err(|why| RecoveryError::MalformedSnapshot { snapshot, why })?
+                loaded.map_err(|why| RecoveryError::MalformedSnapshot(snapshot, why))?
             }
             (None, None) => Restored::empty(machine),
         };
@@ -107,7 +107,7 @@ impl<D: Disk> Store<D> {
         // The state is restored in its place.
         drop(machine);
         load(snapshots, snapshot, &**restore)?
-            .map_err(|why| RecoveryError::MalformedSnapshot { snapshot, why })
+            .map_err(|why| RecoveryError::MalformedSnapshot(snapshot, why))
     }
 }
 

@@ -190,7 +190,7 @@ impl<D: Disk> Store<D> {
                     let record = decode(payload);
                     Ok((
                         mark,
-                        record.map_err(|source| RecoveryError::Record { mark, source })?,
+                        record.map_err(|source| RecoveryError::Record(mark, source))?,
                     ))
                 });
             decoded.map_err(|error| failed = Some(error)).ok()

@@ -16,7 +16,7 @@ use mimalloc::MiMalloc;
 use quorate_core::{Durability, Founders, Position, ReplicatedLog};
 use quorate_journal::{FileDisk, SlowDisk, SyncDelay};
 use quorate_kv::KvStore;
-use quorate_kv::config::{LogConfig, Options, Settings};
+use quorate_kv::config::{LogConfig, Options, Settings, with_flags};
 use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::{Halted, Keep, Node, NodeBuilder, StartError, StopReason};
@@ -103,7 +103,7 @@ impl End {
 
     /// Prints the reason as the last line, where an operator looks first.
     fn tell(self) -> ExitCode {
-        let _ = writeln!(stderr(), "quorate-kv: {}", self.why);
+        let _ = writeln!(stderr(), "quorate-kv: {}", with_flags(&self.why));
         ExitCode::from(self.code)
     }
 }
@@ -160,12 +160,26 @@ fn prepare() -> Result<(Options, Settings), End> {
         .map_err(|error| End::new(78, format_args!("--log {filter}: {error}")))?;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(stderr)
+        .with_writer(|| LogWriter)
         .with_ansi(stderr().is_terminal())
         .init();
     let verifies_clients = tls.as_ref().is_some_and(ForClients::verifies_clients);
     access::warn_of_open_ports(&settings, users.is_some() || verifies_clients);
     Ok((options, settings))
+}
+
+/// Writes the log to standard error, with the server's flags. Each call gets one whole event.
+struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
+        stderr().write_all(with_flags(&String::from_utf8_lossy(event)).as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        stderr().flush()
+    }
 }
 
 fn runtime(threads: usize) -> Result<Runtime, End> {
@@ -315,7 +329,7 @@ fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End>
     if alone || configured || !settings.node.peers.is_empty() {
         return Ok(());
     }
-    let founders = Founders::new(&founding.voters, &founding.learners);
+    let founders = Founders::new(&founding.voters, &[]);
     let why = format!(
         "this data belongs to a cluster founded by {founders}, and nothing says where they are: name them with --peers"
     );

@@ -433,3 +433,17 @@ fn a_raft_leader_that_was_stopped_answers_no_old_lease_read() {
 fn a_paxos_leader_that_was_stopped_answers_no_old_lease_read() {
     no_lease_outlives_a_stop("paxos");
 }
+
+#[test]
+fn the_log_names_the_commands_of_the_server() {
+    let mut cluster = Cluster {
+        dir: tempfile::tempdir().unwrap(),
+        addresses: (1..=3).map(|id| (id, reserved_address())).collect(),
+        running: BTreeMap::new(),
+    };
+    let mut child = cluster.spawn(1, &["--peers", &cluster.peers(&[1, 2, 3]), "--repair"]);
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    cluster.running.insert(1, (child, String::new()));
+    let said = lines.find_map(|line| line.ok().filter(|line| line.contains("has no vote")));
+    assert!(said.unwrap().contains("QUORATE FOUND goes on"));
+}

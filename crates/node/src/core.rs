@@ -369,7 +369,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             tracing::warn!(
                 round_trip_ms = trip.as_millis(),
                 "the election timeout is too short for these links, so leaders step down before the first answer arrives: \
-                 set --election-timeout-ms to at least twice the round trip on all members"
+                 set `election_timeout` to at least twice the round trip on all members"
             );
         }
     }

@@ -29,7 +29,7 @@ pub enum StartError {
     },
     /// A journal record is intact, but this log cannot decode it.
     #[error(
-        "record {mark} in the journal of {dir} cannot be read: {source}, or of another protocol (--protocol)"
+        "record {mark} in the journal of {dir} cannot be read: {source}, or of another protocol"
     )]
     Record {
         /// Directory of the journal.
@@ -77,10 +77,10 @@ impl StartError {
             }
             RecoveryError::Journal(error) => error.into(),
             RecoveryError::Snapshots(error) => error.into(),
-            RecoveryError::MalformedSnapshot { snapshot, why } => {
+            RecoveryError::MalformedSnapshot(snapshot, why) => {
                 Self::MalformedSnapshot { snapshot, why }
             }
-            RecoveryError::Record { mark, source } => Self::Record { dir, mark, source },
+            RecoveryError::Record(mark, source) => Self::Record { dir, mark, source },
             RecoveryError::Restore(source) => Self::Restore { dir, source },
             error => ConfigError::Journal(JournalError::Config(error.to_string())).into(),
         }
@@ -132,7 +132,7 @@ pub enum StopReason {
     /// Votes and acknowledgements may be lost as well, so the member must not continue under this id.
     #[error(
         "wiped: member {by} knows this member with another disk or with more data, so its votes and confirmed entries may be \
-         lost: repair it (--repair), or rejoin under a new id with --join"
+         lost: repair it (`repair()`), or rejoin under a new id as one of the `learners`"
     )]
     Wiped {
         /// Member that reported it.

@@ -171,7 +171,7 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
     if trust.is_none()
         && let Err(denial) = admit(shared, &hello).await
     {
-        let (refusal, error) = HandshakeError::denied(hello.incarnation, denial);
+        let (refusal, error) = shared.denied(hello.incarnation, denial);
         refuse(&mut stream, &hello, config, refusal).await?;
         return Err(error);
     }

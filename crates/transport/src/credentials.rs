@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use quorate_core::{Life, NodeId};
+use quorate_core::{Incarnation, Life, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
 use crate::handshake::{Hello, hear_answer, refuse, welcome};
-use crate::peer_verifier::{CredentialVerifier, Encounter, Verdict};
+use crate::peer_verifier::{CredentialVerifier, Encounter, PeerRefused, Verdict};
 use crate::shared::Shared;
 use crate::sync::lock;
 
@@ -93,6 +93,15 @@ impl Shared {
         }
         let accepted = peer.filter(|_| verdict.accepted);
         accepted.map(|id| state.trust.entry(id).or_default().clone())
+    }
+
+    /// Returns the refusal for a peer of an earlier wire version, and the error for this side.
+    pub(crate) fn denied(&self, disk: Incarnation, why: PeerRefused) -> (Refusal, HandshakeError) {
+        // A verifier of credentials has other reasons than a full disk, and logs them itself.
+        if why == PeerRefused::Unable && self.verifier.credentials().is_some() {
+            return (Refusal::Unable, REFUSED);
+        }
+        HandshakeError::denied(disk, why)
     }
 
     /// Returns the permission for a peer of an earlier wire version.

@@ -215,7 +215,7 @@ async fn establish(
         // Taken first, so that a withdrawal after the check ends this connection.
         let trust = shared.trust_older(peer.id);
         let recognised = shared.verifier.recognise(peer.id, answer.incarnation);
-        recognised.map_err(|denial| HandshakeError::denied(answer.incarnation, denial).1)?;
+        recognised.map_err(|denial| shared.denied(answer.incarnation, denial).1)?;
         trust
     };
     Ok(Established {

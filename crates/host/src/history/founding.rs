@@ -26,7 +26,7 @@ pub enum FoundingError {
     #[error("only an empty founder founds a cluster")]
     NotEmpty,
     /// Another member has data, which a second cluster would leave behind.
-    #[error("member {0} has data: wait for a quorum, or save it with `quorate-kv recover`")]
+    #[error("member {0} has data: wait for a quorum, or save it with `read_stopped_member`")]
     HasData(NodeId),
     /// Too few empty founders answer.
     #[error("no majority of the founders answers")]
@@ -164,7 +164,7 @@ impl<D: Disk> Admission<D> {
             ([], _) => "it founds a new cluster, unless a member with data answers".to_owned(),
             (_, Founds::WithAll) => format!(
                 "its directory is empty, which may be a lost disk, so it waits for {}. If the \
-                 cluster is new, QUORATE FOUND goes on with a majority",
+                 cluster is new, `Node::found` goes on with a majority",
                 Founders::new(&missing, &[])
             ),
             _ => format!(

@@ -84,14 +84,16 @@ impl<D: Disk> Admission<D> {
             (text, is_running)
         } else if !has_number {
             let own = ours.cluster;
-            let text = format!("member {id} belongs to {there}, but --cluster is {own} here");
+            let text =
+                format!("member {id} belongs to {there}, but `NodeConfig::cluster` is {own} here");
             (text, false)
         } else if let (List::Wrong, Some(own)) = (self.judge_list(theirs), &self.own.founders) {
             let founders = theirs.cluster_founders();
             let text = format!(
                 "this new member was started with {own}, but member {id} belongs to a cluster \
                  founded by {}: if its directory holds nothing of value, remove it and start with \
-                 the founders or the present members (--peers), or with --join",
+                 the founders or the present members (`voters` in the config of the log), or \
+                 as one of the `learners`",
                 founders.map_or_else(|| "others".to_owned(), ToString::to_string)
             );
             (text, is_running)
@@ -260,12 +262,12 @@ impl<D: Disk> Admission<D> {
             let quorum = configuration.quorum();
             let is_reached =
                 quorum.is_ok_and(|quorum| quorum.reached(reaches)) || leader.is_some_and(reaches);
-            let text = "it waits until the others reach it: check its address in their --peers, \
-                        and in QUORATE MEMBERS";
+            let text = "it waits until the others reach it: check its address in their \
+                        `NodeConfig::peers`, and in the configuration of the cluster";
             return (is_known && !is_reached).then(|| text.to_owned());
         }
         let missing: Vec<_> = others.into_iter().filter(|voter| !counts(*voter)).collect();
-        let advice = "If their data is lost, save the rest with `quorate-kv recover`";
+        let advice = "If their data is lost, save the rest with `read_stopped_member`";
         Some(if missing.is_empty() {
             format!("the other voters are no quorum that could readmit it. {advice}")
         } else {

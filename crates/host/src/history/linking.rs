@@ -39,7 +39,7 @@ impl<D: Disk> Admission<D> {
         let known = record.peers.get(&id).copied();
         if known.is_some_and(|known| other.is_outdated_by(&known)) {
             let text =
-                "its directory is a lost, retired or older one: it needs a repair (--repair)";
+                "its directory is a lost, retired or older one: it needs a repair (`repair()`)";
             self.report(id, text.to_owned());
             return false;
         }
@@ -95,7 +95,7 @@ impl<D: Disk> Admission<D> {
             self.ending = Some(Ending::Misconfigured(format!(
                 "this new member has founded a cluster alone, but member {id} expects it in \
                  {there}{}: if its directory holds nothing of value, remove it, and start with the \
-                 same members (--peers) and --repair",
+                 same members (`voters` in the config of the log) and `NodeBuilder::repairs`",
                 theirs
                     .cluster_founders()
                     .map_or_else(String::new, |all| format!(", founded by {all}")),
@@ -105,7 +105,7 @@ impl<D: Disk> Admission<D> {
         let text = format!(
             "it belongs to {there}, this member to {here}. One of the two has a directory or an \
              address of another cluster: correct that, or move the wrong directory away and start \
-             its member with --repair"
+             its member with `NodeBuilder::repairs`"
         );
         self.report(id, text);
     }

@@ -62,7 +62,7 @@ impl<D: Disk> Admission<D> {
             let text = format!(
                 "this member was started with {own}, but member {id} belongs to a cluster founded \
                  by {other}: if its directory holds nothing of value, remove it and start with the \
-                 same founders (--peers), or with --join"
+                 same founders (`voters` in the config of the log), or as one of the `learners`"
             );
             if !ours.settled && theirs.settled && self.own.record.peers.is_empty() {
                 self.ending = Some(Ending::Misconfigured(text));
@@ -154,6 +154,10 @@ impl<D: Disk> Admission<D> {
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
         outcome.accepted = self.own.record.covers(&wanted);
+        if !outcome.accepted {
+            let text = "its disk id cannot be recorded: free some space on this member's disk";
+            self.report(id, text.to_owned());
+        }
         Ok(outcome)
     }
 

@@ -1,9 +1,12 @@
 //! Settings of `quorate-kv`: flags, environment variables and a file, under the same names.
 
+mod flags;
 mod members;
 mod options;
 mod settings;
 
+#[doc(hidden)]
+pub use flags::with_flags;
 #[allow(deprecated, reason = "former name")]
 pub use members::Founding;
 pub use members::InitialMembers;

@@ -120,6 +120,7 @@ fn read(dir: &Path, options: &Options, found: &mut Vec<Member>) -> Result<(), En
             found.push(member);
         }
         Err(error) if is_needed => {
+            let error = quorate_kv::config::with_flags(&error.to_string());
             println!("  the files that were set aside are left out: {error}");
         }
         _ => {}

@@ -68,7 +68,7 @@ pub(crate) fn founded(outcome: Result<(), FoundingError>) -> Answer {
         Ok(()) => Answer::OK,
         Err(error @ FoundingError::NoMajority) => Answer::Error(format!("TRYAGAIN {error}")),
         Err(error @ FoundingError::Undecided) => Answer::Error(format!("UNDECIDED {error}")),
-        Err(error) => Answer::err(error),
+        Err(error) => Answer::err(crate::config::with_flags(&error.to_string())),
     }
 }
 

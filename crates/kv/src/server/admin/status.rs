@@ -92,7 +92,7 @@ impl Status {
             store,
             comparison: node.state_comparison(),
             files: node.file_check(),
-            history: node.history(),
+            history: history(node),
             space: node.disk_space(),
             fetch: node.snapshot_fetch(),
             is_halted: node.halted().is_some(),
@@ -261,4 +261,11 @@ pub(super) fn yes_no(yes: bool) -> String {
 pub(super) fn joined(all: impl IntoIterator<Item: ToString>) -> String {
     let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
     all.join(",")
+}
+
+/// Returns the history of the member, with the server's flags in what it waits for.
+fn history(node: &Node<KvStore>) -> HistoryStatus {
+    let mut history = node.history();
+    history.waits_for = history.waits_for.as_deref().map(crate::config::with_flags);
+    history
 }
