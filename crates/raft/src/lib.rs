@@ -69,6 +69,8 @@
 //!
 //! # Example: three members in memory
 //!
+//! `examples/own_driver.rs` adds files, sockets, restarts and a snapshot.
+//!
 //! ```
 //! use std::collections::VecDeque;
 //!
