@@ -26,6 +26,7 @@
 //! | use primary-backup replication without consensus | `primary_backup` | `primary-backup` | `quorate-primary-backup` |
 //! | choose how entries reach the other members | `replication` | `replication` | `quorate-replication` |
 //! | run a member in a program | `node` | `node` | `quorate-node` |
+//! | serve its metrics to Prometheus | `node` | `metrics` | `quorate-node` |
 //! | use the journal and snapshots alone | `journal` | `node` | `quorate-journal` |
 //! | use the links between members alone | `transport` | `node` | `quorate-transport` |
 //! | use a key-value state machine | `kv` | `kv-store` | `quorate-kv` |
