@@ -19,6 +19,7 @@ mod load_client;
 mod measured;
 mod middle;
 mod open;
+#[cfg_attr(not(target_os = "linux"), path = "coarse_pacer.rs")]
 mod pacer;
 pub mod raw;
 pub mod recovery;

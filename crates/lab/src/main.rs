@@ -8,7 +8,7 @@
 
 // A build for one command leaves out the others, and so the only users of some functions.
 #![cfg_attr(
-    not(all(feature = "soak", feature = "compare")),
+    not(all(feature = "soak", feature = "compare", target_os = "linux")),
     allow(dead_code, reason = "only the build with all commands uses everything")
 )]
 
@@ -44,7 +44,7 @@ enum Verb {
     Compare(Box<commands::compare::Args>),
     #[cfg(feature = "soak")]
     Soak(commands::soak::Args),
-    #[cfg(feature = "compare")]
+    #[cfg(all(feature = "compare", target_os = "linux"))]
     Overload(commands::overload::Args),
     #[command(subcommand)]
     Cluster(commands::cluster::Verb),
@@ -74,7 +74,7 @@ async fn run(verb: &Verb, console: Console) -> Result<ExitCode> {
         Verb::Compare(args) => commands::compare::run(args, console).await?,
         #[cfg(feature = "soak")]
         Verb::Soak(args) => commands::soak::run(args, console).await?,
-        #[cfg(feature = "compare")]
+        #[cfg(all(feature = "compare", target_os = "linux"))]
         Verb::Overload(args) => commands::overload::run(args, console).await?,
         Verb::Cluster(verb) => commands::cluster::run(verb).await.map(|()| true)?,
     };

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
@@ -90,8 +89,13 @@ fn read_pid(path: &Path) -> Option<Pid> {
 }
 
 fn alive(pid: Pid) -> bool {
-    fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()))
-        .is_ok_and(|stat| !stat.contains(") Z "))
+    let mut ps = Command::new("ps");
+    ps.args(["-o", "stat=", "-p", &pid.as_raw_nonzero().to_string()]);
+    let state = ps.output().unwrap().stdout;
+    state
+        .trim_ascii()
+        .first()
+        .is_some_and(|state| *state != b'Z')
 }
 
 fn all_gone(pids: &[Pid]) -> bool {
@@ -128,8 +132,11 @@ fn what_is_interrupted_ends_its_servers_and_removes_its_folder() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_demo_that_is_killed_takes_its_servers_along() {
+    use std::os::unix::process::ExitStatusExt;
+
     let stage = Stage::new("echo ready\nexec sleep 1000");
     let demo = stage.demo().spawn().unwrap();
     let servers = stage.wait_for_servers();

@@ -7,7 +7,11 @@ pub(crate) mod change;
 pub(crate) mod layout;
 pub(crate) mod operator;
 pub(crate) mod process;
+#[cfg(target_os = "linux")]
+mod procfs;
 pub(crate) mod promotion;
+#[cfg(any(test, not(target_os = "linux")))]
+mod ps;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,11 @@ use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+#[cfg(target_os = "linux")]
+use super::procfs::{die_with_parent, stat};
+#[cfg(not(target_os = "linux"))]
+use super::ps::stat;
+
 /// Interval for checking whether a process has exited or is ready.
 const POLL: Duration = Duration::from_millis(10);
 /// SIGKILL ends a process within this time, unless its disk hangs.
@@ -21,7 +26,7 @@ const KILLED: Duration = Duration::from_secs(10);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Process {
     pid: u32,
-    /// Start time, in clock ticks since the host booted. It tells the process from a later one with the same pid.
+    /// Start time, in a unit of the system. It tells the process from a later one with the same pid.
     started: u64,
     /// `None` if an earlier command started it.
     #[serde(skip)]
@@ -34,9 +39,10 @@ pub(crate) struct Process {
 impl Process {
     /// Starts `command`. The process dies, with all it started, when this value is dropped.
     ///
-    /// If the thread that spawned it ends in any other way, the kernel kills it (`PR_SET_PDEATHSIG`): spawn on the main thread.
+    /// If the thread that spawned it ends in any other way, Linux kills it (`PR_SET_PDEATHSIG`): spawn on the main thread.
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
         command.process_group(0);
+        #[cfg(target_os = "linux")]
         die_with_parent(&mut command);
         Self::start(command, true)
     }
@@ -144,28 +150,6 @@ impl Drop for Process {
     }
 }
 
-/// Returns the state of a process, as [`Process::state`] names it, and its start time.
-fn stat(pid: u32) -> Option<(Option<&'static str>, u64)> {
-    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-}
-
-/// Reads the state, the number of threads and the start time (proc(5), fields 3, 20 and 22).
-fn parse_stat(text: &str) -> Option<(Option<&'static str>, u64)> {
-    // The name in parentheses may hold anything, also spaces and parentheses.
-    let (_, rest) = text.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace();
-    let main_thread = fields.next()?;
-    let threads: u32 = fields.nth(16)?.parse().ok()?;
-    let started = fields.nth(1)?.parse().ok()?;
-    let state = match main_thread {
-        // Until the other threads have ended too, they hold the files and ports, and there is no exit status.
-        "Z" | "X" if threads <= 1 => None,
-        "T" => Some("paused"),
-        _ => Some("running"),
-    };
-    Some((state, started))
-}
-
 /// Returns an exit status in words, with the meaning of the server's own codes.
 pub(crate) fn describe(status: ExitStatus) -> String {
     let meaning = match status.code() {
@@ -221,22 +205,6 @@ fn live_on(command: &mut Command) {
     }
 }
 
-fn die_with_parent(command: &mut Command) {
-    let parent = rustix::process::getpid();
-    // SAFETY: between fork and exec only `prctl` and `getppid` are called, plain system calls.
-    unsafe {
-        command.pre_exec(move || {
-            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-            // The parent may have died before the line above took effect.
-            if rustix::process::getppid() == Some(parent) {
-                Ok(())
-            } else {
-                Err(io::ErrorKind::BrokenPipe.into())
-            }
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -288,6 +256,7 @@ mod tests {
         assert!(stat(pid).is_none());
     }
 
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_process_dies_with_the_thread_that_spawned_it() {
         let spawn = || {
@@ -309,18 +278,6 @@ mod tests {
         assert_eq!(process.state(), None);
         assert!(process.signal(Signal::TERM).is_err());
         process.started -= 1;
-    }
-
-    #[test]
-    fn a_process_ends_with_its_last_thread() {
-        let parse = |state: &str, threads: u32| {
-            let fields = "1 7 7 0 -1 4227084 90 0 0 0 5 6 0 0 20 0";
-            parse_stat(&format!("7 (a) b) {state} {fields} {threads} 0 4711 0 0"))
-        };
-        assert_eq!(parse("S", 1), Some((Some("running"), 4711)));
-        assert_eq!(parse("T", 3), Some((Some("paused"), 4711)));
-        assert_eq!(parse("Z", 2), Some((Some("running"), 4711)));
-        assert_eq!(parse("Z", 1), Some((None, 4711)));
     }
 
     #[test]
