@@ -1,7 +1,8 @@
 //! `cargo xtask ci`: everything that must pass, step by step; the first failure ends it.
 //!
-//! The simulator is built and run beside the other steps, at the lowest priority: it uses the time
-//! in which tests wait. A step whose program is missing is skipped, unless `CI` is `true`.
+//! The simulator and the check of other systems run beside the other steps, at the lowest priority:
+//! they use the time in which tests wait. A step whose program is missing is skipped, unless `CI` is
+//! `true`.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
@@ -189,8 +190,10 @@ fn run_all() -> Result<()> {
         .unwrap_or(0);
     let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters()?).collect();
     let mut simulations = simulations(seed);
+    let mut cross = vec![script("other systems", "xtask/cross.sh").needs(&[needs::TARGETS])];
     let mut skipped = remove_unavailable(&mut steps);
     skipped.extend(remove_unavailable(&mut simulations));
+    skipped.extend(remove_unavailable(&mut cross));
     if !skipped.is_empty() && is_ci() {
         bail!(
             "with CI=true, no step may be skipped; .ci/run installs what they need:\n{}",
@@ -198,23 +201,26 @@ fn run_all() -> Result<()> {
         );
     }
     print_skipped(&skipped);
-    let mut beside = Some(Beside::start(simulations)?);
-    let mut simulated = Table::new();
+    let mut lanes = vec![
+        Beside::start("simulations", |output| simulate(simulations, output))?,
+        Beside::start("cross", |output| run_lane(2, cross, output))?,
+    ];
+    let mut table_beside = Table::new();
     for step in steps {
         table.push(step.run()?);
         // A failure there is told as soon as possible.
-        if let Some(done) = beside.take_if(|beside| beside.thread.is_finished()) {
-            simulated = done.finish()?;
+        for done in lanes.extract_if(.., |lane| lane.thread.is_finished()) {
+            table_beside.extend(done.finish()?);
         }
     }
-    if let Some(beside) = beside {
-        simulated = beside.finish()?;
+    for lane in lanes.into_iter().rev() {
+        table_beside.extend(lane.finish()?);
     }
     let which = if skipped.is_empty() { "" } else { " that ran" };
     println!("{}", heading(&format!("\nall steps{which} passed")));
     print(&table);
     println!("beside them:");
-    print(&simulated);
+    print(&table_beside);
     println!("{:>7.1} s  in all", began.elapsed().as_secs_f64());
     print_skipped(&skipped);
     Ok(())
@@ -251,21 +257,24 @@ fn print(table: &Table) {
     }
 }
 
-/// The simulations, on a thread of their own. What they print goes to a file until they are done.
+/// Steps on a thread of their own. What they print goes to a file until they are done.
 struct Beside {
     thread: JoinHandle<Result<Table>>,
     output: PathBuf,
 }
 
 impl Beside {
-    fn start(steps: Vec<Step>) -> Result<Self> {
-        let output = target()?.join("simulations.txt");
+    fn start(
+        name: &str,
+        run: impl FnOnce(&File) -> Result<Table> + Send + 'static,
+    ) -> Result<Self> {
+        let output = target()?.join(format!("{name}.txt"));
         let file = File::create(&output).with_context(|| output.display().to_string())?;
-        let thread = thread::spawn(move || simulate(steps, &file));
+        let thread = thread::spawn(move || run(&file));
         Ok(Self { thread, output })
     }
 
-    /// Waits for the simulations and prints what they have said.
+    /// Waits for the steps and prints what they have said.
     fn finish(self) -> Result<Table> {
         let outcome = self.thread.join().expect("the thread does not panic");
         let mut output = File::open(&self.output).context("the output is gone")?;
@@ -274,11 +283,13 @@ impl Beside {
     }
 }
 
+fn run_lane(lane: usize, steps: Vec<Step>, output: &File) -> Result<Table> {
+    let run = |step: Step| step.run_beside(lane, output);
+    steps.into_iter().map(run).collect()
+}
+
 fn simulate(steps: Vec<Step>, output: &File) -> Result<Table> {
-    let mut table = Table::new();
-    for step in steps {
-        table.push(step.run_beside(output)?);
-    }
+    let mut table = run_lane(1, steps, output)?;
     let compared = Instant::now();
     for log in HASHED {
         compare_traces(log).context("simulations differ between builds")?;
@@ -323,14 +334,14 @@ impl Step {
         self.judge(began, status)
     }
 
-    fn run_beside(self, mut output: &File) -> Result<(String, f64)> {
+    fn run_beside(self, lane: usize, mut output: &File) -> Result<(String, f64)> {
         writeln!(output, "\n== {self}")?;
         let mut command = self.command()?;
         command
             .stdout(output.try_clone()?)
             .stderr(output.try_clone()?);
         let began = Instant::now();
-        let status = process::run_beside(command);
+        let status = process::run_beside(lane, command);
         self.judge(began, status)
     }
 

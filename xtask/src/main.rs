@@ -2,9 +2,13 @@
 //!
 //! This program only builds what a command needs, and starts it. Everybody who tries Quorate compiles it first: keep it small.
 
+#[cfg(unix)]
 mod ci;
+#[cfg(unix)]
 mod lab;
+#[cfg(unix)]
 mod needs;
+#[cfg_attr(windows, path = "process_windows.rs")]
 mod process;
 mod run;
 mod workspace;
@@ -27,6 +31,8 @@ Commands:
   cluster   Starts and stops a cluster that stays up, and does to its members what can happen to them
   upgrade   Updates a cluster under load from versions 0.1.0 and 0.1.1 to this one, member by member, and back
   ci        Run everything that must pass before a change goes in, step by step
+  cross     Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
+  wine      Run the tests of journal and node as Windows programs under Wine; arguments select others
   tidy      Check the repository's own shape
   loom      Run loom's exhaustive checks of quorate-handoff
   sim       Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
@@ -71,26 +77,30 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
             print!("{DEMO_HELP}");
             true
         }
+        // They read the memory and the processor time of servers from `/proc`.
+        "soak" | "compare" | "overload" if !cfg!(target_os = "linux") => {
+            anyhow::bail!("`{verb}` runs only on Linux")
+        }
+        "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" if cfg!(windows) => {
+            anyhow::bail!("`{verb}` does not run on Windows")
+        }
+        #[cfg(unix)]
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" | "explore" => run::example(&verb, arguments)?,
         "mutants" => run::mutants(arguments)?,
-        "ci" | "tidy" | "loom" | "upgrade" if !arguments.is_empty() => {
-            let word = arguments[0].to_string_lossy();
-            if !matches!(&*word, "--help" | "-h") {
-                return Ok(refuse(
-                    &format!("unexpected argument '{word}' found"),
-                    &verb,
-                ));
-            }
-            let mut lines = HELP.lines().map(str::trim_start);
-            let about = lines.find_map(|line| line.strip_prefix(&*verb));
-            println!(
-                "{}\n\nUsage: cargo xtask {verb}\n{OPTIONS}",
-                about.unwrap_or_default().trim()
-            );
-            true
+        "wine"
+            if arguments
+                .first()
+                .is_none_or(|flag| flag != "--help" && flag != "-h") =>
+        {
+            run::script("wine", arguments)?
         }
+        "ci" | "cross" | "wine" | "tidy" | "loom" | "upgrade" if !arguments.is_empty() => {
+            return Ok(explain(&verb, &arguments[0].to_string_lossy()));
+        }
+        #[cfg(unix)]
         "ci" => ci::run().map(|()| true)?,
+        "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
         "upgrade" => run::run(UPGRADE)?,
@@ -108,6 +118,18 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         }
     };
     Ok(u8::from(!succeeds))
+}
+
+/// Answers an argument of a command that takes none but `--help`, and returns the exit code.
+fn explain(verb: &str, word: &str) -> u8 {
+    if !matches!(word, "--help" | "-h") {
+        return refuse(&format!("unexpected argument '{word}' found"), verb);
+    }
+    let mut lines = HELP.lines().map(str::trim_start);
+    let about = lines.find_map(|line| line.strip_prefix(verb));
+    let about = about.unwrap_or_default().trim();
+    println!("{about}\n\nUsage: cargo xtask {verb}\n{OPTIONS}");
+    0
 }
 
 /// Reports a wrong command line and returns the exit code.

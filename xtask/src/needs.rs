@@ -31,6 +31,10 @@ pub(crate) const NODE: Need = Need::new("node", "node --version");
 pub(crate) const NPM: Need = Need::new("npm", "npm --version");
 pub(crate) const SYSTEMD: Need = Need::new("systemd-analyze", "systemd-analyze --version");
 pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --version");
+pub(crate) const TARGETS: Need = Need::new(
+    "Rust's targets for other systems (docs/testing.md)",
+    "xtask/cross.sh --probe",
+);
 
 impl Need {
     pub(crate) const fn new(name: &'static str, probe: &'static str) -> Self {

@@ -6,14 +6,14 @@ use std::process::{Command, ExitStatus, exit};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 /// The process groups of the running children; 0 if there is none.
-static GROUPS: [AtomicI32; 2] = [const { AtomicI32::new(0) }; 2];
+static GROUPS: [AtomicI32; 3] = [const { AtomicI32::new(0) }; 3];
 /// The signal that asked this process to end; 0 if none did.
 static SIGNAL: AtomicI32 = AtomicI32::new(0);
 
 /// Runs `command` to its end, in a process group of its own.
 ///
-/// One more command may run [beside](run_beside) it. When SIGINT, SIGTERM or SIGHUP asks this process to end, both groups are killed, and this
-/// process exits with the code by which shells report that signal. When this process is killed, the kernel kills the children.
+/// Two more commands may run [beside](run_beside) it. When SIGINT, SIGTERM or SIGHUP asks this process to end, all groups are killed, and this
+/// process exits with the code by which shells report that signal. When this process is killed, Linux kills the children.
 ///
 /// # Errors
 /// If the program cannot be started.
@@ -22,10 +22,11 @@ pub(crate) fn run(command: Command) -> io::Result<ExitStatus> {
 }
 
 /// Runs `command` as [`run`] does, but at the lowest priority, and on another thread than that.
+/// `lane` is 1 or 2; each runs one command at a time.
 ///
 /// # Errors
 /// If the program cannot be started.
-pub(crate) fn run_beside(mut command: Command) -> io::Result<ExitStatus> {
+pub(crate) fn run_beside(lane: usize, mut command: Command) -> io::Result<ExitStatus> {
     // SAFETY: between fork and exec only `setpriority` is called, a plain system call.
     unsafe {
         command.pre_exec(|| {
@@ -34,7 +35,7 @@ pub(crate) fn run_beside(mut command: Command) -> io::Result<ExitStatus> {
             Ok(())
         })
     };
-    run_as(&GROUPS[1], command)
+    run_as(&GROUPS[lane], command)
 }
 
 fn run_as(group: &AtomicI32, mut command: Command) -> io::Result<ExitStatus> {
@@ -77,6 +78,7 @@ pub(crate) fn kill_all() {
 }
 
 fn die_with(parent: u32) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
     // SAFETY: this option takes a number and touches no memory.
     if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } != 0 {
         return Err(io::Error::last_os_error());

@@ -1,6 +1,7 @@
 //! Commands that run cargo: simulator, loom, and the repository's own rules.
 
 use std::ffi::OsString;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -48,7 +49,17 @@ pub(crate) fn run(line: &str) -> Result<bool> {
     succeeds(command)
 }
 
-fn succeeds(command: std::process::Command) -> Result<bool> {
+/// Runs a script of this package. Returns `true` if it succeeds.
+pub(crate) fn script(name: &str, arguments: &[OsString]) -> Result<bool> {
+    let path = root().join(format!("xtask/{name}.sh"));
+    let mut command = Command::new(&path);
+    command.args(arguments);
+    let status = process::run(command);
+    let status = status.with_context(|| format!("cannot start {}", path.display()))?;
+    Ok(status.success())
+}
+
+fn succeeds(command: Command) -> Result<bool> {
     let status = process::run(command).context("cannot start cargo")?;
     Ok(status.success())
 }

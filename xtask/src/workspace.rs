@@ -3,8 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
-
 /// Returns the directory of the workspace's `Cargo.toml`.
 pub(crate) fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -24,7 +22,10 @@ pub(crate) fn cargo() -> Command {
 ///
 /// # Errors
 /// If the system does not say where this program is.
-pub(crate) fn target() -> Result<PathBuf> {
+#[cfg(unix)]
+pub(crate) fn target() -> anyhow::Result<PathBuf> {
+    use anyhow::Context;
+
     let program = std::env::current_exe().context("this program has no path")?;
     let target = program.ancestors().nth(2);
     Ok(target

@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# Checks that the workspace compiles for other systems. Nothing is linked or run, and no C is compiled.
+#
+#     xtask/cross.sh           checks
+#     xtask/cross.sh --probe   fails if a target is missing
+#
+# A target needs its standard library (`rustup target add`), or the source of that (`rustup component add rust-src`).
+# If QUORATE_CROSS_RUST names a directory, the oldest supported Rust in it is used instead. micromamba installs that if it is missing.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+macos=aarch64-apple-darwin windows=x86_64-pc-windows-msvc wasm=wasm32-unknown-unknown bare=thumbv7em-none-eabihf
+prefix=${QUORATE_CROSS_RUST:-}
+
+if [ -n "$prefix" ]; then
+    if [ ! -x "$prefix/bin/cargo" ]; then
+        [ "${1:-}" != --probe ] || exec micromamba --version
+        version=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
+        packages=(rust rust-src "rust-std-$(rustc --print host-tuple)" "rust-std-$windows" "rust-std-$wasm")
+        # Its dependencies are a second C compiler.
+        micromamba create --yes --quiet --no-deps --prefix "$prefix" --channel conda-forge "${packages[@]/%/=$version}"
+    fi
+    PATH=$prefix/bin:$PATH
+fi
+
+is_installed() { [ -d "$(rustc --print target-libdir --target "$1")" ]; }
+for target in $macos $windows $wasm $bare; do
+    is_installed "$target" && continue
+    [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust/library" ] || { echo "missing: rustup target add $target" >&2; exit 1; }
+    # For -Zbuild-std. It is set for all targets, because build scripts run again when it changes.
+    export RUSTC_BOOTSTRAP=1
+done
+[ "${1:-}" != --probe ] || exit 0
+
+# check "TARGETS" "PARTS OF THE STANDARD LIBRARY" ARGUMENTS...
+check() {
+    local targets=$1 std=$2 flags=() target library said
+    shift 2
+    for target in $targets; do
+        flags+=(--target "$target")
+        is_installed "$target" || flags+=("-Zbuild-std=$std" -Zbuild-std-features=)
+        # These settings replace the build scripts that compile C.
+        for library in lua mimalloc "$(sed -n '/^name = "ring"/{n;s/version = "\(.*\)"/ring_core_\1_/;s/\./_/g;p;}' Cargo.lock)"; do
+            flags+=(--config "target.$target.$library.rustc-link-lib=[]")
+        done
+    done
+    said=$(cargo check --quiet --locked --target-dir target/cross "${flags[@]}" "$@" 2>&1) || { echo "$said"; exit 1; }
+    # Each version of Rust has warnings of its own, so they fail only where the version is fixed.
+    [ -z "$said" ] || { echo "$said"; [ -z "$prefix" ]; }
+    echo "ok after $SECONDS s: $targets"
+}
+
+rustc --version
+# All features that users have. One list for both systems lets them share the macros.
+features=quorate/default,quorate/tls,quorate/metrics,quorate-kv/default,quorate-sim/default
+programs=(--workspace --exclude quorate-benches --no-default-features --features "$features")
+pure=(-p quorate-core -p quorate-raft -p quorate-paxos -p quorate-primary-backup -p quorate-replication)
+check $macos std "${programs[@]}"
+check $windows std "${programs[@]}" --exclude quorate-lab --exclude quorate-load --lib --bin xtask
+check $wasm core,alloc "${pure[@]}"
+check $bare core,alloc "${pure[@]}"
