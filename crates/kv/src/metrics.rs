@@ -26,7 +26,7 @@ impl Endpoint {
         let given = options.metrics_addr.clone();
         let required = given.is_some();
         let address = given.unwrap_or_else(default);
-        (address != "off").then(|| Self {
+        (address != "off").then_some(Self {
             address,
             required,
             #[cfg(feature = "metrics")]

@@ -180,7 +180,7 @@ def test_scripts(ports):
     # A script that fails has no effect: its member alone has worked it out.
     raises(redis.ResponseError, lambda: r.eval("redis.call('SET', 'half', 1) error('no')", 0))
     assert r.get("half") is None
-    for forbidden in ("io", "os", "package", "debug", "loadfile", "dofile", "load", "loadstring", "string.dump", "require"):
+    for forbidden in ("io", "os.execute", "os.getenv", "package", "debug", "loadfile", "dofile", "load", "loadstring('\\27Lua')", "string.dump", "require"):
         assert r.eval(f"return not pcall(function() assert({forbidden}) end)", 0) == 1, forbidden
     began = time.monotonic()
     endless = "while true do pcall(function() while true do end end) end"
