@@ -190,7 +190,12 @@ fn run_all() -> Result<()> {
         .unwrap_or(0);
     let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters()?).collect();
     let mut simulations = simulations(seed);
-    let mut cross = vec![script("other systems", "xtask/cross.sh").needs(&[needs::TARGETS])];
+    // One job, so that it takes little from the simulator, which ends last.
+    let mut cross = vec![
+        script("other systems", "xtask/cross.sh")
+            .needs(&[needs::TARGETS])
+            .env("CARGO_BUILD_JOBS", "1"),
+    ];
     let mut skipped = remove_unavailable(&mut steps);
     skipped.extend(remove_unavailable(&mut simulations));
     skipped.extend(remove_unavailable(&mut cross));
