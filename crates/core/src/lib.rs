@@ -137,10 +137,10 @@ pub use replica::SessionLimits;
 #[doc(hidden)]
 pub use replica::joined_head;
 pub use replica::{
-    AutoPromotionProgress, Clock, ClockDifference, Effect, Effects, Event, Health, HealthConfig,
-    MemberOrder, OrderAnswer, ReadLevel, ReadOptions, ReadStamp, Replica, ReplicaConfig,
-    ReplicaMessage, RequestError, Restored, SnapshotStream, StateDigest, TransferCooldown,
-    TransferProgress, TransferReason, UnknownReadLevel,
+    AppliedCommands, AutoPromotionProgress, Clock, ClockDifference, Effect, Effects, Event, Health,
+    HealthConfig, MemberOrder, OrderAnswer, ReadLevel, ReadOptions, ReadStamp, Replica,
+    ReplicaConfig, ReplicaMessage, RequestError, Restored, SnapshotStream, StateDigest,
+    TransferCooldown, TransferProgress, TransferReason, UnknownReadLevel,
 };
 pub use replica::{DiskSpace, SnapshotFetch};
 pub use report::{LeadershipError, Report};
@@ -150,4 +150,6 @@ pub use sender::SenderInfo;
 pub use session::{SessionCall, SessionError};
 pub use snapshot::SnapshotMeta;
 pub use time::{Instant, Timestamp};
-pub use typed::{Serialized, TypedStateMachine, decode_command, encode_command};
+pub use typed::{
+    Encoding, EncodingError, Serialized, TypedStateMachine, decode_command, encode_command,
+};

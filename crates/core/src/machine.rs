@@ -1,6 +1,7 @@
 //! The state machine that users write.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::disk_state::DiskState;
-use crate::{Batch, Position, Timestamp};
+use crate::{Batch, EncodingError, Position, RequestError, Timestamp};
 
 /// A deterministic state machine. The same commands in the same order give the same state and the same replies.
 ///
@@ -68,6 +69,30 @@ pub trait StateMachine: Sized + Send + 'static {
     /// depend on the bytes alone, not on the state. The default proposes everything.
     fn reject(&self, _command: &[u8]) -> Option<Self::Reply> {
         None
+    }
+
+    /// Checks a client's command before it is proposed, for a machine that has no reply to reject it with.
+    ///
+    /// # Errors
+    /// The error for the client. The command then never reaches the log. The default accepts everything.
+    fn check_command(&self, _command: &[u8]) -> Result<(), RequestError> {
+        Ok(())
+    }
+
+    /// Returns the version to which `_command` switches a typed machine, if it is such an entry.
+    #[doc(hidden)]
+    fn switch_in(&self, _command: &[u8]) -> Option<u16> {
+        None
+    }
+
+    /// Applies an entry that [`Self::switch_in`] has recognised, if it raises the version in use.
+    #[doc(hidden)]
+    fn apply_switch(&mut self, _at: ApplyContext, _version: u16) {}
+
+    /// Encodes a reply for the table of sessions. If that fails, a retry gets the error `Forgotten`.
+    #[doc(hidden)]
+    fn stored_reply(reply: &Self::Reply) -> Vec<u8> {
+        postcard::to_extend(reply, Vec::new()).unwrap_or_default()
     }
 
     /// Returns the latest version of the command format that this machine can apply. The default is 1.
@@ -202,6 +227,14 @@ impl core::error::Error for Halted {}
 
 /// A snapshot as a stream of chunks, read by the thread that writes it.
 pub trait SnapshotSource: Send + 'static {
+    /// Checks that the snapshot can be read again. The writing thread calls it before the first chunk.
+    ///
+    /// # Errors
+    /// [`EncodingError`] if it cannot. Then it must not be stored, and [`Self::next_chunk`] may panic.
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        Ok(())
+    }
+
     /// Returns the next chunk, or `None` at the end.
     ///
     /// Chunks have about `bytes_max` bytes and are never empty. A chunk may be larger if it holds one indivisible item.
@@ -218,6 +251,11 @@ impl SnapshotSource for Option<Bytes> {
 /// Error for a stream that is no snapshot of this state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MalformedSnapshot(pub &'static str);
+
+impl MalformedSnapshot {
+    pub(crate) const LATER_VERSION: Self =
+        Self("a later version of the program wrote it: install that version");
+}
 
 impl fmt::Display for MalformedSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

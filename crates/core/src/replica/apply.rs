@@ -99,7 +99,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 let end = sequence + run.batch.len();
                 match book.origins.admit(origin, life, sequence, end) {
                     Admission::Fresh => self.apply_commands(run, |_| true, out),
-                    Admission::Seen => {}
+                    Admission::Seen => book.skipped.insert(run.first, run.batch.len()),
                     Admission::Mixed => {
                         let mut origins = core::mem::take(&mut book.origins);
                         let fresh = |n| origins.admit(origin, life, n, n + 1) == Admission::Fresh;
@@ -142,6 +142,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 if self.state.halted.is_some() {
                     break;
                 }
+            } else {
+                self.state.bookkeeping.skipped.insert(at.position, 1);
             }
             at.position = at.position.next();
         }
@@ -167,6 +169,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         ticket: Option<Ticket>,
         out: &mut Effects<L, S>,
     ) {
+        if let Some(version) = self.state.machine.switch_in(command) {
+            return self.apply_switch(at, version, ticket, out);
+        }
         let reply = self.state.machine.apply(at, command);
         let at = at.position;
         if self.state.machine.halted().is_some() {

@@ -132,7 +132,7 @@ pub enum Effect<L: ReplicatedLog, S: StateMachine> {
         /// Session.
         session: SessionId,
     },
-    /// Answer a client: its session is closed.
+    /// Answer a client: its session is closed, or the version is [switched](crate::Replica::switch_version).
     Closed {
         /// Request id.
         ticket: Ticket,

@@ -104,6 +104,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(mut initial) = self.panics.initial.take() else {
             return false;
         };
+        if initial.prepare().is_err() {
+            return false;
+        }
         let mut chunks = core::iter::from_fn(|| initial.next_chunk(CHUNK_BYTES));
         let Ok(machine) = S::restore(&mut chunks) else {
             return false;

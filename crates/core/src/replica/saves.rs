@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Replica;
+use super::snapshot::bookkeeping::Bookkeeping;
 use super::snapshot::image::{Restored, SnapshotStream};
 use super::snapshot::recent::SnapshotSizes;
 use crate::{
@@ -105,7 +106,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 }
 
-fn write_note(at: (Position, Epoch), bookkeeping: &super::snapshot::image::Bookkeeping) -> Vec<u8> {
+fn write_note(at: (Position, Epoch), bookkeeping: &Bookkeeping) -> Vec<u8> {
     let mut note = postcard::to_extend(&at, [FORMAT].to_vec())
         .expect("a vector takes all, and these types serialize without failing");
     let mut stream = SnapshotStream::new(bookkeeping, Some(None::<Bytes>));

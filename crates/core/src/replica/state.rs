@@ -3,7 +3,8 @@
 use alloc::collections::VecDeque;
 use alloc::string::String;
 
-use super::snapshot::image::{Bookkeeping, Restored};
+use super::snapshot::bookkeeping::Bookkeeping;
+use super::snapshot::image::Restored;
 use crate::{Committed, Epoch, Halted, Position, SnapshotMeta, Ticket};
 
 /// State after all applied entries.
@@ -23,13 +24,14 @@ pub(super) struct State<S> {
 
 impl<S> State<S> {
     /// Creates the state of a snapshot, or the one before the first command.
-    pub(super) fn of(restored: Restored<S>) -> Self {
+    pub(super) fn of(mut restored: Restored<S>) -> Self {
         let snapshot = restored.snapshot;
         let resumed = restored
             .resumed
             .map(|(position, epoch, _)| (position, epoch));
         let taken = snapshot.map(|snapshot| (snapshot.position, snapshot.epoch));
         let (applied, epoch) = resumed.or(taken).unwrap_or_default();
+        restored.bookkeeping.skipped.begin(applied);
         Self {
             machine: restored.machine,
             bookkeeping: restored.bookkeeping,

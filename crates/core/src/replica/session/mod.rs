@@ -6,15 +6,13 @@
 
 pub(crate) mod table;
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-
 use bytes::Bytes;
-use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use self::table::Admission;
 use super::event::{Clock, Effect, Effects};
 use super::{Replica, RequestError};
+use crate::typed::encoding::marked_cbor;
 use crate::{
     ApplyContext, Position, ReplicatedLog, SessionCall, SessionError, SessionId, StateMachine,
     Ticket,
@@ -60,7 +58,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let sessions = &self.state.bookkeeping.sessions;
         match sessions.known(session, sequence)? {
-            Admission::Seen(at, reply) => Some((at, postcard::from_bytes(&reply).ok()?)),
+            Admission::Seen(at, reply) => Some((at, read(&reply)?)),
             Admission::Fresh | Admission::Refused(_) => None,
         }
     }
@@ -104,27 +102,30 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     received,
                 },
                 command,
-            )) => match sessions.admit(at.time, (session, sequence, received)) {
-                Admission::Fresh => {
-                    let reply = self.state.machine.apply(at, command);
-                    sessions.keep(session, sequence, at.position, written(&reply));
-                    Outcome::Reply(at.position, reply)
-                }
-                Admission::Seen(first, reply) => match postcard::from_bytes(&reply) {
-                    Ok(reply) => Outcome::Reply(first, reply),
-                    Err(_) => failed(SessionError::Forgotten),
-                },
-                Admission::Refused(error) => failed(error),
-            },
+            )) => {
+                let outcome = match sessions.admit(at.time, (session, sequence, received)) {
+                    Admission::Fresh => {
+                        let reply = self.state.machine.apply(at, command);
+                        let stored = S::stored_reply(&reply).into();
+                        sessions.keep(session, sequence, at.position, stored);
+                        return Outcome::Reply(at.position, reply);
+                    }
+                    Admission::Seen(first, reply) => match read(&reply) {
+                        Some(reply) => Outcome::Reply(first, reply),
+                        None => failed(SessionError::Forgotten),
+                    },
+                    Admission::Refused(error) => failed(error),
+                };
+                self.state.bookkeeping.skipped.insert(at.position, 1);
+                outcome
+            }
             // No member writes a malformed header. If there is one, all members ignore the call alike.
             None => failed(SessionError::Expired),
         }
     }
 }
 
-/// Serialises a reply for the table. If that fails, the table stores nothing, and a retry gets the error `Forgotten`.
-fn written<R: Serialize>(reply: &R) -> Arc<[u8]> {
-    postcard::to_extend(reply, Vec::new())
-        .unwrap_or_default()
-        .into()
+/// Decodes a reply from the table.
+fn read<R: DeserializeOwned>(reply: &[u8]) -> Option<R> {
+    marked_cbor(reply).or_else(|| postcard::from_bytes(reply).ok())
 }

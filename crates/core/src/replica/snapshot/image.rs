@@ -3,7 +3,7 @@
 //! ```text
 //! stream = bookkeeping session … empty chunk …        each a frame: length (u32, little-endian) | bytes
 //! ```
-//! The first frame is the replica's [`Bookkeeping`], encoded by postcard, and the [`fields`] behind it. Frames with one or more sessions follow, and an
+//! The first frame is the replica's [`Bookkeeping`], encoded by postcard, and the [`fields`](crate::fields) behind it. Frames with one or more sessions follow, and an
 //! empty frame after the last. Each further frame is one chunk of the state machine, with its original boundaries.
 //!
 //! The state of a machine that keeps it on disk ([`DiskState`](crate::DiskState)) is in the snapshot only if another member needs
@@ -17,86 +17,18 @@ use alloc::vec::{self, Vec};
 use core::fmt::{self, Debug};
 
 use bytes::{Buf, Bytes, BytesMut};
-use serde::{Deserialize, Serialize};
 
+use super::bookkeeping::Bookkeeping;
 use super::entries::EntryStream;
 use super::frame::frame;
 use super::joined::Begun;
 use super::recent::SnapshotSizes;
-use crate::replica::digest::mix;
 use crate::replica::session::table::{Session, SessionLimits, Sessions};
-use crate::replica::write::origins::Origins;
+use crate::replica::write::switch::latest_version;
 use crate::{
-    Committed, Configuration, Epoch, MalformedSnapshot, NodeId, Position, SnapshotMeta,
-    SnapshotSource, StateMachine, Timestamp, fields,
+    Committed, Configuration, EncodingError, Epoch, MalformedSnapshot, Position, SnapshotMeta,
+    SnapshotSource, StateMachine, Timestamp,
 };
-
-/// Replicated state of the replica itself, in addition to the state machine.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Bookkeeping {
-    /// Log time.
-    pub(crate) time: Timestamp,
-    /// Applied commands of each member.
-    pub(crate) origins: Origins,
-    /// Last applied configuration and its log index.
-    pub(crate) configured: Option<(Position, Configuration)>,
-    /// Latest version of commands that every member knows, and the log index of that record. Stored as fields.
-    #[serde(skip)]
-    pub(crate) version: Option<(Position, u16)>,
-    /// Member that has computed this state, or has seen a majority agree on it. On any other, it is
-    /// a copy. Stored as a field, and not part of the digest.
-    #[serde(skip)]
-    pub(crate) author: Option<NodeId>,
-    /// Client sessions. They have their own frames, because there may be many.
-    #[serde(skip)]
-    pub(crate) sessions: Sessions,
-}
-
-const VERSION: u8 = 1;
-const VERSION_AT: u8 = 2;
-const AUTHOR: u8 = 3;
-
-impl Bookkeeping {
-    /// Returns a fingerprint of this and the state machine.
-    pub(crate) fn digest<S: StateMachine>(&self, machine: &S) -> u64 {
-        // Its index identifies a configuration.
-        let configured = self.configured.as_ref().map_or(0, |(at, _)| at.get());
-        let machine = mix(machine.digest(), self.origins.digest());
-        mix(
-            mix(mix(machine, self.sessions.digest()), self.time.0),
-            configured,
-        )
-    }
-
-    fn encode(&self) -> Bytes {
-        let mut bytes = postcard::to_extend(self, Vec::new())
-            .expect("a vector takes all, and these types serialize without failing");
-        if let Some((at, version)) = self.version {
-            fields::push(&mut bytes, VERSION, version.into());
-            fields::push(&mut bytes, VERSION_AT, at.get());
-        }
-        if let Some(author) = self.author {
-            fields::push(&mut bytes, AUTHOR, author.get());
-        }
-        bytes.into()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut this, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let (mut at, mut version) = (Position::ZERO, None);
-        fields::read(rest, |tag, value| {
-            match tag {
-                VERSION => version = u16::try_from(fields::number(value)?).ok(),
-                VERSION_AT => at = Position(fields::number(value)?),
-                AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
-                _ => return Some(false),
-            }
-            Some(true)
-        })?;
-        this.version = version.map(|version| (at, version));
-        Some(this)
-    }
-}
 
 /// Content of a snapshot being taken.
 pub struct SnapshotStream<P> {
@@ -162,6 +94,10 @@ impl<P: SnapshotSource> SnapshotStream<P> {
 }
 
 impl<P: SnapshotSource> SnapshotSource for SnapshotStream<P> {
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        self.machine.as_mut().map_or(Ok(()), P::prepare)
+    }
+
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
         if let Some(entries) = &mut self.entries {
             return entries.next_chunk(bytes_max);
@@ -257,6 +193,9 @@ impl<S: StateMachine> Restored<S> {
             ));
         }
         let machine = restore(&mut frames)?;
+        if bookkeeping.switched > Some(latest_version(&machine)) {
+            return Err(MalformedSnapshot::LATER_VERSION);
+        }
         if frames.torn || frames.next().is_some() {
             return Err(MalformedSnapshot(
                 "the stream does not end where the state does",
@@ -313,6 +252,7 @@ impl<S: StateMachine> Restored<S> {
     pub fn into_new_cluster(self) -> SnapshotStream<S::Snapshot> {
         let bookkeeping = Bookkeeping {
             time: self.bookkeeping.time,
+            switched: self.bookkeeping.switched,
             ..Bookkeeping::default()
         };
         SnapshotStream::new(&bookkeeping, Some(self.machine.snapshot()))
@@ -443,24 +383,5 @@ mod tests {
         assert_eq!(in_place, golden);
         assert!(is_in_place(&in_place));
         assert!(!is_in_place(&stream(Some(NoState))));
-    }
-
-    #[test]
-    fn bookkeeping_grows_by_fields_that_older_programs_skip() {
-        let mut book = Bookkeeping::default();
-        let plain = book.encode();
-        book.version = Some((Position(300), 2));
-        let grown = book.encode();
-        assert_eq!(grown[plain.len()..], [1, 1, 2, 2, 2, 44, 1]);
-        let read = |bytes: &[u8]| Bookkeeping::decode(bytes).map(|book| book.version);
-        assert_eq!(read(&plain), Some(None));
-        assert_eq!(read(&grown), Some(book.version));
-        let later = |tag| [&grown[..], &[tag, 1, 7]].concat();
-        assert_eq!(read(&later(99)), Some(book.version));
-        assert_eq!(read(&later(fields::REQUIRED)), None);
-        book.author = Some(NodeId(7));
-        assert_eq!(book.encode(), later(3));
-        let author = Bookkeeping::decode(&later(3)).map(|read| read.author);
-        assert_eq!(author, Some(book.author));
     }
 }

@@ -7,6 +7,7 @@
 //!    sends.
 //! 4. The log installs it: [`Effect::Load`] asks the driver to read it back, and [`Replica::loaded`] replaces the state.
 
+pub(crate) mod bookkeeping;
 pub(super) mod entries;
 mod fetch;
 pub(crate) mod fetch_progress;
@@ -44,7 +45,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         self.state.bookkeeping.author.get_or_insert(self.config.id);
-        let book = &self.state.bookkeeping;
+        let book = &mut self.state.bookkeeping;
+        book.skipped.forget_upto(self.leading.status.compacted);
         let image = match content {
             SnapshotContent::State => {
                 SnapshotStream::new(book, Some(self.state.machine.snapshot()))

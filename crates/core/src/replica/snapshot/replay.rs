@@ -5,8 +5,9 @@ use core::iter::Peekable;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::bookkeeping::Bookkeeping;
 use super::entries::Runs;
-use super::image::{Bookkeeping, Frames, Restored};
+use super::image::{Frames, Restored};
 use crate::replica::write::origins::Admission;
 use crate::replica::{Effects, Replica, ReplicaConfig};
 use crate::{

@@ -48,6 +48,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         known.min().unwrap_or(own).min(own)
     }
 
+    /// Returns the latest version that every member knows, by the newest information on this member.
+    pub(super) fn version_of_all(&self) -> u16 {
+        if self.leads() {
+            return self.known_version();
+        }
+        // A leader that has gone back to an older program does not lower the record.
+        let leader = self.leading.status.leader;
+        let told = leader.and_then(|leader| self.versions.of(leader));
+        told.unwrap_or(0).min(self.recorded_version())
+    }
+
     /// Adds the version that this member knows. Version 1 is the default and is not sent.
     pub(crate) fn describe_version(&self, info: &mut SenderInfo) {
         let own = self.state.machine.command_version();

@@ -10,12 +10,14 @@
 //! 6. The member that took the command replies to its client.
 //!
 //! `notices` tells followers how far the log is committed. `common_version` holds back commands that some member could not apply.
+//! `switch` changes the version of a typed machine.
 
 mod common_version;
 pub(crate) mod intake;
 pub(crate) mod notices;
 pub(crate) mod origins;
 pub(crate) mod queue;
+pub(crate) mod switch;
 pub(crate) mod versions;
 
 use bytes::Bytes;
@@ -50,32 +52,47 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         command: Bytes,
         out: &mut Effects<L, S>,
     ) {
-        if self.failed_command().is_some() {
-            let failure = RequestError::Stopped;
-            return out.push(Effect::Fail { ticket, failure });
-        }
-        if self.comparison.blocks() {
-            // The reply would come from a wrong state.
-            let retry_after = self.config.retry_after;
-            let failure = RequestError::Overloaded { retry_after };
-            return out.push(Effect::Fail { ticket, failure });
-        }
-        if matches!(call, None | Some(SessionCall::Apply { .. }))
-            && let Some(reply) = self.rejection(&command)
-        {
-            let at = self.state.applied;
-            out.push(Effect::Reply { ticket, at, reply });
-            return;
-        }
-        // This member's disk is full, so it receives no entries and would never learn the outcome.
-        let taken = if self.leading.room {
-            self.writes.submit(clock.now, ticket, call, command)
-        } else {
-            Err(RequestError::NoRoom)
-        };
+        let is_command = matches!(call, None | Some(SessionCall::Apply { .. }));
+        let taken = self.may_write().and_then(|()| {
+            if is_command {
+                self.state.machine.check_command(&command)?;
+                if let Some(reply) = self.rejection(&command) {
+                    let at = self.state.applied;
+                    out.push(Effect::Reply { ticket, at, reply });
+                    return Ok(());
+                }
+            }
+            self.enqueue(clock, ticket, call, command)
+        });
         if let Err(failure) = taken {
             out.push(Effect::Fail { ticket, failure });
         }
+    }
+
+    /// Fails if the state cannot give a right reply.
+    fn may_write(&self) -> Result<(), RequestError> {
+        if self.failed_command().is_some() {
+            return Err(RequestError::Stopped);
+        }
+        if self.comparison.blocks() {
+            let retry_after = self.config.retry_after;
+            return Err(RequestError::Overloaded { retry_after });
+        }
+        Ok(())
+    }
+
+    fn enqueue(
+        &mut self,
+        clock: Clock,
+        ticket: Ticket,
+        call: Option<SessionCall>,
+        command: Bytes,
+    ) -> Result<(), RequestError> {
+        // This member's disk is full, so it receives no entries and would never learn the outcome.
+        if !self.leading.room {
+            return Err(RequestError::NoRoom);
+        }
+        self.writes.submit(clock.now, ticket, call, command)
     }
 
     /// Sends waiting batches to the leader.

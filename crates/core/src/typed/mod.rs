@@ -1,5 +1,10 @@
 //! State machines whose commands have a type, and whose state is serialized as a whole.
 
+pub(crate) mod encoding;
+mod serialized;
+mod skipped_fields;
+
+use alloc::format;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
@@ -7,18 +12,20 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::machine::{ApplyContext, MalformedSnapshot, SnapshotSource, StateMachine};
+pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
+pub use self::serialized::Serialized;
+use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
 use crate::replica::mix;
-use crate::{Position, Timestamp};
+use crate::{Position, RequestError, Timestamp};
 
 /// A [`StateMachine`] with commands of a serializable type, which needs nothing but [`apply`](Self::apply).
 ///
 /// A node proposes a command with `Node::execute`. Like any state machine, this one must not read clocks or random numbers.
 /// Use `BTreeMap` instead of `HashMap`, whose order differs from member to member.
 ///
-/// A snapshot clones the state and serializes the clone on another thread. That suits a state of up to some ten megabytes,
-/// or one that shares its data with its clones. For others, implement [`StateMachine`], with [`encode_command`] and
-/// [`decode_command`] for the commands.
+/// A snapshot clones the state. Another thread serializes the clone, and decodes it again as a check. That suits a state of up
+/// to some ten megabytes. For others, implement [`StateMachine`], with [`Encoding::encode`] and [`decode_command`] for the
+/// commands.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -52,26 +59,18 @@ use crate::{Position, Timestamp};
 /// }
 /// ```
 ///
-/// # Change the type of the commands
-///
-/// The log keeps commands as [postcard] writes them: the number of the variant, then its fields in order. So add new variants
-/// at the end, and never change, reorder or remove a variant or a type in it. Install the new program on all members before
-/// one of them proposes a new variant. A member with the old program stops applying there, as after a panic, and continues
-/// with the new program. No write is lost.
-///
-/// # Change the type of the state
-///
-/// Snapshots keep the state. Raise [`VERSION`](Self::VERSION), and read the former state in [`upgrade`](Self::upgrade).
-///
-/// [postcard]: https://docs.rs/postcard
+#[doc = include_str!("guide.md")]
 pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// Command.
     type Command: Serialize + DeserializeOwned;
     /// Reply to a command.
     type Reply: Clone + Debug + Serialize + DeserializeOwned + Send + 'static;
 
-    /// Version of the state's type, which snapshots name.
+    /// Latest version of the state and the commands that this program knows. Snapshots name theirs.
     const VERSION: u16 = 1;
+
+    /// Encoding in which this program writes commands and snapshots. It reads all.
+    const ENCODING: Encoding = Encoding::Postcard;
 
     /// Switches the comparison of the members' states on: a member whose state differs from that of the majority rebuilds it.
     ///
@@ -84,7 +83,8 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
 
     /// Applies bytes that are no command. The default panics, because a later version of the program may know them.
     ///
-    /// Replace it to skip bytes that no version knows, in the same way on all members.
+    /// A member proposes only what it can decode, so they come from another program. Replace this method to skip bytes that
+    /// no version knows, in the same way on all members.
     ///
     /// # Panics
     /// Always, unless replaced.
@@ -95,17 +95,49 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
         )
     }
 
-    /// Reads the state from a snapshot of a former [`VERSION`](Self::VERSION). The default knows none.
+    /// Reads the state from a snapshot of a former [`VERSION`](Self::VERSION).
     ///
-    /// `state` is the former state, as [`postcard::to_extend`] wrote it.
+    /// [`decode_command`] decodes `state` as the former type. The default reads only CBOR, as this type, which is enough if all
+    /// new fields have `#[serde(default)]`.
     ///
     /// # Errors
     /// [`MalformedSnapshot`] if `state` is not a state of that version.
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
-        let _ = (version, state);
-        Err(MalformedSnapshot(
+        let former = encoding::marked_cbor(state).filter(|_| version < Self::VERSION);
+        former.ok_or(MalformedSnapshot(
             "another version of the program wrote it: implement `upgrade`",
         ))
+    }
+
+    /// Returns the version as which the machine behaves: that of the last [`on_switch`](Self::on_switch), or the one before
+    /// the first. The default is [`VERSION`](Self::VERSION), which leaves nothing to switch.
+    fn version_in_force(&self) -> u16 {
+        Self::VERSION
+    }
+
+    /// Begins to behave as `version`, which [`version_in_force`](Self::version_in_force) must return from now on.
+    ///
+    /// All members call it at the same log index. `version` is later than the one in force and at most
+    /// [`VERSION`](Self::VERSION). It is less if a former program has ordered the switch.
+    fn on_switch(&mut self, at: ApplyContext, version: u16) {
+        let _ = (at, version);
+    }
+
+    /// Returns the first version that knows `command`. Until that is in force, the command is rejected. The default is 0.
+    fn version_of(command: &Self::Command) -> u16 {
+        let _ = command;
+        0
+    }
+
+    /// Encodes the state as the program of the [version in force](Self::version_in_force) does, for a snapshot before the
+    /// switch. [`upgrade`](Self::upgrade) must read it.
+    ///
+    /// The default encodes this type, which is enough with CBOR if fields were only added.
+    ///
+    /// # Errors
+    /// That of [`Encoding::encode`].
+    fn downgrade(&self) -> Result<Vec<u8>, EncodingError> {
+        Self::ENCODING.encode(self)
     }
 
     /// Removes what expires until `time`. Called if log time advances without a command.
@@ -130,6 +162,51 @@ impl<T: TypedStateMachine> StateMachine for T {
         }
     }
 
+    fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+        let is_switch = encoding::switch_in(command).is_some();
+        let decoded = decode_command(command).filter(|_| !is_switch);
+        let version = T::version_of(&decoded.ok_or(RequestError::UNDECODABLE)?);
+        if version > self.version_in_force() {
+            return Err(RequestError::NOT_SWITCHED);
+        }
+        Ok(())
+    }
+
+    /// Returns the default unless a switch is due, so that other machines add nothing to the log.
+    fn command_version(&self) -> u16 {
+        if self.version_in_force() < T::VERSION {
+            T::VERSION
+        } else {
+            1
+        }
+    }
+
+    fn version_in_use(&self) -> u16 {
+        self.version_in_force()
+    }
+
+    fn switch_in(&self, command: &[u8]) -> Option<u16> {
+        encoding::switch_in(command)
+    }
+
+    fn apply_switch(&mut self, at: ApplyContext, version: u16) {
+        self.on_switch(at, version);
+        // Otherwise a corrected program would switch here only on the members that apply this entry again.
+        assert_eq!(
+            self.version_in_force(),
+            version,
+            "`version_in_force` must return the version that `on_switch` was given"
+        );
+    }
+
+    fn stored_reply(reply: &T::Reply) -> Vec<u8> {
+        // The bytes count for the digest, so they differ between encodings only where they must.
+        match T::ENCODING {
+            Encoding::Postcard => postcard::to_extend(reply, Vec::new()).unwrap_or_default(),
+            Encoding::Cbor => Encoding::encode_in_any(reply).unwrap_or_default(),
+        }
+    }
+
     fn advance(&mut self, time: Timestamp) {
         TypedStateMachine::advance(self, time);
     }
@@ -139,15 +216,17 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn snapshot(&self) -> Serialized<T> {
-        Serialized::new(T::VERSION, self.clone())
+        Serialized::encoded_by(self.version_in_force(), self.clone(), encode_state)
     }
 
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
         let (version, state) = Serialized::<T>::read(chunks)?;
         if version == T::VERSION {
             decode_command(&state).ok_or(MalformedSnapshot("not a state of this type"))
-        } else {
+        } else if version < T::VERSION {
             T::upgrade(version, &state)
+        } else {
+            T::upgrade(version, &state).map_err(|_| MalformedSnapshot::LATER_VERSION)
         }
     }
 
@@ -157,7 +236,11 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     /// Serializes the whole state, which takes as long as a snapshot.
     fn digest(&self) -> u64 {
-        let state = encode_command(self);
+        // postcard comes first in any encoding, so that members agree while they change it.
+        let state = postcard::to_extend(self, Vec::new());
+        let state = state
+            .or_else(|_| encoding::to_cbor(self))
+            .unwrap_or_default();
         state.chunks(8).fold(state.len() as u64, |digest, chunk| {
             let mut word = [0; 8];
             word[..chunk.len()].copy_from_slice(chunk);
@@ -166,66 +249,22 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 }
 
-/// Encodes a command as a [`TypedStateMachine`] expects it.
-///
-/// # Panics
-/// If the type cannot be serialized by postcard, for example a sequence without a known length.
-pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
-    let encoded = postcard::to_extend(command, Vec::new());
-    encoded.expect("postcard can serialize this type").into()
-}
-
-/// Decodes a command. Returns `None` for bytes that are no command of this type, or more than one.
-pub fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Option<C> {
-    let (command, rest) = postcard::take_from_bytes(command).ok()?;
-    rest.is_empty().then_some(command)
-}
-
-/// Snapshot of a state that is serialized as a whole, by the thread that writes it to disk.
-///
-/// Its first two bytes are a version, in little-endian order.
-#[derive(Debug)]
-pub struct Serialized<T> {
-    version: u16,
-    state: Option<T>,
-    rest: Bytes,
-}
-
-impl<T: Serialize> Serialized<T> {
-    /// Creates a snapshot of `state`, whose type has this version.
-    pub const fn new(version: u16, state: T) -> Self {
-        Self {
-            version,
-            state: Some(state),
-            rest: Bytes::new(),
-        }
+/// Encodes a state in the form of the version in force, and checks that a start can read it.
+fn encode_state<T: TypedStateMachine>(state: &T) -> Result<Vec<u8>, EncodingError> {
+    let version = state.version_in_force();
+    if version == T::VERSION {
+        return T::ENCODING.encode(state);
     }
-
-    /// Returns the version and the serialized state from the chunks of a snapshot.
-    ///
-    /// # Errors
-    /// [`MalformedSnapshot`] if there is no version.
-    pub fn read(
-        chunks: &mut dyn Iterator<Item = Bytes>,
-    ) -> Result<(u16, Vec<u8>), MalformedSnapshot> {
-        let mut whole = Vec::new();
-        chunks.for_each(|chunk| whole.extend_from_slice(&chunk));
-        let version = whole.first_chunk().copied().map(u16::from_le_bytes);
-        let version = version.ok_or(MalformedSnapshot("no version"))?;
-        whole.drain(..size_of::<u16>());
-        Ok((version, whole))
-    }
-}
-
-impl<T: Serialize + Send + 'static> SnapshotSource for Serialized<T> {
-    fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
-        if let Some(state) = self.state.take() {
-            let whole = postcard::to_extend(&state, self.version.to_le_bytes().to_vec());
-            self.rest = whole.expect("postcard can serialize this type").into();
-        }
-        let length = self.rest.len().min(bytes_max);
-        Some(self.rest.split_to(length)).filter(|chunk| !chunk.is_empty())
-    }
+    let former = state.downgrade()?;
+    let why = match T::upgrade(version, &former).map(|read| read.version_in_force()) {
+        Ok(read) if read == version => return Ok(former),
+        Ok(read) => format!("the result has version {read} in force"),
+        Err(error) => format!("{error}"),
+    };
+    Err(EncodingError::new(format!(
+        "`upgrade` does not read the state of version {version} that `downgrade` writes ({why}): \
+         implement both for that version"
+    )))
 }
 
 #[cfg(test)]
@@ -235,6 +274,7 @@ mod tests {
     use core::{iter, mem};
 
     use super::*;
+    use crate::SnapshotSource;
 
     const AT: ApplyContext = ApplyContext {
         position: Position(7),

@@ -1,0 +1,201 @@
+//! The feed of changes: applied commands, read from the log.
+//!
+//! A reader asks for the commands from a log index on, so nothing is queued for it and it never
+//! holds up the member. The log also has entries that were not applied, such as commands that were
+//! proposed twice. [`Skipped`] remembers those, also in snapshots.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::Replica;
+use crate::{
+    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, StateMachine, fields,
+};
+
+/// Log indexes of commands that had no effect. All members skip the same ones, but remember them
+/// for different times, so they are no part of the digest.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Skipped {
+    /// Log index up to which they are not known.
+    after: Position,
+    ranges: Ranges,
+}
+
+/// Tags of the fields in a snapshot. The last two are repeated for each range.
+const AFTER: u8 = 4;
+const START: u8 = 5;
+const LENGTH: u8 = 6;
+
+impl Default for Skipped {
+    /// Knows none, as for a snapshot of an older program.
+    fn default() -> Self {
+        Self {
+            after: Self::UNKNOWN,
+            ranges: Ranges::new(),
+        }
+    }
+}
+
+impl Skipped {
+    const UNKNOWN: Position = Position(u64::MAX);
+    /// Largest number of ranges. Beyond it, the older half is forgotten.
+    const RANGES_MAX: usize = 8192;
+
+    /// Records that all commands after `applied` will be seen.
+    pub(crate) fn begin(&mut self, applied: Position) {
+        self.after = self.after.min(applied);
+    }
+
+    /// Records that `count` commands from `first` on had no effect.
+    pub(crate) fn insert(&mut self, first: Position, count: u64) {
+        self.ranges.insert(first.get(), first.get() + count);
+        if self.ranges.runs().len() > Self::RANGES_MAX {
+            let (_, end) = self.ranges.runs()[Self::RANGES_MAX / 2];
+            self.forget_upto(Position(end - 1));
+        }
+    }
+
+    /// Forgets the commands up to `last`.
+    pub(crate) fn forget_upto(&mut self, last: Position) {
+        self.after = self.after.max(last);
+        self.ranges.remove_below(last.next().get());
+    }
+
+    /// Appends the fields of a snapshot.
+    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
+        if self.after != Self::UNKNOWN {
+            fields::push(bytes, AFTER, self.after.get());
+        }
+        for (start, end) in self.ranges.runs() {
+            fields::push(bytes, START, *start);
+            fields::push(bytes, LENGTH, end - start);
+        }
+    }
+
+    /// Decodes the fields of a snapshot. Returns `None` if they are malformed.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        let (mut this, mut start) = (Self::default(), 0_u64);
+        fields::read(bytes, |tag, value| {
+            match tag {
+                AFTER => this.after = Position(fields::number(value)?),
+                START => start = fields::number(value)?,
+                LENGTH => {
+                    let end = start.checked_add(fields::number(value)?)?;
+                    this.ranges.insert(start, end);
+                }
+                _ => {}
+            }
+            Some(true)
+        })?;
+        Some(this)
+    }
+}
+
+/// Consecutive log entries, of which only the applied commands are shown. They share the memory of
+/// the log.
+#[derive(Debug)]
+pub struct AppliedCommands {
+    runs: Vec<Committed>,
+    skipped: Ranges,
+    next: Position,
+}
+
+impl AppliedCommands {
+    /// Returns the log index behind these entries, at which a reader continues.
+    pub const fn next(&self) -> Position {
+        self.next
+    }
+
+    /// Returns the commands with their log indexes, in order.
+    pub fn commands(&self) -> impl Iterator<Item = (Position, Bytes)> {
+        self.runs.iter().flat_map(move |run| {
+            let (body, kind) = (run.batch.body(), run.batch.kind());
+            let positions = (0..).map(|index| run.first.plus(index));
+            let all = positions.zip(run.batch.commands());
+            let applied = all.filter(|(at, _)| !self.skipped.contains(at.get()));
+            applied.filter_map(move |(at, (_, whole))| {
+                let command = match kind {
+                    BatchKind::Commands => whole,
+                    BatchKind::Session => match SessionCall::split(whole)? {
+                        (SessionCall::Apply { .. }, command) => command,
+                        _ => return None,
+                    },
+                    BatchKind::Noop | BatchKind::Configuration => return None,
+                };
+                Some((at, body.slice_ref(command)))
+            })
+        })
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Returns the applied commands in about `bytes_max` bytes of the log, from `from` on, or `None`
+    /// if the log has dropped that index.
+    ///
+    /// The result covers no entry if none is applied yet, or the state cannot be used at the moment.
+    pub fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands> {
+        let skipped = &self.state.bookkeeping.skipped;
+        let mut found = AppliedCommands {
+            runs: Vec::new(),
+            skipped: Ranges::new(),
+            next: from.max(Position(1)),
+        };
+        // A state on disk can be ahead of what the log knows to be committed.
+        let last = self.applied_for_reads().min(self.leading.status.committed);
+        if found.next <= last && found.next <= skipped.after {
+            return None;
+        }
+        let mut room = bytes_max.max(1);
+        while found.next <= last && room > 0 {
+            let first = found.next;
+            let Some((epoch, batch)) = self.log.held(first, room) else {
+                return Some(found).filter(|found| !found.runs.is_empty());
+            };
+            let batch = batch.slice(0, batch.len().min(last.next().get() - first.get()));
+            room = room.saturating_sub(batch.weight());
+            found.next = first.plus(batch.len());
+            let ranges = skipped.ranges.runs();
+            let behind = &ranges[ranges.partition_point(|(_, end)| *end <= first.get())..];
+            for (start, end) in behind.iter().take_while(|run| run.0 < found.next.get()) {
+                found.skipped.insert(*start, *end);
+            }
+            found.runs.push(Committed {
+                first,
+                epoch,
+                batch,
+            });
+        }
+        Some(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Snapshots on disk have this form.
+    #[test]
+    fn skipped_commands_have_these_fields() {
+        let mut skipped = Skipped::default();
+        assert_eq!(Skipped::read(&[]).as_ref(), Some(&skipped));
+        skipped.begin(Position(3));
+        skipped.insert(Position(5), 1);
+        skipped.insert(Position(256), 2);
+        let mut bytes = Vec::new();
+        skipped.append_to(&mut bytes);
+        assert_eq!(bytes, [4, 1, 3, 5, 1, 5, 6, 1, 1, 5, 2, 0, 1, 6, 1, 2]);
+        assert_eq!(Skipped::read(&bytes), Some(skipped));
+    }
+
+    #[test]
+    fn a_forgotten_range_is_not_taken_for_applied() {
+        let mut skipped = Skipped::default();
+        skipped.begin(Position::ZERO);
+        for even in (2..).step_by(2).take(Skipped::RANGES_MAX + 1) {
+            skipped.insert(Position(even), 1);
+        }
+        assert_eq!(skipped.ranges.runs().len(), Skipped::RANGES_MAX / 2);
+        assert_eq!(skipped.ranges.runs()[0].0, skipped.after.get() + 2);
+    }
+}

@@ -1,0 +1,275 @@
+//! Encodings of the commands and states of typed machines.
+//!
+//! postcard's bytes stand alone, as they always have. CBOR follows a marker, so that every member
+//! reads both, whichever it writes.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::skipped_fields::first_skipped;
+
+/// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
+const CBOR: &[u8; 8] = b"\xff\xff\xff\xff\xffQRC";
+/// Marker before the version to which a log entry switches.
+const SWITCH: &[u8; 8] = b"\xff\xff\xff\xff\xffQRS";
+
+/// Encoding in which a [`TypedStateMachine`](crate::TypedStateMachine) writes commands and states.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Encoding {
+    /// [postcard](https://docs.rs/postcard): small and fast, but without the names of fields.
+    ///
+    /// It cannot read `skip_serializing_if`, `flatten`, enums with `tag` or `untagged`, or
+    /// `serde_json::Value`, and `#[serde(default)]` has no effect.
+    #[default]
+    Postcard,
+    /// CBOR, by [ciborium](https://docs.rs/ciborium): it names fields and variants, so all of
+    /// these work.
+    ///
+    /// Values can be nested 256 deep. As in JSON, `Some(None)` and `Some(())` are read as `None`.
+    Cbor,
+}
+
+/// Error for a value that its own type cannot decode again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct EncodingError(String);
+
+impl EncodingError {
+    pub(super) const fn new(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl Encoding {
+    /// Encodes `value`, and checks that [`decode_command`] reads it.
+    ///
+    /// # Errors
+    /// [`EncodingError`] with the cause and the way out, if it does not.
+    pub fn encode<T>(self, value: &T) -> Result<Vec<u8>, EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let bytes = self.write(value)?;
+        let decoded = match self {
+            Self::Postcard => from_postcard::<T>(&bytes),
+            Self::Cbor => from_cbor(&bytes[CBOR.len()..]),
+        };
+        decoded.map_err(|cause| self.error::<T>(&cause))?;
+        Ok(bytes)
+    }
+
+    /// Encodes `value` for a receiver that checks if it can be decoded. Fails only if it cannot be
+    /// written, or would be decoded as another value.
+    #[doc(hidden)]
+    pub fn write<T>(self, value: &T) -> Result<Vec<u8>, EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let written = match self {
+            Self::Postcard => to_postcard(value),
+            Self::Cbor => to_cbor(value),
+        };
+        written.map_err(|cause| self.error::<T>(&cause))
+    }
+
+    /// Encodes `value` by postcard if that can read it again, and otherwise as CBOR.
+    #[doc(hidden)]
+    pub fn encode_in_any<T>(value: &T) -> Result<Vec<u8>, EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let postcard = Self::Postcard.encode(value);
+        postcard.or_else(|_| Self::Cbor.encode(value))
+    }
+
+    fn error<T>(self, cause: &str) -> EncodingError {
+        let name = core::any::type_name::<T>();
+        EncodingError(match self {
+            Self::Postcard => format!(
+                "`{name}` cannot decode what postcard writes for it ({cause}). postcard reads neither \
+                 `skip_serializing_if`, `flatten`, nor tagged or untagged enums: add \
+                 `const ENCODING: Encoding = Encoding::Cbor;` to the state machine"
+            ),
+            Self::Cbor => format!(
+                "`{name}` cannot decode the CBOR that it writes ({cause}): make its `Serialize` and \
+                 `Deserialize` agree, for example by `#[serde(default)]` on a field that is skipped"
+            ),
+        })
+    }
+}
+
+fn to_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
+    let bytes = postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?;
+    // The next field would take the place of a skipped one, and may even fit there.
+    if let Some(field) = first_skipped(value)
+        && from_postcard::<T>(&bytes).and_then(|read| to_cbor(&read)) != to_cbor(value)
+    {
+        return Err(format!("the field `{field}` is left out"));
+    }
+    if marked_cbor::<T>(&bytes).is_some() {
+        return Err("its first bytes equal the marker of CBOR".into());
+    }
+    Ok(bytes)
+}
+
+fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|error| error.to_string())?;
+    whole(value, rest)
+}
+
+pub(super) fn to_cbor<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, String> {
+    let mut bytes = CBOR.to_vec();
+    ciborium::into_writer(value, &mut bytes).map_err(|error| error.to_string())?;
+    Ok(bytes)
+}
+
+fn from_cbor<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, String> {
+    let value = ciborium::from_reader(&mut bytes).map_err(|error| error.to_string())?;
+    whole(value, bytes)
+}
+
+fn whole<T>(value: T, rest: &[u8]) -> Result<T, String> {
+    match rest.len() {
+        0 => Ok(value),
+        left => Err(format!("{left} bytes are left over")),
+    }
+}
+
+/// Decodes `bytes` if they are CBOR behind its marker.
+pub(crate) fn marked_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    from_cbor(bytes.strip_prefix(CBOR)?).ok()
+}
+
+/// Encodes a command by postcard, without checking it as [`Encoding::encode`] does.
+///
+/// # Panics
+/// If the type cannot be serialized by postcard, for example a sequence without a known length.
+pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
+    let encoded = postcard::to_extend(command, Vec::new());
+    encoded.expect("postcard can serialize this type").into()
+}
+
+/// Decodes a command or a state, in any [`Encoding`]. Returns `None` for bytes that are no value of
+/// this type, or more than one.
+pub fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Option<C> {
+    marked_cbor(command).or_else(|| from_postcard(command).ok())
+}
+
+/// Returns the log entry that switches to `version`. It is a command, because programs that do not
+/// know switches would skip any other kind of entry.
+pub(crate) fn switch_to(version: u16) -> Bytes {
+    [&SWITCH[..], &version.to_le_bytes()].concat().into()
+}
+
+/// Returns the version to which `command` switches, if it does.
+pub(super) fn switch_in(command: &[u8]) -> Option<u16> {
+    let version = command.strip_prefix(SWITCH)?.try_into().ok()?;
+    Some(u16::from_le_bytes(version))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeMap;
+    use alloc::vec;
+    use core::fmt::Debug;
+
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Job {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        retries: Option<u8>,
+        name: String,
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Tagged {
+        Put { job: u64 },
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Nothing,
+        Number(u64),
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        more: BTreeMap<String, u8>,
+    }
+
+    fn needs_cbor<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) -> String {
+        let bytes = Encoding::Cbor.encode(&value).expect("CBOR reads it");
+        let error = Encoding::Postcard.encode(&value).expect_err("it cannot");
+        assert_eq!(Encoding::encode_in_any(&value).as_ref(), Ok(&bytes));
+        assert_eq!(decode_command(&bytes), Some(value));
+        assert!(error.0.contains("Encoding::Cbor"), "{error}");
+        error.0
+    }
+
+    #[test]
+    fn attributes_that_postcard_cannot_read_are_refused_and_work_as_cbor() {
+        let job = |retries| Job {
+            retries,
+            name: "a".into(),
+        };
+        assert!(needs_cbor(vec![job(Some(1)), job(None)]).contains("the field `retries`"));
+        needs_cbor(Tagged::Put { job: 1 });
+        needs_cbor([Untagged::Nothing, Untagged::Number(1)]);
+        let more = [("a".into(), 1)].into();
+        needs_cbor(Flat { more });
+        let keys = BTreeMap::from([((1_u8, u128::MAX), Untagged::Number(2))]);
+        needs_cbor(keys);
+    }
+
+    #[test]
+    fn a_value_that_postcard_would_read_as_another_is_refused() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Order {
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            tags: Vec<u8>,
+            amount: [u8; 1],
+            rest: Vec<u8>,
+        }
+        let (tags, amount, rest) = (vec![], [1], vec![9, 1, 7]);
+        let order = Order { tags, amount, rest };
+        let misread: Order = decode_command(&encode_command(&order)).expect("it fits");
+        assert_eq!(misread.amount, [9]);
+        Encoding::Postcard.write(&order).expect_err("not the same");
+    }
+
+    /// Logs and snapshots on disk have this form.
+    #[test]
+    fn markers_have_these_bytes() {
+        let cbor = Encoding::Cbor.encode(&Tagged::Put { job: 1 });
+        let golden = b"\xff\xff\xff\xff\xffQRC\xa2\x64type\x63Put\x63job\x01";
+        assert_eq!(cbor.as_deref(), Ok(&golden[..]));
+        assert_eq!(switch_to(258)[..], *b"\xff\xff\xff\xff\xffQRS\x02\x01");
+        assert_eq!(switch_in(&switch_to(258)), Some(258));
+    }
+
+    #[test]
+    fn postcard_that_begins_like_the_marker_keeps_its_meaning() {
+        let value = (*CBOR, 7_u8);
+        let bytes = Encoding::Postcard.encode(&value).expect("it is no CBOR");
+        assert_eq!(decode_command(&bytes), Some(value));
+    }
+
+    #[test]
+    fn cbor_that_is_cut_or_too_long_is_no_value() {
+        let bytes = Encoding::Cbor.encode(&Tagged::Put { job: 1 }).expect("it");
+        assert_eq!(decode_command::<Tagged>(&bytes[..bytes.len() - 1]), None);
+        assert_eq!(decode_command::<Tagged>(&[&bytes[..], &[0]].concat()), None);
+    }
+}
