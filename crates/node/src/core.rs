@@ -29,6 +29,7 @@ use crate::file_check::FileChecker;
 use crate::halted::HaltedAt;
 use crate::heartbeats::has_other_threads;
 use crate::inputs::{Accepting, Inputs, Notice};
+use crate::orders::OrderError;
 use crate::peer_inbox::Arrival;
 use crate::request::Request;
 use crate::space::Space;
@@ -270,10 +271,9 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 Notice::Event(Event::Room { available }) => self.state.space.on_room(available),
                 Notice::Event(Event::SnapshotFailed) => {
                     self.state.space.on_snapshot_failed(self.replica.snapshot());
-                    let retry = clock.now + self.limits.pace.snapshot_retry;
-                    self.state.snapshot_failed_at = Some(retry);
-                    self.outputs.orders.on_snapshot_failed();
+                    self.on_snapshot_failed(clock, OrderError::SnapshotFailed);
                 }
+                Notice::Undecodable => self.on_snapshot_failed(clock, OrderError::UNDECODABLE),
                 Notice::Event(event) => self.step(clock, event),
                 Notice::Loaded(restored) => {
                     let position = restored.snapshot().map(|snapshot| snapshot.position.0);
@@ -296,6 +296,11 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
         self.scratch.notices = notices;
         Ok(())
+    }
+
+    fn on_snapshot_failed(&mut self, clock: Clock, error: OrderError) {
+        self.state.snapshot_failed_at = Some(clock.now + self.limits.pace.snapshot_retry);
+        self.outputs.orders.on_snapshot_failed(error);
     }
 
     fn take_arrivals(&mut self, clock: Clock) {
@@ -440,10 +445,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             clock::report(difference);
         }
         self.outputs.orders.on_snapshot(self.replica.snapshot());
-        if self.replica.machine().version_in_use() > 1 {
-            // Programs that speak wire version 1 would skip such commands.
-            self.outputs.transport.require_version(2);
-        }
+        self.outputs.follow_version(&self.replica);
         let status = self.outputs.status(
             &self.replica,
             &self.inputs.peers,

@@ -1,5 +1,8 @@
 //! Execution of effects: journal, links, snapshots and replies. Nothing here blocks.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
 use quorate_core::{
     Clock, Effect, Event, Incarnation, Instant, Life, Message, NodeId, Position, Replica,
     ReplicaMessage, ReplicatedLog, Report, SenderInfo, StateMachine, TransferProgress,
@@ -40,6 +43,8 @@ pub(crate) struct Outputs<S: StateMachine> {
     pub(crate) orders: Orders,
     /// Entries that this member applied and then lost.
     pub(crate) losses: Losses,
+    /// Version of commands in use, for the handles of the member.
+    pub(crate) version: Arc<AtomicU16>,
 }
 
 /// Applied entries that the current leader does not have: how many are known, and how often the number is unknown.
@@ -88,6 +93,7 @@ impl<S: StateMachine> Outputs<S> {
             health: HealthStatus::default(),
             orders: Orders::default(),
             losses: Losses::default(),
+            version: Arc::default(),
         }
     }
 
@@ -281,6 +287,17 @@ impl<S: StateMachine> Outputs<S> {
         }
         if small {
             self.journal.commit_inline();
+        }
+    }
+
+    /// Publishes the version of commands in use, and refuses programs that would skip such commands.
+    pub(crate) fn follow_version<L: ReplicatedLog>(&self, replica: &Replica<L, S>) {
+        let version = replica.machine().version_in_use();
+        self.version.store(version, Ordering::Relaxed);
+        if replica.has_switched() {
+            self.transport.require_version(3);
+        } else if version > 1 {
+            self.transport.require_version(2);
         }
     }
 

@@ -20,6 +20,8 @@ pub(crate) enum Notice<M, S> {
     Event(Event<M>),
     /// State that was loaded from a snapshot.
     Loaded(Box<Restored<S>>),
+    /// A snapshot was not written, because the state's type could not decode it.
+    Undecodable,
     /// Files on disk are damaged, but the state in memory is whole.
     Damaged,
     /// Decision about the member's place in its cluster.

@@ -25,7 +25,8 @@
 //! - **Clean end.** When [`Node::stop`] returns, no task or thread of the member runs, and another process may use its
 //!   directory.
 //! - **Exactly once, on request.** A [`Session`] sends its commands again, through any member, until the outcome is
-//!   known. Each is applied once.
+//!   known. Each is applied once. A [`Client`] does the same from another process.
+//! - **A feed of changes.** [`Node::feed`] returns the applied commands in order, each once, and never holds up the member.
 //!
 //! # Example: a cluster of one member
 //! ```
@@ -99,6 +100,7 @@ mod contacts;
 mod core;
 mod effects;
 mod error;
+mod feed;
 mod file_check;
 mod halted;
 mod heartbeats;
@@ -117,9 +119,11 @@ mod park;
 mod peer_inbox;
 mod pending;
 mod recovery;
+mod remote;
 mod repair;
 mod request;
 mod request_handling;
+mod retries;
 mod session;
 mod snapshot_loading;
 mod snapshot_pace;
@@ -129,6 +133,7 @@ mod stages;
 mod start;
 mod status;
 mod system;
+mod typed;
 
 pub use backup::Backup;
 pub use builder::NodeBuilder;
@@ -139,6 +144,7 @@ pub use config::{ConfigError, LinkConfig, NodeConfig, RuntimeLimits};
 #[doc(hidden)]
 pub use error::StopReason as Stopped;
 pub use error::{StartError, StopReason};
+pub use feed::{Feed, FeedEntry, FeedError};
 pub use file_check::FileCheck;
 #[cfg(feature = "metrics")]
 pub use metrics::{serve_metrics, serve_metrics_with};
@@ -150,6 +156,7 @@ pub use quorate_host::{
     FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,
 };
 pub use quorate_journal::Keep;
+pub use remote::{Client, ClientConfig, ClientError, PortConfig, Queryable, serve_clients};
 pub use repair::repair;
 pub use request::{Applied, Digest, PeerProgress};
 pub use session::{Session, SessionConfig};

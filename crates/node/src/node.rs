@@ -1,13 +1,14 @@
 //! Handle to a running member.
 
 use std::fmt;
+use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
     Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionCall, SessionId,
-    StateMachine, Timestamp, TypedStateMachine, encode_command,
+    SnapshotSource, StateMachine, Timestamp,
 };
 use quorate_handoff::{BatchSender, Publisher, PushError};
 use quorate_transport::{Faults, LaneStatus, Transport};
@@ -44,6 +45,8 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) storage: watch::Receiver<crate::status::Storage>,
     pub(crate) ended: watch::Receiver<Option<StopReason>>,
     pub(crate) halted: HaltedAt,
+    /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
+    pub(crate) version: Arc<AtomicU16>,
     pub(crate) comparison: watch::Receiver<StateComparison>,
     pub(crate) file_check: LastCheck,
     pub(crate) verifier: Arc<Verifier>,
@@ -56,6 +59,7 @@ pub(crate) struct Handle<S: StateMachine> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestLimits {
     pub(crate) retry_after: Duration,
+    pub(crate) request_timeout: Duration,
     pub(crate) limit: u64,
 }
 
@@ -284,7 +288,7 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] if the member's queue is full, nothing was applied yet, or a fetched snapshot is just replacing
-    /// the state. [`RequestError::Stopped`].
+    /// the state. [`RequestError::UNDECODABLE`] if the copy could not be read again. [`RequestError::Stopped`].
     pub fn backup(
         &self,
     ) -> impl Future<Output = Result<Backup<S::Snapshot>, RequestError>> + Send + use<S> {
@@ -294,7 +298,12 @@ impl<S: StateMachine> Node<S> {
         async move {
             pushed?;
             let copy = copy.await.map_err(|_| RequestError::Stopped)?;
-            copy.ok_or(RequestError::Overloaded { retry_after })
+            let mut copy = copy.ok_or(RequestError::Overloaded { retry_after })?;
+            copy.stream.prepare().map_err(|error| {
+                tracing::error!(%error, "no backup was made");
+                RequestError::UNDECODABLE
+            })?;
+            Ok(copy)
         }
     }
 
@@ -376,7 +385,7 @@ impl<S: StateMachine> Node<S> {
         end.unwrap_or(StopReason::Aborted)
     }
 
-    /// Returns the command that the state machine could not apply, and the reason.
+    /// Returns the command that the state machine could not apply, and the reason. [`Node::until_halted`] waits for that.
     ///
     /// If the state machine refused it ([`StateMachine::halted`]), the member ends: [`Node::stopped`] returns
     /// [`StopReason::Aborted`], and the exit code for the process is [`Halted::exit_code`].
@@ -394,19 +403,6 @@ impl<S: StateMachine> Node<S> {
     /// Returns the result of comparing this member's state with those of the others.
     pub fn state_comparison(&self) -> StateComparison {
         *self.handle.comparison.borrow()
-    }
-}
-
-impl<S: TypedStateMachine> Node<S> {
-    /// Proposes a command as [`Node::propose`] does, in the encoding of [`encode_command`].
-    ///
-    /// # Errors
-    /// As [`Node::propose`].
-    pub fn execute(
-        &self,
-        command: &S::Command,
-    ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
-        self.propose(encode_command(command))
     }
 }
 

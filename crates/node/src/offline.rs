@@ -266,6 +266,11 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };
+    let digest = state.machine().digest().rotate_left(32) ^ position.get();
+    let mut stream = state.into_new_cluster();
+    if let Err(error) = stream.prepare() {
+        return refuse(error.to_string());
+    }
     // Its lock keeps a member from starting here meanwhile.
     let target = FileDisk::open(dir)?;
     let names = target.list().map_err(|error| failed("list", dir, &error))?;
@@ -285,11 +290,9 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
         unix_micros: unix_time().as_micros() as u64,
     };
     let (mut journal, found) = Journal::open(disk.clone(), identity, JournalConfig::default())?;
-    let digest = state.machine().digest().rotate_left(32) ^ position.get();
     StoredHistory::create_restored(disk.clone(), (cluster, id, found.incarnation), digest)?;
     let (store, _) = SnapshotStore::open(disk, cluster, CHUNK_BYTES)?;
     let mut writer = store.write(position, epoch)?;
-    let mut stream = state.into_new_cluster();
     while let Some(chunk) = stream.next_chunk(CHUNK_BYTES as usize) {
         writer.write(&chunk)?;
     }

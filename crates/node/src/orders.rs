@@ -1,7 +1,10 @@
 //! Requests of operators, and the channels that wait for their outcome.
 
+use std::fmt;
+
 use quorate_core::{
-    ChangeError, Epoch, LeadershipError, NodeId, Position, Rejection, Report, SnapshotMeta, Ticket,
+    ChangeError, Epoch, LeadershipError, NodeId, Position, Rejection, Report, RequestError,
+    SnapshotMeta, Ticket,
 };
 use tokio::sync::oneshot;
 
@@ -27,7 +30,7 @@ pub struct Transferred {
 ///
 /// After [`OrderError::Undecided`], [`OrderError::Replaced`] and [`OrderError::Stopped`] the request may still take
 /// effect. After any other error it has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// This member is not the leader, and only the leader can do this.
     #[error("not the leader")]
@@ -44,7 +47,7 @@ pub enum OrderError {
     #[error("not to lead: {0}")]
     Unfit(LeadershipError),
     /// The log refused for another reason.
-    #[error(transparent)]
+    #[error(fmt = refused)]
     Refused(Rejection),
     /// The leader was replaced or did not answer in time, so the outcome is unknown. Check the configuration, and
     /// repeat the request if needed.
@@ -67,6 +70,41 @@ pub enum OrderError {
     /// The member has stopped. The outcome is unknown.
     #[error("the member has stopped")]
     Stopped,
+}
+
+impl OrderError {
+    /// No snapshot was written, because the type of the state cannot decode its own encoding. This is
+    /// a constant for the same reason as [`RequestError::UNDECODABLE`].
+    pub const UNDECODABLE: Self = Self::Refused(Rejection::TooLarge {
+        bytes: u64::MAX,
+        limit: 0,
+    });
+}
+
+fn refused(why: &Rejection, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match OrderError::Refused(*why) {
+        OrderError::UNDECODABLE => fmt::Display::fmt(&RequestError::UNDECODABLE, f),
+        _ => fmt::Display::fmt(why, f),
+    }
+}
+
+/// Shows the constant with its text, because `unwrap` and `main` print this form.
+impl fmt::Debug for OrderError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::UNDECODABLE => RequestError::UNDECODABLE.fmt(f),
+            Self::NotLeader { leader, epoch } => RequestError::NotLeader { leader, epoch }.fmt(f),
+            Self::Change(error) => f.debug_tuple("Change").field(&error).finish(),
+            Self::Unfit(error) => f.debug_tuple("Unfit").field(&error).finish(),
+            Self::Refused(why) => f.debug_tuple("Refused").field(&why).finish(),
+            Self::Undecided => f.write_str("Undecided"),
+            Self::SnapshotFailed => f.write_str("SnapshotFailed"),
+            Self::Empty => f.write_str("Empty"),
+            Self::Replaced => f.write_str("Replaced"),
+            Self::Overloaded => f.write_str("Overloaded"),
+            Self::Stopped => f.write_str("Stopped"),
+        }
+    }
 }
 
 impl From<Rejection> for OrderError {
@@ -165,9 +203,9 @@ impl Orders {
     }
 
     /// Fails all requests for a snapshot.
-    pub(crate) fn on_snapshot_failed(&mut self) {
+    pub(crate) fn on_snapshot_failed(&mut self, error: OrderError) {
         for (_, outcome) in self.snapshots.drain(..) {
-            let _ = outcome.send(Err(OrderError::SnapshotFailed));
+            let _ = outcome.send(Err(error));
         }
     }
 

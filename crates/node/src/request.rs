@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp,
-    ReplicationMode, RequestError, SessionCall, SessionId, SnapshotMeta, StateMachine, Timestamp,
+    AppliedCommands, Change, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions,
+    ReadStamp, ReplicationMode, RequestError, SessionCall, SessionId, SnapshotMeta, StateMachine,
+    Timestamp,
 };
 use tokio::sync::oneshot;
 
@@ -86,6 +87,13 @@ pub(crate) enum Request<S: StateMachine> {
         session: SessionId,
         answer: CloseAnswer,
     },
+    Switch {
+        answer: CloseAnswer,
+    },
+    Feed {
+        from: Position,
+        answer: oneshot::Sender<Option<AppliedCommands>>,
+    },
     Read {
         call: ReadOptions,
         query: Query<S>,
@@ -145,6 +153,8 @@ impl<S: StateMachine> Request<S> {
                 Self::Inspect { look } => size_of_val(&**look),
                 Self::Open { .. }
                 | Self::Close { .. }
+                | Self::Switch { .. }
+                | Self::Feed { .. }
                 | Self::Digest { .. }
                 | Self::Backup { .. }
                 | Self::SetReplicationMode { .. }
@@ -159,10 +169,11 @@ impl<S: StateMachine> Request<S> {
         match self {
             Self::Write { answer, .. } => fail(answer, failure),
             Self::Open { answer, .. } => fail(answer, failure),
-            Self::Close { answer, .. } => fail(answer, failure),
+            Self::Close { answer, .. } | Self::Switch { answer } => fail(answer, failure),
             Self::Read { query, .. } => query(Err(failure)),
             // The dropped sender tells the client.
             Self::Inspect { .. }
+            | Self::Feed { .. }
             | Self::Digest { .. }
             | Self::Backup { .. }
             | Self::SetReplicationMode { .. }

@@ -5,38 +5,37 @@ use quorate_core::{Clock, Event, ReplicatedLog, SessionCall, StateMachine};
 
 use crate::backup::Backup;
 use crate::core::Core;
+use crate::feed::PAGE_BYTES;
 use crate::orders::{OrderError, Waiter as Waiting};
 use crate::request::{Digest, Order, PeerProgress, Request, Waiter, tell};
 
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     pub(crate) fn on_request(&mut self, clock: Clock, request: Request<S>) {
-        if let Request::Write { since, .. } = &request {
-            self.stages.times.waiting.record(since.elapsed());
-        }
         match request {
             Request::Write {
-                call: None,
+                call,
                 command,
                 answer,
-                ..
+                since,
             } => {
-                let ticket = self.outputs.waiting.insert(Waiter::Write(answer));
-                self.replica
-                    .submit(clock, ticket, command, &mut self.scratch.effects);
+                self.stages.times.waiting.record(since.elapsed());
+                self.write(clock, Waiter::Write(answer), call, command);
             }
-            Request::Write {
-                call: Some(call),
-                command,
-                answer,
-                ..
-            } => self.call(clock, Waiter::Write(answer), call, command),
             Request::Open { ttl, answer } => {
-                let call = SessionCall::open(ttl);
-                self.call(clock, Waiter::Open(answer), call, Bytes::new());
+                let call = Some(SessionCall::open(ttl));
+                self.write(clock, Waiter::Open(answer), call, Bytes::new());
             }
             Request::Close { session, answer } => {
-                let call = SessionCall::Close { session };
-                self.call(clock, Waiter::Close(answer), call, Bytes::new());
+                let call = Some(SessionCall::Close { session });
+                self.write(clock, Waiter::Close(answer), call, Bytes::new());
+            }
+            Request::Switch { answer } => {
+                let ticket = self.outputs.waiting.insert(Waiter::Close(answer));
+                self.replica
+                    .switch_version(clock, ticket, &mut self.scratch.effects);
+            }
+            Request::Feed { from, answer } => {
+                tell(answer, self.replica.applied_commands(from, PAGE_BYTES));
             }
             Request::Read { call, query } => {
                 let ticket = self.outputs.waiting.insert(Waiter::Read(query));
@@ -73,10 +72,19 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
     }
 
-    fn call(&mut self, clock: Clock, waiter: Waiter<S>, call: SessionCall, command: Bytes) {
+    fn write(
+        &mut self,
+        clock: Clock,
+        waiter: Waiter<S>,
+        call: Option<SessionCall>,
+        command: Bytes,
+    ) {
         let ticket = self.outputs.waiting.insert(waiter);
         let effects = &mut self.scratch.effects;
-        self.replica.call(clock, ticket, call, command, effects);
+        match call {
+            Some(call) => self.replica.call(clock, ticket, call, command, effects),
+            None => self.replica.submit(clock, ticket, command, effects),
+        }
     }
 
     fn on_order(&mut self, clock: Clock, order: Order) {

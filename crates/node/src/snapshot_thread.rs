@@ -316,8 +316,13 @@ where
         &mut self,
         position: Position,
         epoch: Epoch,
-        image: SnapshotStream<S::Snapshot>,
+        mut image: SnapshotStream<S::Snapshot>,
     ) -> Result<Option<Event<M>>, SnapshotError> {
+        if let Err(error) = image.prepare() {
+            tracing::error!(%error, "snapshot not taken, so the log will fill up");
+            self.tell(Notice::Undecodable);
+            return Ok(None);
+        }
         tracing::debug!(%position, "writing a snapshot");
         let begun = self
             .store

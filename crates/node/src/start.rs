@@ -275,6 +275,7 @@ where
         storage: publisher.storage.subscribe(),
         ended: end,
         halted: halted.clone(),
+        version: Arc::clone(&outputs.version),
         comparison: comparison.subscribe(),
         file_check,
         verifier,
@@ -338,6 +339,7 @@ where
 const fn request_limits(config: &NodeConfig) -> RequestLimits {
     RequestLimits {
         retry_after: config.replica.retry_after,
+        request_timeout: config.replica.request_timeout,
         limit: config.replica.command_bytes_max,
     }
 }

@@ -63,6 +63,9 @@
 
 mod accept;
 mod active_connections;
+mod channel;
+#[cfg(feature = "tls")]
+mod client_tls;
 mod codec;
 mod config;
 mod credentials;
@@ -105,6 +108,9 @@ pub use self::{
     events::TransportEvent as Event, faults::TrafficDirection as Direction,
     peer_verifier::PeerRefused as Denial, peer_verifier::PeerVerifier as Doorkeeper,
 };
+pub use channel::{ChannelReader, ChannelWriter, channel};
+#[cfg(feature = "tls")]
+pub use client_tls::ClientTls;
 pub use codec::{Arrived, DecodeError, FrameDecoder, FrameError, HEADER_BYTES};
 pub use config::{ConfigError, LaneLimits, Timing, TransportConfig, VERSIONS, Versions};
 pub use error::{BindError, HandshakeError, LinkError, Refusal, SendError};

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{
     NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
@@ -30,6 +30,7 @@ use tokio_rustls::rustls::{
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::client_tls::server_name;
 use crate::sync::lock;
 use crate::wire::Wire;
 
@@ -113,10 +114,7 @@ impl PeerTls {
     /// Encrypts a connection that this member has dialled. The certificate of the peer must be valid for the host in
     /// `address`.
     pub(crate) async fn dial(&self, wire: &mut Wire, address: &str) -> Result<(), TlsFailure> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let name = ServerName::try_from(host.clone());
-        let name = name.map_err(|_| TlsFailure::Reason(format!("{host} is no host name")))?;
+        let name = server_name(address).map_err(TlsFailure::Reason)?;
         let connector = TlsConnector::from(self.0.current().dial);
         let connected = connector.connect(name, take(wire)).await;
         put(

@@ -21,5 +21,6 @@ mod slow_commands;
 mod snapshots;
 mod stopping;
 mod together;
+mod typed;
 mod typed_state;
 mod wiped;

@@ -1,0 +1,122 @@
+//! Requests of clients, passed to the member.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{
+    ClusterId, Encoding, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, SnapshotSource,
+    StateMachine, decode_command,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::Queryable;
+use super::limits::is_too_deep;
+use super::messages::{Answer, Call, write_commands};
+use crate::retries::Endpoint;
+use crate::{Applied, Node};
+
+/// Longest time for which a feed waits for a command before it answers.
+const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Member that answers calls.
+pub(super) struct Calls<S: Queryable> {
+    node: Node<S>,
+    /// Held while the state is copied for a client, so that there is one copy at most.
+    copying: Arc<Semaphore>,
+}
+
+impl<S: Queryable> Calls<S> {
+    pub(super) fn new(node: Node<S>) -> Self {
+        let copying = Semaphore::new(1).into();
+        Self { node, copying }
+    }
+
+    pub(super) fn cluster(&self) -> ClusterId {
+        self.node.handle.verifier.status.borrow().cluster
+    }
+
+    /// Returns the error that lets a client try again after at least `wait`.
+    pub(super) fn overloaded(&self, wait: Duration) -> RequestError {
+        let retry_after = wait.max(self.node.retry_after());
+        RequestError::Overloaded { retry_after }
+    }
+
+    pub(super) async fn answer(&self, call: Call, body: Bytes) -> Answer {
+        let node = &self.node;
+        match call {
+            Call::Hello { .. } => Err(RequestError::UNDECODABLE),
+            Call::Open { ttl } => Ok((node.open_session(ttl).await?.0, Bytes::new())),
+            Call::Close { session } => {
+                node.close_session(session).await?;
+                Ok((0, Bytes::new()))
+            }
+            Call::Apply { .. } if is_too_deep::<S::Command>(&body) => {
+                Err(RequestError::UNDECODABLE)
+            }
+            Call::Apply { place, version } => {
+                let Applied { position, reply } = node.apply(place, version, body).await?;
+                // The client cannot decode an empty body either, and knows that the command was applied.
+                Ok((position.get(), encode(&reply).unwrap_or_default()))
+            }
+            Call::Read { level, after } => self.read(level.after(after), &body).await,
+            Call::State { level, after } => self.state(level.after(after)).await,
+            Call::Feed { from, wait } => self.feed(from, wait.min(FEED_WAIT_MAX)).await,
+        }
+    }
+
+    async fn read(&self, options: ReadOptions, query: &[u8]) -> Answer {
+        let query = Some(query).filter(|query| !is_too_deep::<S::Query>(query));
+        let query = query.and_then(decode_command);
+        let query = query.ok_or(RequestError::UNDECODABLE)?;
+        let read = self.node.read(options, move |state, stamp| {
+            // A query cannot change the state, so its panic need not end the member.
+            let answer = catch_unwind(AssertUnwindSafe(|| state.query(query)));
+            (stamp.applied, answer.ok())
+        });
+        let (position, answer) = read.await?;
+        Ok((
+            position.get(),
+            encode(&answer.ok_or(RequestError::Stopped)?)?,
+        ))
+    }
+
+    async fn state(&self, options: ReadOptions) -> Answer {
+        let copying = Arc::clone(&self.copying).try_acquire_owned();
+        let copying = copying.map_err(|_| self.overloaded(Duration::ZERO))?;
+        let copy = |state: &S, stamp: ReadStamp| (stamp.applied, StateMachine::snapshot(state));
+        let (position, mut snapshot) = self.node.read(options, copy).await?;
+        let encoded = spawn_blocking(move || {
+            let _copying = copying;
+            snapshot.prepare().map_err(|_| RequestError::UNDECODABLE)?;
+            let whole = snapshot.next_chunk(usize::MAX).unwrap_or_default();
+            Ok((position.get(), whole))
+        });
+        encoded.await.unwrap_or(Err(RequestError::Stopped))
+    }
+
+    async fn feed(&self, from: Position, wait: Duration) -> Answer {
+        let Ok(found) = timeout(wait, self.node.applied_commands(from)).await else {
+            // A member that is cut off sees no commands either. Its client should ask another one.
+            self.node.read(ReadLevel::Bounded(wait), |_, _| ()).await?;
+            return Ok((from.get().max(1), Bytes::new()));
+        };
+        Ok(found?.map_or_else(Default::default, |found| {
+            (found.next().get(), write_commands(found.commands()))
+        }))
+    }
+}
+
+fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {
+    Encoding::encode_in_any(value)
+        .map(Bytes::from)
+        .map_err(|error| {
+            tracing::error!(%error, "cannot send an answer to a client");
+            RequestError::UNDECODABLE
+        })
+}

@@ -1,0 +1,257 @@
+//! Typed client of a cluster whose members run in other processes.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{
+    ClusterId, Encoding, EncodingError, Position, ReadLevel, ReadOptions, RequestError,
+    StateMachine, TypedStateMachine, decode_command,
+};
+use serde::de::DeserializeOwned;
+
+use super::Queryable;
+use super::connection::Remote;
+use super::messages::{Answer, Call, read_commands};
+use crate::feed::{Feed, Page};
+use crate::retries::Retrying;
+use crate::{Applied, SessionConfig};
+
+/// Addresses, timeouts and encryption of a [`Client`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ClientConfig {
+    /// Id of the cluster. Members of another one refuse the client.
+    pub cluster: ClusterId,
+    /// Addresses at which members [serve clients](crate::serve_clients), as `host:port`. Names are
+    /// resolved at each attempt.
+    pub members: Vec<String>,
+    /// Timeouts of commands and reads.
+    pub timeouts: SessionConfig,
+    /// Encrypts the connections. Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<quorate_transport::ClientTls>,
+}
+
+impl ClientConfig {
+    /// Returns the default settings for these members.
+    pub fn new<A: ToString>(cluster: ClusterId, members: impl IntoIterator<Item = A>) -> Self {
+        Self {
+            cluster,
+            members: members.into_iter().map(|one| one.to_string()).collect(),
+            timeouts: SessionConfig::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+}
+
+/// Error of a [`Client`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ClientError {
+    /// The members have refused the request, which had no effect unless this is
+    /// [`RequestError::Unknown`].
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// No member could be reached, so the request had no effect. The text has the reason for each.
+    #[error("no member can be reached: {0}")]
+    Unreachable(String),
+    /// The command or query cannot be encoded, and was not sent.
+    #[error(transparent)]
+    Encoding(#[from] EncodingError),
+    /// The request was carried out at this log index, but its answer cannot be decoded.
+    #[error(
+        "the request was carried out at log index {0}, but this program cannot decode the answer: \
+         install the version that the members run"
+    )]
+    Answer(Position),
+}
+
+/// Client of a cluster whose members [serve clients](crate::serve_clients).
+///
+/// It connects when it is first used, stays with a member that answers, and turns to the next one
+/// after a failure. Clones share the connections and the session. Concurrent commands are applied
+/// in any order.
+///
+/// ```no_run
+/// # use quorate_core::{ClusterId, ReadLevel};
+/// # use quorate_node::{Client, ClientConfig, ClientError, Queryable};
+/// # async fn run<Jobs: Queryable>(put: Jobs::Command, count: Jobs::Query) -> Result<(), ClientError> {
+/// let client = Client::<Jobs>::new(ClientConfig::new(ClusterId(1), ["a:7000", "b:7000", "c:7000"]));
+/// let applied = client.execute(&put).await?;
+/// let waiting = client.read(ReadLevel::Local.after(applied.position), &count).await?.reply;
+/// # Ok(())
+/// # }
+/// ```
+pub struct Client<S> {
+    members: Arc<Members>,
+    machine: PhantomData<fn() -> S>,
+}
+
+/// The part of a client that does not depend on the state machine.
+pub(crate) struct Members(Retrying<Remote>);
+
+impl<S: TypedStateMachine> Client<S> {
+    /// Creates a client. It must be used within a tokio runtime.
+    pub fn new(config: ClientConfig) -> Self {
+        let config = Arc::new(config);
+        let remote = |address: &String| Remote::new(address.clone(), Arc::clone(&config));
+        let remotes = config.members.iter().map(remote).collect();
+        Self {
+            members: Arc::new(Members(Retrying::new(remotes, config.timeouts))),
+            machine: PhantomData,
+        }
+    }
+
+    /// Sends a command until its outcome is known. It is applied exactly once.
+    ///
+    /// # Errors
+    /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome
+    /// was unknown. After [`ClientError::Answer`], the command was applied. After any other error it
+    /// never will be.
+    pub async fn execute(&self, command: &S::Command) -> Result<Applied<S::Reply>, ClientError> {
+        let bytes = S::ENCODING.encode(command)?.into();
+        let applied = self.members.0.apply(S::version_of(command), bytes).await;
+        decode(&applied.map_err(|error| self.members.explain(error))?)
+    }
+
+    /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
+    /// [`ReadOptions`]. The result has the log index of the state that was read.
+    ///
+    /// # Errors
+    /// [`ClientError`]. [`RequestError::Stopped`] also if the query panics on every member.
+    pub async fn read(
+        &self,
+        options: impl Into<ReadOptions>,
+        query: &S::Query,
+    ) -> Result<Applied<S::Answer>, ClientError>
+    where
+        S: Queryable,
+    {
+        let ReadOptions { level, after } = sendable(options.into());
+        let (call, query) = (Call::Read { level, after }, Encoding::encode_in_any(query)?);
+        let patience = self.members.0.config().patience;
+        decode(&self.members.ask(call, query.into(), patience).await?)
+    }
+
+    /// Returns a copy of the whole state, which may have up to 128 MiB when encoded.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn state(&self, options: impl Into<ReadOptions>) -> Result<Applied<S>, ClientError> {
+        self.members.state(options.into()).await
+    }
+
+    /// Returns the commands that are applied at `from` or later, from whichever member has them.
+    pub fn feed(&self, from: Position) -> Feed<S> {
+        Feed::of_client(Arc::clone(&self.members), from)
+    }
+
+    /// Closes the session, so that the members can drop its replies before it expires. A further
+    /// command opens another one.
+    ///
+    /// # Errors
+    /// [`ClientError`]; the session then expires.
+    pub async fn close(self) -> Result<(), ClientError> {
+        let closed = self.members.0.close().await;
+        closed.map_err(|error| self.members.explain(error))
+    }
+}
+
+/// Lowers a bound to the largest one that the text of a level can hold.
+fn sendable(mut options: ReadOptions) -> ReadOptions {
+    if let ReadLevel::Bounded(bound) = &mut options.level {
+        *bound = Duration::from_millis(u32::MAX.into()).min(*bound);
+    }
+    options
+}
+
+fn decode<T: DeserializeOwned>(answer: &Applied<Bytes>) -> Result<Applied<T>, ClientError> {
+    let position = answer.position;
+    let reply = decode_command(&answer.reply).ok_or(ClientError::Answer(position))?;
+    Ok(Applied { position, reply })
+}
+
+impl Members {
+    /// Sends a request that changes nothing, and waits `patience` for each member.
+    async fn ask(
+        &self,
+        call: Call,
+        body: Bytes,
+        patience: Duration,
+    ) -> Result<Applied<Bytes>, ClientError> {
+        let answer = self
+            .0
+            .read(patience, |member| member.call(call, body.clone()));
+        let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
+        let position = Position(position);
+        Ok(Applied { position, reply })
+    }
+
+    pub(crate) async fn state<S: StateMachine>(
+        &self,
+        options: ReadOptions,
+    ) -> Result<Applied<S>, ClientError> {
+        let ReadOptions { level, after } = sendable(options);
+        // A large state takes longer than a command.
+        let config = self.0.config();
+        let patience = config.patience.max(config.deadline / 3);
+        let copy = self.ask(Call::State { level, after }, Bytes::new(), patience);
+        let Applied { position, reply } = copy.await?;
+        let reply = S::restore(&mut std::iter::once(reply));
+        let reply = reply.map_err(|_| ClientError::Answer(position))?;
+        Ok(Applied { position, reply })
+    }
+
+    /// Returns the next commands, or `None` if no member that answers has them any more.
+    pub(crate) async fn page(&self, from: Position) -> Result<Option<Page>, ClientError> {
+        let patience = self.0.config().patience;
+        let wait = patience / 2;
+        let call = Call::Feed { from, wait };
+        let mut answer = self.ask(call, Bytes::new(), patience).await?;
+        // Members drop their entries at different times.
+        for member in self.0.members() {
+            if answer.position != Position::ZERO {
+                break;
+            }
+            let other = tokio::time::timeout(patience, member.call(call, Bytes::new())).await;
+            let other: Answer = other.unwrap_or(Err(RequestError::Unknown));
+            if let Some((next, list)) = other.ok().filter(|(next, _)| *next > from.get()) {
+                (answer.position, answer.reply) = (Position(next), list);
+            }
+        }
+        let next = answer.position;
+        let commands = read_commands(&answer.reply).ok_or(ClientError::Answer(next))?;
+        Ok((next != Position::ZERO).then(|| Page::new(commands, next)))
+    }
+
+    /// Adds the reasons to an error that comes from failed connections.
+    fn explain(&self, error: RequestError) -> ClientError {
+        let members = self.0.members();
+        let problems: Option<Vec<_>> = members.iter().map(Remote::problem).collect();
+        match problems.filter(|_| error != RequestError::Unknown) {
+            Some(_) if members.is_empty() => ClientError::Unreachable("no address is given".into()),
+            Some(problems) => ClientError::Unreachable(problems.join("; ")),
+            None => error.into(),
+        }
+    }
+}
+
+impl<S> Clone for Client<S> {
+    fn clone(&self) -> Self {
+        Self {
+            members: Arc::clone(&self.members),
+            machine: PhantomData,
+        }
+    }
+}
+
+impl<S> fmt::Debug for Client<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let session = self.members.0.session();
+        f.debug_struct("Client").field("session", &session).finish()
+    }
+}

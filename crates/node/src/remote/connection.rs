@@ -1,0 +1,221 @@
+//! Connection of a client to one member. Concurrent requests share it, and it is dialled on demand.
+
+use std::collections::HashMap;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Position, RequestError, SessionId};
+use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::ClientConfig;
+use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, split};
+use crate::Applied;
+use crate::retries::{Endpoint, NO_ANSWER, lock};
+
+/// Number of requests that wait for the socket. Further callers wait for them.
+const QUEUED_MAX: usize = 64;
+
+/// A member in another process.
+pub(crate) struct Remote {
+    address: String,
+    config: Arc<ClientConfig>,
+    connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+    /// Reason why the last attempt to connect failed. `None` if it did not.
+    problem: Mutex<Option<String>>,
+}
+
+struct Connection {
+    frames: mpsc::Sender<Frame>,
+    pending: Arc<Mutex<Pending>>,
+    /// Largest body that the member accepts, in bytes.
+    limit: u64,
+    /// Task of the socket, which ends when this is dropped.
+    _task: JoinSet<()>,
+}
+
+/// Requests that wait for an answer.
+#[derive(Default)]
+struct Pending {
+    last: u64,
+    answers: HashMap<u64, oneshot::Sender<Answer>>,
+    /// Reason for the end of the connection.
+    ended: Option<io::Error>,
+}
+
+/// Removes a request from [`Pending`] when its caller no longer waits.
+struct Waiting<'a>(&'a Mutex<Pending>, u64);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        lock(self.0).answers.remove(&self.1);
+    }
+}
+
+impl Remote {
+    pub(super) fn new(address: String, config: Arc<ClientConfig>) -> Self {
+        Self {
+            address,
+            config,
+            connection: tokio::sync::Mutex::default(),
+            problem: Mutex::default(),
+        }
+    }
+
+    /// Returns the address and the reason if the member could not be reached at the last attempt.
+    pub(super) fn problem(&self) -> Option<String> {
+        let problem = lock(&self.problem);
+        Some(format!("{}: {}", self.address, problem.as_ref()?))
+    }
+
+    pub(super) async fn call(&self, call: Call, body: Bytes) -> Answer {
+        let connection = self.connection().await?;
+        let (bytes, limit) = (body.len() as u64, connection.limit);
+        if bytes > limit {
+            return Err(RequestError::TooLarge { bytes, limit });
+        }
+        connection.call(call, body).await
+    }
+
+    async fn connection(&self) -> Result<Arc<Connection>, RequestError> {
+        let mut slot = self.connection.lock().await;
+        slot.take_if(|connection| lock(&connection.pending).ended.is_some());
+        if let Some(connection) = &*slot {
+            return Ok(Arc::clone(connection));
+        }
+        // The caller gives up after all of this time, and could not tell that nothing was sent.
+        let dialled = timeout(self.config.timeouts.patience * 3 / 4, self.dial()).await;
+        let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        *lock(&self.problem) = dialled.as_ref().err().map(describe);
+        match dialled {
+            Ok(connection) => Ok(Arc::clone(slot.insert(Arc::new(connection)))),
+            // Waiting does not mend a wrong setting.
+            Err(error) if error.kind() == ErrorKind::InvalidData => Err(RequestError::Stopped),
+            Err(_) => Err(NO_ANSWER),
+        }
+    }
+
+    async fn dial(&self) -> io::Result<Connection> {
+        let mut connection = Connection::new(self.connect().await?);
+        let cluster = self.config.cluster;
+        let Ok((limit, _)) = connection.call(Call::Hello { cluster }, Bytes::new()).await else {
+            let ended = lock(&connection.pending).ended.take();
+            return Err(ended.unwrap_or_else(|| ErrorKind::InvalidData.into()));
+        };
+        if limit == 0 {
+            let why = format!("the member does not belong to cluster {cluster}");
+            return Err(io::Error::new(ErrorKind::InvalidData, why));
+        }
+        connection.limit = limit;
+        Ok(connection)
+    }
+
+    async fn connect(&self) -> io::Result<(ChannelReader, ChannelWriter)> {
+        let stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        let bytes_max = ANSWER_BYTES_MAX + HEAD_BYTES_MAX;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.config.tls {
+            return Ok(channel(
+                tls.connect(&self.address, stream).await?,
+                bytes_max,
+            ));
+        }
+        Ok(channel(stream, bytes_max))
+    }
+}
+
+fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
+            "it closed the connection at once: it has too many clients, wants other TLS settings, or \
+             this is not its port for clients"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+impl Connection {
+    fn new((reader, writer): (ChannelReader, ChannelWriter)) -> Self {
+        let (frames, queue) = mpsc::channel(QUEUED_MAX);
+        let pending = Arc::<Mutex<Pending>>::default();
+        let (mut task, shared) = (JoinSet::new(), Arc::clone(&pending));
+        task.spawn(async move {
+            let ended = tokio::select! {
+                biased;
+                ended = receive(reader, &shared) => ended,
+                ended = writer.send_all(queue) => ended,
+            };
+            let mut pending = lock(&shared);
+            pending.ended = Some(ended.err().unwrap_or_else(|| ErrorKind::BrokenPipe.into()));
+            pending.answers.clear();
+        });
+        Self {
+            frames,
+            pending,
+            limit: 0,
+            _task: task,
+        }
+    }
+
+    async fn call(&self, call: Call, body: Bytes) -> Answer {
+        let (sender, answer) = oneshot::channel();
+        let waiting = {
+            let mut pending = lock(&self.pending);
+            pending.last += 1;
+            let id = pending.last;
+            if pending.ended.is_none() {
+                pending.answers.insert(id, sender);
+            } else {
+                drop(sender);
+            }
+            Waiting(&self.pending, id)
+        };
+        // If the connection has ended, its task drops the sender of the answer.
+        let _ = self.frames.send(frame(waiting.1, &call, body)).await;
+        answer.await.unwrap_or(Err(RequestError::Unknown))
+    }
+}
+
+async fn receive(mut reader: ChannelReader, pending: &Mutex<Pending>) -> io::Result<()> {
+    loop {
+        let Some((id, Some((head, body)))) = split::<Result<u64, _>>(&reader.recv().await?) else {
+            return Err(ErrorKind::InvalidData.into());
+        };
+        if let Some(answer) = lock(pending).answers.remove(&id) {
+            // The caller may just have given up.
+            let _ = answer.send(head.map(|number| (number, body)));
+        }
+    }
+}
+
+impl Endpoint for Remote {
+    type Reply = Bytes;
+
+    async fn open(&self, ttl: Duration) -> Result<SessionId, RequestError> {
+        let (session, _) = self.call(Call::Open { ttl }, Bytes::new()).await?;
+        Ok(SessionId(session))
+    }
+
+    async fn close(&self, session: SessionId) -> Result<(), RequestError> {
+        let closed = self.call(Call::Close { session }, Bytes::new()).await;
+        closed.map(drop)
+    }
+
+    async fn apply(
+        &self,
+        place: (SessionId, u64, u64),
+        version: u16,
+        command: Bytes,
+    ) -> Result<Applied<Bytes>, RequestError> {
+        let (position, reply) = self.call(Call::Apply { place, version }, command).await?;
+        let position = Position(position);
+        Ok(Applied { position, reply })
+    }
+}

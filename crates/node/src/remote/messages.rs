@@ -1,0 +1,117 @@
+//! Messages between a client and a member. `docs/transport.md` describes their bytes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{ClusterId, Position, ReadLevel, RequestError, SessionId};
+use quorate_transport::{Frame, Lane};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// Largest head of a message, in bytes.
+pub(super) const HEAD_BYTES_MAX: u32 = 64;
+/// Largest body of an answer, in bytes.
+pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
+
+/// Request of a client. New ones go to the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Call {
+    /// Must come first. The answer is the largest body of a request, or zero for another cluster.
+    Hello { cluster: ClusterId },
+    /// The answer is the id of a new session.
+    Open { ttl: Duration },
+    /// The answer is zero.
+    Close { session: SessionId },
+    /// The body is a command of this `version`. The answer is its log index and the reply.
+    Apply {
+        /// Session, number of the command, and number up to which all replies were received.
+        place: (SessionId, u64, u64),
+        version: u16,
+    },
+    /// The body is a query. The answer is the log index of the state and the query's answer.
+    Read { level: ReadLevel, after: Position },
+    /// The answer is the log index of the state and its snapshot.
+    State { level: ReadLevel, after: Position },
+    /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
+    /// commands. It comes at the latest after `wait`.
+    Feed { from: Position, wait: Duration },
+}
+
+/// Answer of a member: a number, whose meaning depends on the [`Call`], and a body.
+pub(super) type Answer = Result<(u64, Bytes), RequestError>;
+
+/// Encodes a message. `id` relates an answer to its request.
+pub(super) fn frame(id: u64, head: &impl Serialize, body: Bytes) -> Frame {
+    let head = postcard::to_extend(&(id, head), Vec::new());
+    Frame::new(Lane::Bulk, head.expect("these types always serialize")).with_body(body)
+}
+
+/// Decodes a message into id, head and body. The head is `None` if it is of a later version.
+pub(super) fn split<H: DeserializeOwned>(payload: &Bytes) -> Option<(u64, Option<(H, Bytes)>)> {
+    let (id, rest) = postcard::take_from_bytes(payload).ok()?;
+    let head = postcard::take_from_bytes(rest).ok();
+    Some((id, head.map(|(head, body)| (head, payload.slice_ref(body)))))
+}
+
+/// Encodes the commands of a feed, each as its log index and its bytes.
+pub(super) fn write_commands(commands: impl Iterator<Item = (Position, Bytes)>) -> Bytes {
+    let list = commands.fold(Vec::new(), |list, (at, command)| {
+        let list = postcard::to_extend(&(at, command.len()), list);
+        let mut list = list.expect("numbers always serialize");
+        list.extend_from_slice(&command);
+        list
+    });
+    list.into()
+}
+
+/// Decodes the commands of a feed, without copying them.
+pub(super) fn read_commands(list: &Bytes) -> Option<Vec<(Position, Bytes)>> {
+    let (mut commands, mut rest) = (Vec::new(), &list[..]);
+    while !rest.is_empty() {
+        let (at, command);
+        ((at, command), rest) = postcard::take_from_bytes(rest).ok()?;
+        commands.push((at, list.slice_ref(command)));
+    }
+    Some(commands)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients and members of all later versions must read these.
+    #[test]
+    fn messages_have_these_bytes() {
+        let (cluster, session, at) = (ClusterId(7), SessionId(8), Position(9));
+        let (level, after, time) = (ReadLevel::Local, at, Duration::new(1, 2));
+        let (place, version) = ((session, 3, 2), 1);
+        let calls: [(Call, &[u8]); 7] = [
+            (Call::Hello { cluster }, b"\x05\x00\x07"),
+            (Call::Open { ttl: time }, b"\x05\x01\x01\x02"),
+            (Call::Close { session }, b"\x05\x02\x08"),
+            (Call::Apply { place, version }, b"\x05\x03\x08\x03\x02\x01"),
+            (Call::Read { level, after }, b"\x05\x04\x05local\x09"),
+            (Call::State { level, after }, b"\x05\x05\x05local\x09"),
+            (
+                Call::Feed {
+                    from: at,
+                    wait: time,
+                },
+                b"\x05\x06\x09\x01\x02",
+            ),
+        ];
+        for (call, golden) in calls {
+            assert_eq!(frame(5, &call, Bytes::new()).head, golden);
+            let read = split(&[golden, b"body"].concat().into());
+            assert_eq!(read, Some((5, Some((call, "body".into())))));
+        }
+        assert_eq!(split::<Call>(&"\x05\x07".into()), Some((5, None)));
+        let answer = |head: Result<u64, RequestError>| frame(5, &head, Bytes::new()).head;
+        assert_eq!(answer(Ok(9)), "\x05\x00\x09");
+        assert_eq!(answer(Err(RequestError::Unknown)), "\x05\x01\x04");
+        let commands = vec![(at, "ab".into()), (Position(11), Bytes::new())];
+        let list = write_commands(commands.iter().cloned());
+        assert_eq!(list, "\x09\x02ab\x0b\x00");
+        assert_eq!(read_commands(&list), Some(commands));
+    }
+}

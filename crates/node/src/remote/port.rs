@@ -1,0 +1,234 @@
+//! Port on which a member accepts clients, and their connections.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::RequestError;
+use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Queryable;
+use super::calls::Calls;
+use super::limits::RateLimit;
+use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, split};
+use crate::Node;
+
+/// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
+const PENDING_MAX: usize = 1024;
+/// Memory for the requests and answers of all connections, in bytes.
+const BUFFERED_BYTES_MAX: u32 = 2 * ANSWER_BYTES_MAX;
+/// Time in which a new connection has to name its cluster.
+const HELLO_MAX: Duration = Duration::from_secs(5);
+/// Pause after a failed `accept`, for example because too many files are open.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Limits and encryption of [`serve_clients`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PortConfig {
+    /// Largest command or query in bytes, at most 128 MiB. Default: 1 MiB.
+    pub request_bytes_max: u32,
+    /// Largest number of requests per second, of all clients together. Further ones fail as
+    /// [`RequestError::Overloaded`]. Default: 100,000.
+    pub requests_per_second: u32,
+    /// Largest number of connections. Further ones are closed at once. Default: 1,024.
+    pub connections_max: usize,
+    /// Encrypts the port, and can require certificates of clients. Default: none.
+    #[cfg(feature = "tls")]
+    pub tls: Option<quorate_transport::ServerTls>,
+}
+
+impl Default for PortConfig {
+    fn default() -> Self {
+        Self {
+            request_bytes_max: 1 << 20,
+            requests_per_second: 100_000,
+            connections_max: 1024,
+            #[cfg(feature = "tls")]
+            tls: None,
+        }
+    }
+}
+
+/// Serves [`Client`](crate::Client)s on `listener` until the member ends or the future is dropped.
+///
+/// Whoever can connect may read the whole state and send any command. On a network that others use,
+/// require certificates of clients.
+///
+/// Beside `config`, these limits hold: an answer has at most 128 MiB, all waiting requests and
+/// answers together 256 MiB, and decoding a request may take 256 KiB of stack.
+pub async fn serve_clients<S: Queryable>(
+    node: Node<S>,
+    listener: TcpListener,
+    mut config: PortConfig,
+) {
+    config.request_bytes_max = config.request_bytes_max.clamp(1, ANSWER_BYTES_MAX);
+    let port = Arc::new(Port {
+        calls: Calls::new(node.clone()),
+        rate: RateLimit::new(config.requests_per_second),
+        memory: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX as usize)),
+        config,
+    });
+    let accept = async {
+        let mut connections = JoinSet::new();
+        loop {
+            let Ok((stream, client)) = listener.accept().await else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            while connections.try_join_next().is_some() {}
+            if connections.len() < port.config.connections_max {
+                let port = Arc::clone(&port);
+                connections.spawn(async move {
+                    if let Err(error) = port.serve(stream).await {
+                        tracing::debug!(%client, %error, "connection of a client ended");
+                    }
+                });
+            }
+        }
+    };
+    tokio::select! {
+        _ = node.stopped() => {}
+        () = accept => {}
+    }
+}
+
+/// State that the connections of a port share.
+struct Port<S: Queryable> {
+    calls: Calls<S>,
+    config: PortConfig,
+    rate: RateLimit,
+    /// One permit for each byte.
+    memory: Arc<Semaphore>,
+}
+
+/// Answer that waits for the socket, and holds its memory until then.
+struct Outgoing {
+    frame: Frame,
+    _memory: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<Frame> for Outgoing {
+    fn as_ref(&self) -> &Frame {
+        &self.frame
+    }
+}
+
+impl<S: Queryable> Port<S> {
+    async fn serve(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
+        let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
+        let (answers, queue) = mpsc::channel(PENDING_MAX);
+        tokio::select! {
+            biased;
+            ended = writer.send_all(queue) => ended,
+            ended = self.receive(reader, answers) => ended,
+        }
+    }
+
+    #[cfg_attr(
+        not(feature = "tls"),
+        allow(clippy::unused_async, reason = "TLS waits")
+    )]
+    async fn open(&self, stream: TcpStream) -> io::Result<(ChannelReader, ChannelWriter)> {
+        stream.set_nodelay(true)?;
+        let bytes_max = self.config.request_bytes_max + HEAD_BYTES_MAX;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.config.tls {
+            return Ok(channel(tls.accept(stream).await?, bytes_max));
+        }
+        Ok(channel(stream, bytes_max))
+    }
+
+    /// Answers the first request. Fails for a client of another cluster.
+    async fn greet(
+        &self,
+        reader: &mut ChannelReader,
+        answers: &mpsc::Sender<Outgoing>,
+    ) -> io::Result<()> {
+        let Some((id, Some((Call::Hello { cluster }, _)))) = split(&reader.recv().await?) else {
+            return Err(ErrorKind::InvalidData.into());
+        };
+        let is_right = cluster == self.calls.cluster();
+        let limit = u64::from(is_right) * u64::from(self.config.request_bytes_max);
+        let answer = self.outgoing(id, None, Ok((limit, Bytes::new())));
+        answers.send(answer).await.map_err(io::Error::other)?;
+        if !is_right {
+            // The client ends the connection once it has the answer.
+            reader.recv().await?;
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+        Ok(())
+    }
+
+    async fn receive(
+        self: &Arc<Self>,
+        mut reader: ChannelReader,
+        answers: mpsc::Sender<Outgoing>,
+    ) -> io::Result<()> {
+        timeout(HELLO_MAX, self.greet(&mut reader, &answers)).await??;
+        let mut requests = JoinSet::new();
+        loop {
+            let slot = answers.clone().reserve_owned().await;
+            let slot = slot.map_err(io::Error::other)?;
+            let payload = reader.recv().await?;
+            let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
+            let accepted = self.accept(request);
+            let port = Arc::clone(self);
+            while requests.try_join_next().is_some() {}
+            requests.spawn(async move {
+                let outgoing = match accepted {
+                    Ok((call, body, _memory)) => {
+                        port.outgoing(id, Some(call), port.calls.answer(call, body).await)
+                    }
+                    Err(error) => port.outgoing(id, None, Err(error)),
+                };
+                slot.send(outgoing);
+            });
+        }
+    }
+
+    /// Checks the limits, and reserves the memory of a request.
+    fn accept(
+        &self,
+        request: Option<(Call, Bytes)>,
+    ) -> Result<(Call, Bytes, OwnedSemaphorePermit), RequestError> {
+        let accepted = self.rate.accept(Instant::now());
+        accepted.map_err(|wait| self.calls.overloaded(wait))?;
+        let (call, body) = request.ok_or(RequestError::UNDECODABLE)?;
+        let memory = self.reserve(&body, self.config.request_bytes_max)?;
+        Ok((call, body, memory))
+    }
+
+    fn reserve(&self, body: &Bytes, limit: u32) -> Result<OwnedSemaphorePermit, RequestError> {
+        let (bytes, limit) = (body.len() as u64, limit.into());
+        if bytes > limit {
+            return Err(RequestError::TooLarge { bytes, limit });
+        }
+        let memory = Arc::clone(&self.memory).try_acquire_many_owned(bytes as u32);
+        memory.map_err(|_| self.calls.overloaded(Duration::ZERO))
+    }
+
+    fn outgoing(&self, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {
+        let reserved = answer.and_then(|(number, body)| {
+            match self.reserve(&body, ANSWER_BYTES_MAX) {
+                Ok(memory) => Ok((number, body, memory)),
+                // Any other error would say that the command had no effect.
+                Err(_) if matches!(call, Some(Call::Apply { .. })) => Err(RequestError::Unknown),
+                Err(error) => Err(error),
+            }
+        });
+        let (head, body, memory) = match reserved {
+            Ok((number, body, memory)) => (Ok(number), body, Some(memory)),
+            Err(error) => (Err(error), Bytes::new(), None),
+        };
+        Outgoing {
+            frame: frame(id, &head, body),
+            _memory: memory,
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Requests that are repeated through one member after another, until their outcome is known.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::{Applied, SessionConfig};
+
+/// Id of a session that is not open yet. Real ones are log indexes, which begin at 1.
+const UNOPENED: SessionId = SessionId(0);
+/// Error of a request that got no answer, and has had no effect that matters.
+pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
+    leader: None,
+    epoch: Epoch {
+        round: 0,
+        node: NodeId::ZERO,
+    },
+};
+/// Pause before the next member is asked, if one cannot serve at the moment.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A member that takes the requests of a session, in this process or in another one.
+pub(crate) trait Endpoint: Sync {
+    type Reply;
+
+    fn open(&self, ttl: Duration) -> impl Future<Output = Result<SessionId, RequestError>> + Send;
+
+    fn close(&self, session: SessionId) -> impl Future<Output = Result<(), RequestError>> + Send;
+
+    /// Proposes a command that needs `version` to be in force.
+    fn apply(
+        &self,
+        place: (SessionId, u64, u64),
+        version: u16,
+        command: Bytes,
+    ) -> impl Future<Output = Result<Applied<Self::Reply>, RequestError>> + Send;
+}
+
+/// The members that a client asks, and its session.
+pub(crate) struct Retrying<E> {
+    members: Vec<E>,
+    config: SessionConfig,
+    /// Index of the member that has answered last, which is asked first.
+    preferred: AtomicUsize,
+    numbers: Mutex<Numbers>,
+    /// Held while the session is opened.
+    opening: tokio::sync::Mutex<()>,
+}
+
+/// Command numbers of a session.
+#[derive(Debug)]
+struct Numbers {
+    session: SessionId,
+    next: u64,
+    /// Numbers of the commands without a known outcome.
+    open: BTreeSet<u64>,
+}
+
+/// Number assigned to a command.
+struct Number<'a> {
+    numbers: &'a Mutex<Numbers>,
+    session: SessionId,
+    sequence: u64,
+}
+
+/// Repeated attempts at one request, each through another member.
+struct Attempts<'a, E> {
+    of: &'a Retrying<E>,
+    until: Instant,
+    /// Time to wait for one member.
+    timeout: Duration,
+    /// Index of the member for the next attempt.
+    next: usize,
+    /// Number of members in a row that have stopped.
+    stopped: usize,
+    /// Set once the outcome of an attempt is unknown.
+    maybe: bool,
+}
+
+impl<E: Endpoint> Retrying<E> {
+    pub(crate) fn new(members: Vec<E>, config: SessionConfig) -> Self {
+        Self {
+            members,
+            config,
+            preferred: AtomicUsize::new(0),
+            numbers: Mutex::new(Numbers::of(UNOPENED)),
+            opening: tokio::sync::Mutex::new(()),
+        }
+    }
+
+    pub(crate) fn members(&self) -> &[E] {
+        &self.members
+    }
+
+    pub(crate) const fn config(&self) -> &SessionConfig {
+        &self.config
+    }
+
+    pub(crate) fn session(&self) -> SessionId {
+        lock(&self.numbers).session
+    }
+
+    pub(crate) async fn open(&self) -> Result<(), RequestError> {
+        self.renew(UNOPENED, &mut self.attempts()?).await
+    }
+
+    /// Applies a command exactly once.
+    pub(crate) async fn apply(
+        &self,
+        version: u16,
+        command: Bytes,
+    ) -> Result<Applied<E::Reply>, RequestError> {
+        let mut attempts = self.attempts()?;
+        if self.session() == UNOPENED {
+            self.renew(UNOPENED, &mut attempts).await?;
+        }
+        let mut number = Numbers::take(&self.numbers);
+        loop {
+            let received = lock(&self.numbers).received(number.session);
+            let place = (number.session, number.sequence, received);
+            let applying = attempts.member().apply(place, version, command.clone());
+            let failure = match attempts.wait_for(applying).await {
+                Ok(applied) => return Ok(applied),
+                Err(failure) => failure,
+            };
+            attempts.maybe |= failure == RequestError::Unknown;
+            match failure {
+                // The expired session can no longer tell the outcome of an earlier attempt.
+                RequestError::Session(_) if attempts.maybe => return Err(RequestError::Unknown),
+                RequestError::Session(SessionError::Expired) => {
+                    self.renew(number.session, &mut attempts).await?;
+                    number = Numbers::take(&self.numbers);
+                }
+                // The members dropped the replies up to this number to save memory, and will never apply it.
+                RequestError::Session(SessionError::Forgotten) => {
+                    number = Numbers::take(&self.numbers);
+                }
+                failure => attempts.after(failure).await?,
+            }
+        }
+    }
+
+    /// Repeats a request that changes nothing, and waits `timeout` for each member.
+    pub(crate) async fn read<'a, T, F>(
+        &'a self,
+        timeout: Duration,
+        ask: impl Fn(&'a E) -> F,
+    ) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
+        let mut attempts = self.attempts()?;
+        attempts.timeout = timeout;
+        attempts.repeat(ask).await
+    }
+
+    pub(crate) async fn close(&self) -> Result<(), RequestError> {
+        let session = self.session();
+        if session == UNOPENED {
+            return Ok(());
+        }
+        match self
+            .attempts()?
+            .repeat(|member| member.close(session))
+            .await
+        {
+            Ok(()) | Err(RequestError::Session(_)) => Ok(()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Opens a new session in place of `expired`, unless another task has done so.
+    async fn renew(
+        &self,
+        expired: SessionId,
+        attempts: &mut Attempts<'_, E>,
+    ) -> Result<(), RequestError> {
+        let _opening = self.opening.lock().await;
+        if self.session() == expired {
+            // If an attempt opens a session without an answer, that one expires.
+            let session = attempts
+                .repeat(|member| member.open(self.config.ttl))
+                .await?;
+            *lock(&self.numbers) = Numbers::of(session);
+        }
+        Ok(())
+    }
+
+    fn attempts(&self) -> Result<Attempts<'_, E>, RequestError> {
+        if self.members.is_empty() {
+            return Err(RequestError::Stopped);
+        }
+        Ok(Attempts {
+            of: self,
+            until: Instant::now() + self.config.deadline,
+            timeout: self.config.patience,
+            next: self.preferred.load(Ordering::Relaxed),
+            stopped: 0,
+            maybe: false,
+        })
+    }
+}
+
+impl<'a, E: Endpoint> Attempts<'a, E> {
+    fn member(&self) -> &'a E {
+        &self.of.members[self.next]
+    }
+
+    /// Repeats a request that does no harm if it is carried out twice.
+    async fn repeat<T, F>(&mut self, ask: impl Fn(&'a E) -> F) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
+        loop {
+            let failure = match self.wait_for(ask(self.member())).await {
+                Ok(answer) => return Ok(answer),
+                Err(RequestError::Unknown) => NO_ANSWER,
+                Err(failure) => failure,
+            };
+            self.after(failure).await?;
+        }
+    }
+
+    /// Waits for the answer of one member.
+    async fn wait_for<T>(
+        &self,
+        answer: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let until = self.until.min(Instant::now() + self.timeout);
+        let answer = timeout_at(until, answer).await;
+        let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
+        self.of.preferred.store(self.next, Ordering::Relaxed);
+        Ok(answer)
+    }
+
+    /// Prepares the next attempt after `failure`, or returns the final error.
+    async fn after(&mut self, failure: RequestError) -> Result<(), RequestError> {
+        let count = self.of.members.len();
+        self.stopped = match failure {
+            RequestError::Stopped => self.stopped + 1,
+            _ => 0,
+        };
+        let wait = match failure {
+            RequestError::Overloaded { retry_after } => Some(retry_after),
+            RequestError::NotLeader { .. }
+            | RequestError::NoRoom
+            | RequestError::TooStale { .. }
+            | RequestError::NotApplied { .. }
+            | RequestError::Unknown => Some(PAUSE),
+            // Gives up only once all members have stopped.
+            RequestError::Stopped if self.stopped < count => Some(Duration::ZERO),
+            RequestError::Stopped | RequestError::TooLarge { .. } | RequestError::Session(_) => {
+                None
+            }
+        };
+        let Some(wait) = wait.filter(|wait| Instant::now() + *wait < self.until) else {
+            return Err(if self.maybe {
+                RequestError::Unknown
+            } else {
+                failure
+            });
+        };
+        self.next = (self.next + 1) % count;
+        sleep(wait).await;
+        Ok(())
+    }
+}
+
+impl Numbers {
+    const fn of(session: SessionId) -> Self {
+        Self {
+            session,
+            next: 1,
+            open: BTreeSet::new(),
+        }
+    }
+
+    fn take(numbers: &Mutex<Self>) -> Number<'_> {
+        let mut this = lock(numbers);
+        let sequence = this.next;
+        this.next += 1;
+        this.open.insert(sequence);
+        Number {
+            numbers,
+            session: this.session,
+            sequence,
+        }
+    }
+
+    /// Returns the highest number up to which this client needs no more replies of `session`.
+    fn received(&self, session: SessionId) -> u64 {
+        let open = self.open.first().copied().unwrap_or(self.next);
+        if self.session == session { open - 1 } else { 0 }
+    }
+}
+
+impl Drop for Number<'_> {
+    /// Releases the number: its outcome is known, or the client no longer waits for it.
+    fn drop(&mut self) {
+        let mut numbers = lock(self.numbers);
+        if numbers.session == self.session {
+            numbers.open.remove(&self.sequence);
+        }
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
