@@ -6,6 +6,7 @@
 mod applied;
 mod choices;
 mod disks;
+mod feed;
 mod freshness;
 mod log_times;
 mod losses;

@@ -74,6 +74,10 @@ pub(crate) struct Host<L: ReplicatedLog, S: StateMachine> {
     pub(crate) slow: std::time::Duration,
     /// First position at which the member's state differed from that of the majority, until they agree again.
     pub(crate) differs: Option<Position>,
+    /// Installed [program](crate::Workload::programs).
+    pub(crate) program: u16,
+    /// `true` once the member has switched its version.
+    pub(crate) switched: bool,
 }
 
 /// A running member.
@@ -100,6 +104,8 @@ pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) written: u64,
     /// Last position that an operator's snapshot must include.
     pub(crate) ordered: Position,
+    /// Position at which the reader of the feed continues.
+    pub(crate) feed: Position,
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
@@ -125,6 +131,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
             errands: Moment::START,
             written: 0,
             ordered: Position::ZERO,
+            feed: Position(1),
         }
     }
 }
@@ -194,6 +201,8 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
             idle_ticks: 0,
             slow: std::time::Duration::ZERO,
             differs: None,
+            program: 0,
+            switched: false,
         }
     }
 

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_core::{
     ApplyContext, ByteBudget, Committed, Founders, Input, Instant, MalformedSnapshot, Mark, NodeId,
-    Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError, SnapshotSource,
-    StateMachine, SurvivingLog, Timestamp, forward_log,
+    Outbox, Output, PersistedState, Position, ReplicatedLog, RequestError, RestoreError,
+    SnapshotSource, StateMachine, SurvivingLog, Timestamp, forward_log,
 };
 
 use crate::checker::fingerprint;
@@ -179,6 +179,22 @@ impl<S: StateMachine> StateMachine for TappedMachine<S> {
 
     fn reject(&self, command: &[u8]) -> Option<S::Reply> {
         self.machine.reject(command)
+    }
+
+    fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
+        self.machine.check_command(command)
+    }
+
+    fn switch_in(&self, command: &[u8]) -> Option<u16> {
+        self.machine.switch_in(command)
+    }
+
+    fn apply_switch(&mut self, at: ApplyContext, version: u16) {
+        self.machine.apply_switch(at, version);
+    }
+
+    fn stored_reply(reply: &S::Reply) -> Vec<u8> {
+        S::stored_reply(reply)
     }
 
     fn command_version(&self) -> u16 {

@@ -43,6 +43,15 @@ pub trait Workload {
     /// Creates the initial state.
     fn machine(&self) -> Self::Machine;
 
+    /// Returns the number of programs. With more than one, members begin with the first and get the others one by one, and the
+    /// [version is switched](quorate_core::Replica::switch_version). `tests/upgrade.rs` is an example.
+    fn programs(&self) -> u16 {
+        1
+    }
+
+    /// Names the program, counted from 0, of the machines that this thread creates or restores from now on.
+    fn select(&self, _program: u16) {}
+
     /// Draws a request. `number` is unique in the run.
     fn draw(&self, rng: &mut Rng, number: u64) -> Self::Input;
 

@@ -6,11 +6,13 @@ mod disks;
 mod effects;
 mod extras;
 mod faults;
+mod feed;
 mod old_disk;
 mod operator;
 mod orders;
 mod phase;
 mod phases;
+mod programs;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -293,7 +295,7 @@ impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
             }
             Happening::Client { client } => {
                 self.on_client(client);
-                Ok(())
+                self.change_programs()
             }
             Happening::Request { request } => self.on_request(request),
             Happening::Heard { request, what } => {

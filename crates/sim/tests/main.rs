@@ -15,3 +15,4 @@ mod differential;
 mod explore;
 mod health;
 mod own_machine;
+mod upgrade;

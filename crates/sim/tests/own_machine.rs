@@ -1,8 +1,10 @@
 //! A state machine of a user's own under faults: one that is sound, and one with a typical mistake.
 
 use bytes::Bytes;
-use quorate_core::{ApplyContext, MalformedSnapshot, Rng, StateMachine};
-use quorate_sim::conformance::replicated_machine;
+use quorate_core::{
+    ApplyContext, MalformedSnapshot, Rng, StateMachine, TypedStateMachine, encode_command,
+};
+use quorate_sim::conformance::{replicated_machine, state_machine};
 use quorate_sim::protocols::RaftProtocol;
 
 /// Stock of one article.
@@ -73,4 +75,28 @@ fn a_sound_machine_passes() {
 #[should_panic(expected = "equal states")]
 fn a_machine_whose_snapshots_forget_something_is_caught() {
     simulate(true);
+}
+
+/// Sum in which each number counts again with the next one.
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Forgetful {
+    sum: u64,
+    #[serde(skip)]
+    last: u64,
+}
+
+impl TypedStateMachine for Forgetful {
+    type Command = u64;
+    type Reply = ();
+
+    fn apply(&mut self, _: ApplyContext, number: u64) {
+        self.sum += number + std::mem::replace(&mut self.last, number);
+    }
+}
+
+#[test]
+#[should_panic(expected = "the snapshot forgets something")]
+fn a_field_that_is_neither_in_the_snapshot_nor_in_the_digest_is_caught() {
+    let commands: Vec<_> = (1..9_u64).map(|number| encode_command(&number)).collect();
+    state_machine(Forgetful::default, &commands);
 }

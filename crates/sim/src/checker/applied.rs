@@ -13,6 +13,8 @@ pub(super) struct Applied {
     commands: HashMap<Position, u64>,
     /// Position of each command.
     places: HashMap<u64, Position>,
+    /// Highest position that any log has dropped.
+    pub(super) dropped: Position,
 }
 
 impl Applied {
@@ -21,6 +23,12 @@ impl Applied {
         let mut all: Vec<_> = self.commands.iter().map(|(at, it)| (*at, *it)).collect();
         all.sort_unstable();
         all
+    }
+
+    /// Returns the applied commands from `first` on and before `end`.
+    pub(super) fn between(&self, first: Position, end: Position) -> Vec<(Position, u64)> {
+        let command = |at| Some((at, *self.commands.get(&at)?));
+        (first.0..end.0).map(Position).filter_map(command).collect()
     }
 
     /// Records that `host` applied a command. Each position has one command, and each command one position.

@@ -11,7 +11,8 @@ const START: u64 = 1_700_000_000_000;
 
 /// Checks determinism, digests and snapshots of a state machine.
 ///
-/// Each command is applied a millisecond of log time after the previous one. Snapshots are taken at regular intervals.
+/// Each command is applied a millisecond of log time after the previous one. Snapshots are taken at regular intervals, and the
+/// machines that are restored from them must go on as the original does.
 ///
 /// # Panics
 /// If the machine violates the contract. The message names the rule.
@@ -23,6 +24,7 @@ pub fn state_machine<S: StateMachine>(make: impl Fn() -> S, commands: &[Bytes]) 
         "two empty machines have equal digests"
     );
     let step = (commands.len() / 16).max(1);
+    let mut restored = Vec::<(usize, S)>::new();
     for (index, command) in commands.iter().enumerate() {
         let replies = (
             apply(&mut one, index, command),
@@ -37,8 +39,22 @@ pub fn state_machine<S: StateMachine>(make: impl Fn() -> S, commands: &[Bytes]) 
             other.digest(),
             "and have equal digests after it"
         );
+        let digest = one.digest();
+        for (after, machine) in &mut restored {
+            let reply = apply(machine, index, command);
+            // A digest can take as long as a snapshot.
+            let is_compared =
+                index <= *after + 32 || index % step == 0 || index + 1 == commands.len();
+            assert!(
+                reply == replies.0 && (!is_compared || machine.digest() == digest),
+                "a machine that is restored after command {after} goes on as the original does, but \
+                 command {index} gives another state or reply ({reply}, not {}): the snapshot forgets something",
+                replies.0
+            );
+        }
         if index % step == 0 {
             snapshot(&one, &commands[index + 1..], index + 1);
+            restored.push((index, read(&chunks(one.snapshot(), 1 << 20))));
         }
     }
     replay(make(), commands, one.digest());
@@ -68,8 +84,7 @@ fn replay<S: StateMachine>(machine: S, commands: &[Bytes], digest: u64) {
     );
 }
 
-/// Checks that a snapshot holds the state at its time, no matter how it is split or what is applied meanwhile, and that
-/// restored machines behave equally.
+/// Checks that a snapshot holds the state at its time, no matter how it is split or what is applied meanwhile.
 fn snapshot<S: StateMachine>(machine: &S, rest: &[Bytes], next: usize) {
     for bytes_max in [1, 64, 1 << 20] {
         let chunks = chunks(machine.snapshot(), bytes_max);
@@ -84,20 +99,14 @@ fn snapshot<S: StateMachine>(machine: &S, rest: &[Bytes], next: usize) {
             "a restored state has the digest of the original"
         );
         let mut late = restored.snapshot();
-        let mut twin: S = read(&chunks);
         assert_eq!(
             restored.wakeup(),
             machine.wakeup(),
             "and wakes up when it would"
         );
         for (index, command) in rest.iter().enumerate().take(32) {
-            let replies = (
-                apply(&mut restored, next + index, command),
-                apply(&mut twin, next + index, command),
-            );
-            assert_eq!(replies.0, replies.1, "restored machines go on alike");
+            apply(&mut restored, next + index, command);
         }
-        assert_eq!(restored.digest(), twin.digest(), "and stay equal");
         let mut detached = std::iter::from_fn(|| late.next_chunk(bytes_max));
         let before = S::restore(&mut detached).expect("a snapshot can be restored");
         assert_eq!(

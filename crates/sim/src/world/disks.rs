@@ -94,6 +94,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     }
 
     pub(super) fn on_errand(&mut self, host: usize, errand: Errand) -> Verdict {
+        self.enter_program(host);
         let Some(process) = &mut self.hosts[host].process else {
             return Ok(());
         };
@@ -142,6 +143,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     pub(super) fn on_exit(&mut self, host: usize, exit: &Exit) -> Verdict {
         self.trace
             .line(self.now, Some(host), || format!("exit: {exit:?}"));
+        if let Exit::Refused(why, _) = exit
+            && why.contains("malformed snapshot")
+            && self.replace_old_program(host, why)
+        {
+            return Ok(());
+        }
         let machine = &mut self.hosts[host];
         machine.kill();
         let wait = Duration::from_millis(50 + self.rng.below(1_500));
@@ -219,6 +226,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             requires_data: self.hosts[host].born,
             repairs: false,
         };
+        self.enter_program(host);
         let empty = self.crowd.workload.machine();
         let outcome = self.hosts[host].start(self.now, &config, empty);
         match self.hosts[host].unless_dead(outcome) {

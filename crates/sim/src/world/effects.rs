@@ -9,6 +9,7 @@ use quorate_core::{
 
 use super::orders::WISH_GRANTED;
 use super::phases::Phase;
+use super::programs::SWITCH;
 use super::{Happening, Machine, Message, Own, Todo, World};
 use crate::checker::{Verdict, Violation};
 use crate::host::{Errand, entry};
@@ -79,8 +80,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 });
                 self.on_opened(request, session);
             }
-            // No client here closes its session.
-            Effect::Closed { .. } => {}
+            // No client here closes its session, and the operator does not wait for a switch.
+            Effect::Closed { .. } | Effect::Fail { ticket: SWITCH, .. } => {}
             Effect::Fail { ticket, failure } => {
                 let request = ticket.0 as usize;
                 self.trace.line(self.now, Some(host), || {

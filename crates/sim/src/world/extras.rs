@@ -68,6 +68,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// Handles a member that cannot go on. Only a wrong snapshot may cause that, and the member
     /// stays down.
     pub(super) fn on_halted(&mut self, host: usize, halted: &Halted) -> Verdict {
+        if !halted.differs && self.replace_old_program(host, &halted.reason) {
+            return Ok(());
+        }
         let machine = &mut self.hosts[host];
         let process = machine.process.as_ref();
         if !halted.differs || !process.is_some_and(|one| one.replica.machine().is_lost()) {

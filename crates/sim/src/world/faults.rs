@@ -129,6 +129,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
 
     /// Ends all faults.
     pub(super) fn heal(&mut self) {
+        self.complete_upgrade();
         let latest = self.network.heal(self.now);
         self.agenda.hasten(latest, |happening| {
             matches!(happening, Happening::Deliver { .. })

@@ -17,6 +17,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     ) -> Verdict {
         let clock = self.hosts[host].clock.read(self.now);
         let mut out = std::mem::take(&mut self.effects);
+        self.enter_program(host);
         let Some(process) = &mut self.hosts[host].process else {
             self.effects = out;
             return Ok(());
@@ -51,6 +52,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.follow_participation(host)?;
         self.judge_budgets(host)?;
         self.follow_repair(host);
+        self.follow_switch(host);
         let committed = std::mem::take(&mut self.committed);
         let Some(process) = &self.hosts[host].process else {
             return Ok(());
@@ -91,7 +93,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 && replica.status().bytes <= self.plan.limits.log_bytes / 2,
         };
         self.hosts[host].configured = Some(configured);
-        self.checkers.on_state(host, &shown, committed)
+        self.checkers.on_state(host, &shown, committed)?;
+        self.read_feed(host)
     }
 
     /// Tells the checkers if a member that lost confirmed data counts at the moment.
