@@ -1,20 +1,17 @@
 //! Calls a cluster from a process that is not a member.
 //!
-//! The members offer a port of their own for clients. A client numbers its commands, so that it can repeat one through another
-//! member without a second effect.
+//! Each member serves clients on a port of its own. The client numbers its commands, and repeats one
+//! through another member without a second effect. The example `jobs` does this with real processes.
 //!
 //! `cargo run --example client`
 
 use std::error::Error;
-use std::time::Duration;
 
-use quorate::core::{ApplyContext, ClusterId, NodeId, SessionId, TypedStateMachine};
-use quorate::node::{Node, NodeConfig};
+use quorate::core::{ApplyContext, ClusterId, NodeId, Position, ReadLevel, TypedStateMachine};
+use quorate::node::{Client, ClientConfig, Node, NodeConfig, PortConfig, Queryable, serve_clients};
 use quorate::raft::{Raft, RaftConfig};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::net::TcpListener;
 
 /// The sum of all commands.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -30,58 +27,13 @@ impl TypedStateMachine for Sum {
     }
 }
 
-/// Answers a line: `open`, or `add SESSION SEQUENCE NUMBER`.
-async fn answer(node: &Node<Sum>, line: &str) -> Result<u64, Box<dyn Error + Send + Sync>> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    match words[..] {
-        ["open"] => Ok(node.open_session(Duration::from_secs(600)).await?.0),
-        ["add", session, sequence, number] => {
-            let (session, sequence) = (SessionId(session.parse()?), sequence.parse::<u64>()?);
-            let command = quorate::core::encode_command(&number.parse::<u64>()?);
-            // The client has the replies to all commands before this one.
-            let place = (session, sequence, sequence.saturating_sub(1));
-            Ok(node.propose_in(place, command).await?.reply)
-        }
-        _ => Err("unknown request".into()),
-    }
-}
+impl Queryable for Sum {
+    type Query = ();
+    type Answer = u64;
 
-async fn serve(node: Node<Sum>, listener: TcpListener) -> std::io::Result<()> {
-    loop {
-        let (mut stream, _) = listener.accept().await?;
-        let node = node.clone();
-        tokio::spawn(async move {
-            let (read, mut write) = stream.split();
-            let mut lines = BufReader::new(read).lines();
-            while let Ok(Some(line)) = lines.next_line().await {
-                let text = match answer(&node, &line).await {
-                    Ok(number) => format!("{number}\n"),
-                    Err(error) => format!("error {error}\n"),
-                };
-                if write.write_all(text.as_bytes()).await.is_err() {
-                    return;
-                }
-            }
-        });
+    fn query(&self, (): ()) -> u64 {
+        self.0
     }
-}
-
-/// Asks one member after another until one knows the answer.
-async fn ask(members: &[String], request: &str) -> Result<u64, Box<dyn Error>> {
-    for member in members.iter().cycle().take(100) {
-        let asked = async {
-            let mut stream = TcpStream::connect(member).await.ok()?;
-            stream.write_all(request.as_bytes()).await.ok()?;
-            let mut line = String::new();
-            BufReader::new(stream).read_line(&mut line).await.ok()?;
-            line.trim().parse().ok()
-        };
-        if let Ok(Some(number)) = timeout(Duration::from_secs(2), asked).await {
-            return Ok(number);
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
-    Err("no member answers".into())
 }
 
 /// Runs the example.
@@ -93,10 +45,11 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     for id in voters {
         let config = NodeConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
         let raft = RaftConfig::for_voters(&voters);
-        members.push(Node::start::<Raft>(config, raft, Sum::default).await?);
+        let node = Node::start::<Raft>(config, raft, Sum::default).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        addresses.push(listener.local_addr()?.to_string());
-        tokio::spawn(serve(members[members.len() - 1].clone(), listener));
+        addresses.push(listener.local_addr()?);
+        tokio::spawn(serve_clients(node.clone(), listener, PortConfig::default()));
+        members.push(node);
     }
     for (id, member) in voters.into_iter().zip(&members) {
         for other in &members {
@@ -105,14 +58,21 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     // From here on, only the addresses are used: this could be another process.
-    let session = ask(&addresses, "open\n").await?;
-    for sequence in 1..=10 {
-        if sequence == 6 {
+    let client = Client::<Sum>::new(ClientConfig::new(ClusterId(1), addresses));
+    let mut feed = client.feed(Position(1));
+    for number in 1..=10 {
+        if number == 6 {
             members[0].stop().await;
         }
-        let sum = ask(&addresses, &format!("add {session} {sequence} 10\n")).await?;
-        assert_eq!(sum, sequence * 10, "each command counts once");
+        let applied = client.execute(&number).await?;
+        let change = feed.next().await?;
+        assert_eq!(
+            (change.position, change.command),
+            (applied.position, number)
+        );
     }
+    let sum = client.read(ReadLevel::Linearizable, &()).await?.reply;
+    assert_eq!(sum, 55, "each command counts once");
     println!("ten commands, of which five came after the first member had stopped");
     for member in &members[1..] {
         member.stop().await;

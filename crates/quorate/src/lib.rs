@@ -13,7 +13,7 @@
 #![doc = include_str!("../examples/counter.rs")]
 //! ```
 //! The folder `examples` answers the next questions: a leader that stops (`embed`), new members (`members`), clients in other
-//! processes (`client`), HTTP (`http`), a state in a database (`on_disk`), a copy of a cluster (`new_cluster`), and a protocol of your
+//! processes (`client`), a feed of changes and a rolling upgrade (`jobs`), HTTP (`http`), a state in a database (`on_disk`), a copy of a cluster (`new_cluster`), and a protocol of your
 //! own (`protocol`).
 //!
 //! # Crates

@@ -13,6 +13,8 @@ use quorate::core::{ReadLevel, encode_command};
 mod client;
 #[path = "../examples/http.rs"]
 mod http;
+#[path = "../examples/jobs/main.rs"]
+mod jobs;
 #[path = "../examples/members.rs"]
 mod members;
 #[path = "../examples/new_cluster.rs"]
@@ -25,6 +27,11 @@ mod protocol;
 #[test]
 fn a_client_that_is_no_member_calls_a_cluster() {
     client::main().unwrap();
+}
+
+#[test]
+fn a_job_queue_survives_a_kill_and_an_upgrade() {
+    jobs::main().unwrap();
 }
 
 #[test]
