@@ -76,8 +76,8 @@ pub(crate) struct Host<L: ReplicatedLog, S: StateMachine> {
     pub(crate) differs: Option<Position>,
     /// Installed [program](crate::Workload::programs).
     pub(crate) program: u16,
-    /// `true` once the member has switched its version.
-    pub(crate) switched: bool,
+    /// Time at which the member first switched its version.
+    pub(crate) switched: Option<Moment>,
 }
 
 /// A running member.
@@ -202,7 +202,7 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
             slow: std::time::Duration::ZERO,
             differs: None,
             program: 0,
-            switched: false,
+            switched: None,
         }
     }
 

@@ -6,6 +6,7 @@ mod skipped_fields;
 
 use alloc::format;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt::Debug;
 
 use bytes::Bytes;
@@ -221,12 +222,14 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
         let (version, state) = Serialized::<T>::read(chunks)?;
-        if version == T::VERSION {
-            decode_command(&state).ok_or(MalformedSnapshot("not a state of this type"))
-        } else if version < T::VERSION {
-            T::upgrade(version, &state)
-        } else {
-            T::upgrade(version, &state).map_err(|_| MalformedSnapshot::LATER_VERSION)
+        match version.cmp(&T::VERSION) {
+            Ordering::Equal => {
+                decode_command(&state).ok_or(MalformedSnapshot("not a state of this type"))
+            }
+            Ordering::Less => T::upgrade(version, &state),
+            Ordering::Greater => {
+                T::upgrade(version, &state).map_err(|_| MalformedSnapshot::LATER_VERSION)
+            }
         }
     }
 

@@ -60,8 +60,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     pub(super) fn follow_switch(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
         let process = machine.process.as_ref();
-        if !machine.switched && process.is_some_and(|one| one.replica.has_switched()) {
-            machine.switched = true;
+        if machine.switched.is_none() && process.is_some_and(|one| one.replica.has_switched()) {
+            machine.switched = Some(self.now);
             self.trace.mark("the version was switched");
         }
     }
@@ -69,7 +69,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// Replaces an old program that has ended because of the switch. Returns `false` if the end needs
     /// another reason: before the switch, the operator must be able to go back.
     pub(super) fn replace_old_program(&mut self, host: usize, why: &str) -> bool {
-        let is_switched = self.hosts.iter().any(|host| host.switched);
+        let is_switched = self.hosts.iter().any(|host| host.switched.is_some());
         let is_due = is_switched || why.contains("the cluster switches to version");
         if !is_due || self.hosts[host].program == self.latest_program() {
             return false;

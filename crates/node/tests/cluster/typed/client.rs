@@ -64,7 +64,7 @@ async fn a_command_whose_answer_is_lost_is_applied_once() {
 
     let losing = losing_the_answer(port, b"unknown").await;
     let one = client(&[losing], |it| {
-        it.timeouts.deadline = Duration::from_secs(4)
+        it.timeouts.deadline = Duration::from_secs(4);
     });
     let outcome = one.execute(&"unknown".into()).await;
     assert_eq!(outcome, Err(RequestError::Unknown.into()));
@@ -105,7 +105,7 @@ async fn a_port_refuses_what_exceeds_its_limits() {
     let hasty = |it: &mut ClientConfig| it.timeouts.deadline = Duration::from_secs(2);
 
     let small = listen(&node, |it| {
-        (it.request_bytes_max, it.connections_max) = (10, 1)
+        (it.request_bytes_max, it.connections_max) = (10, 1);
     })
     .await;
     let first = client(&[small], |_| {});
@@ -125,7 +125,7 @@ async fn a_port_refuses_what_exceeds_its_limits() {
     assert!(begun.elapsed() >= Duration::from_secs(1));
 
     let other = client(&[listen(&node, |_| {}).await], |it| {
-        it.cluster = ClusterId(8)
+        it.cluster = ClusterId(8);
     });
     let refused = other.execute(&"c".into()).await.unwrap_err().to_string();
     assert!(refused.contains("does not belong to cluster"), "{refused}");
@@ -160,7 +160,7 @@ async fn a_deeply_nested_command_does_not_end_the_member() {
     struct Other;
 
     impl TypedStateMachine for Other {
-        type Command = Box<[[[u8; 32]; 32]; 32]>;
+        type Command = Box<[[[u8; 32]; 32]; 15]>;
         type Reply = ();
 
         fn apply(&mut self, _: ApplyContext, _: Self::Command) {}
@@ -169,8 +169,8 @@ async fn a_deeply_nested_command_does_not_end_the_member() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone::<Depths>(dir.path()).await;
     let config = ClientConfig::new(CLUSTER, [listen(&node, |_| {}).await]);
-    let mut chain = Box::new([[[1; 32]; 32]; 32]);
-    chain[31][31][31] = 0;
+    let mut chain = Box::new([[[1; 32]; 32]; 15]);
+    chain[14][31][31] = 0;
     let refused = Client::<Other>::new(config).execute(&chain).await;
     assert_eq!(refused, Err(RequestError::UNDECODABLE.into()));
     node.stop().await;
@@ -196,7 +196,7 @@ async fn a_port_with_tls_serves_only_clients_with_a_certificate() {
         listen(&node, |it| it.tls = tls).await,
         listen(&node, |_| {}).await,
     );
-    let (own, none) = (
+    let (own, anonymous) = (
         ClientTls::open(&cert, Some(&files)).ok(),
         ClientTls::open(&cert, None).ok(),
     );
@@ -207,7 +207,7 @@ async fn a_port_with_tls_serves_only_clients_with_a_certificate() {
     };
     assert_eq!(execute(secure, own.clone()).await.unwrap().reply, 1);
     for (port, tls, why) in [
-        (secure, none, "CertificateRequired"),
+        (secure, anonymous, "CertificateRequired"),
         (secure, None, "uses TLS"),
         (plain, own, "does not use TLS"),
     ] {
