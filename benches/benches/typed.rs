@@ -29,16 +29,15 @@ static CHECKS: AtomicBool = AtomicBool::new(true);
 struct Counters(BTreeMap<String, u64>);
 
 #[derive(Serialize, Deserialize)]
-struct Add {
-    name: String,
-    amount: u64,
+enum Command {
+    Add { name: String, amount: u64 },
 }
 
 impl TypedStateMachine for Counters {
-    type Command = Add;
+    type Command = Command;
     type Reply = u64;
 
-    fn apply(&mut self, _: ApplyContext, Add { name, amount }: Add) -> u64 {
+    fn apply(&mut self, _: ApplyContext, Command::Add { name, amount }: Command) -> u64 {
         let counter = self.0.entry(name).or_default();
         *counter += amount;
         *counter
@@ -87,9 +86,9 @@ struct Leader(Node<Optional>);
 impl Service for Leader {
     async fn commit(&self, _: Bytes) {
         let (name, amount) = ("visits".into(), 1);
-        let add = Add { name, amount };
+        let add = Command::Add { name, amount };
         let command = if CHECKS.load(Ordering::Relaxed) {
-            Counters::ENCODING.write(&add).expect("it fits").into()
+            Counters::ENCODING.encode(&add).expect("it fits").into()
         } else {
             encode_command(&add)
         };

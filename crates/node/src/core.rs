@@ -273,7 +273,10 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                     self.state.space.on_snapshot_failed(self.replica.snapshot());
                     self.on_snapshot_failed(clock, OrderError::SnapshotFailed);
                 }
-                Notice::Undecodable => self.on_snapshot_failed(clock, OrderError::UNDECODABLE),
+                Notice::Undecodable => {
+                    self.state.space.on_undecodable(self.replica.snapshot());
+                    self.on_snapshot_failed(clock, OrderError::UNDECODABLE);
+                }
                 Notice::Event(event) => self.step(clock, event),
                 Notice::Loaded(restored) => {
                     let position = restored.snapshot().map(|snapshot| snapshot.position.0);

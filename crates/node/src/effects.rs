@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use quorate_core::{
     Clock, Effect, Event, Incarnation, Instant, Life, Message, NodeId, Position, Replica,
-    ReplicaMessage, ReplicatedLog, Report, SenderInfo, StateMachine, TransferProgress,
-    TransferReason, VisitBatches, encode, encode_with_info,
+    ReplicaMessage, ReplicatedLog, Report, RequestError, SenderInfo, StateMachine, Ticket,
+    TransferProgress, TransferReason, VisitBatches, encode, encode_with_info,
 };
 use quorate_transport::{ConnectionId, Frame, Lane, Transport};
 
@@ -43,6 +43,8 @@ pub(crate) struct Outputs<S: StateMachine> {
     pub(crate) orders: Orders,
     /// Entries that this member applied and then lost.
     pub(crate) losses: Losses,
+    /// Set while the log fills up, because the type of the state cannot decode its snapshots.
+    pub(crate) is_unstorable: bool,
     /// Version of commands in use, for the handles of the member.
     pub(crate) version: Arc<AtomicU16>,
 }
@@ -93,6 +95,7 @@ impl<S: StateMachine> Outputs<S> {
             health: HealthStatus::default(),
             orders: Orders::default(),
             losses: Losses::default(),
+            is_unstorable: false,
             version: Arc::default(),
         }
     }
@@ -141,11 +144,7 @@ impl<S: StateMachine> Outputs<S> {
                     tell(answer, Ok(()));
                 }
             }
-            Effect::Fail { ticket, failure } => {
-                if let Some(waiter) = self.waiting.take(ticket) {
-                    waiter.fail(failure);
-                }
-            }
+            Effect::Fail { ticket, failure } => self.fail(ticket, failure),
             Effect::Read { ticket, stamp } => {
                 if let Some(Waiter::Read(query)) = self.waiting.take(ticket) {
                     query(Ok((replica.machine(), stamp, replica.read_time())));
@@ -158,6 +157,18 @@ impl<S: StateMachine> Outputs<S> {
             | Effect::Load { .. } => return self.queue_snapshot_task(effect),
         }
         None
+    }
+
+    fn fail(&mut self, ticket: Ticket, failure: RequestError) {
+        let is_overload = matches!(failure, RequestError::Overloaded { .. });
+        match self.waiting.take(ticket) {
+            // No retry would help.
+            Some(write @ Waiter::Write(_)) if is_overload && self.is_unstorable => {
+                write.fail(RequestError::UNDECODABLE);
+            }
+            Some(waiter) => waiter.fail(failure),
+            None => {}
+        }
     }
 
     fn on_transfer(&mut self, to: NodeId, why: TransferReason, answer: TransferProgress) {

@@ -138,8 +138,10 @@ pub enum StopReason {
         /// Member that reported it.
         by: NodeId,
     },
-    /// The member's code panicked, or the runtime was shut down.
-    #[error("the member's task ended unexpectedly: it panicked, or the runtime was shut down")]
+    /// The member has [halted](crate::Node::halted), its code panicked, or the runtime was shut down.
+    #[error(
+        "the member's task ended unexpectedly: it halted at a command, panicked, or the runtime was shut down"
+    )]
     Aborted,
 }
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId};
+use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId, SessionLimits};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{Applied, SessionConfig};
@@ -59,6 +60,8 @@ struct Numbers {
     next: u64,
     /// Numbers of the commands without a known outcome.
     open: BTreeSet<u64>,
+    /// One permit for each further number whose reply the members can keep beside the lowest open one.
+    window: Arc<Semaphore>,
 }
 
 /// Number assigned to a command.
@@ -116,31 +119,16 @@ impl<E: Endpoint> Retrying<E> {
         command: Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
         let mut attempts = self.attempts()?;
-        if self.session() == UNOPENED {
-            self.renew(UNOPENED, &mut attempts).await?;
-        }
-        let mut number = Numbers::take(&self.numbers);
+        let mut expired = UNOPENED;
         loop {
-            let received = lock(&self.numbers).received(number.session);
-            let place = (number.session, number.sequence, received);
-            let applying = attempts.member().apply(place, version, command.clone());
-            let failure = match attempts.wait_for(applying).await {
-                Ok(applied) => return Ok(applied),
-                Err(failure) => failure,
-            };
-            attempts.maybe |= failure == RequestError::Unknown;
-            match failure {
-                // The expired session can no longer tell the outcome of an earlier attempt.
-                RequestError::Session(_) if attempts.maybe => return Err(RequestError::Unknown),
-                RequestError::Session(SessionError::Expired) => {
-                    self.renew(number.session, &mut attempts).await?;
-                    number = Numbers::take(&self.numbers);
-                }
+            self.renew(expired, &mut attempts).await?;
+            let number = timeout_at(attempts.until, Numbers::take(&self.numbers)).await;
+            let number = number.map_err(|_| NO_ANSWER)?;
+            match attempts.apply(&number, version, &command).await {
+                Err(RequestError::Session(SessionError::Expired)) => expired = number.session,
                 // The members dropped the replies up to this number to save memory, and will never apply it.
-                RequestError::Session(SessionError::Forgotten) => {
-                    number = Numbers::take(&self.numbers);
-                }
-                failure => attempts.after(failure).await?,
+                Err(RequestError::Session(SessionError::Forgotten)) => {}
+                outcome => return outcome,
             }
         }
     }
@@ -180,13 +168,17 @@ impl<E: Endpoint> Retrying<E> {
         expired: SessionId,
         attempts: &mut Attempts<'_, E>,
     ) -> Result<(), RequestError> {
+        if self.session() != expired {
+            return Ok(());
+        }
         let _opening = self.opening.lock().await;
         if self.session() == expired {
             // If an attempt opens a session without an answer, that one expires.
             let session = attempts
                 .repeat(|member| member.open(self.config.ttl))
                 .await?;
-            *lock(&self.numbers) = Numbers::of(session);
+            let former = std::mem::replace(&mut *lock(&self.numbers), Numbers::of(session));
+            former.window.close();
         }
         Ok(())
     }
@@ -209,6 +201,27 @@ impl<E: Endpoint> Retrying<E> {
 impl<'a, E: Endpoint> Attempts<'a, E> {
     fn member(&self) -> &'a E {
         &self.of.members[self.next]
+    }
+
+    /// Repeats a command under one number.
+    async fn apply(
+        &mut self,
+        number: &Number<'_>,
+        version: u16,
+        command: &Bytes,
+    ) -> Result<Applied<E::Reply>, RequestError> {
+        loop {
+            let received = lock(number.numbers).received(number.session);
+            let place = (number.session, number.sequence, received);
+            let applying = self.member().apply(place, version, command.clone());
+            match self.wait_for(applying).await {
+                Ok(applied) => return Ok(applied),
+                Err(failure) => {
+                    self.maybe |= failure == RequestError::Unknown;
+                    self.after(failure).await?;
+                }
+            }
+        }
     }
 
     /// Repeats a request that does no harm if it is carried out twice.
@@ -272,23 +285,32 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
 }
 
 impl Numbers {
-    const fn of(session: SessionId) -> Self {
+    fn of(session: SessionId) -> Self {
         Self {
             session,
             next: 1,
             open: BTreeSet::new(),
+            window: Arc::new(Semaphore::new(SessionLimits::default().replies)),
         }
     }
 
-    fn take(numbers: &Mutex<Self>) -> Number<'_> {
-        let mut this = lock(numbers);
-        let sequence = this.next;
-        this.next += 1;
-        this.open.insert(sequence);
-        Number {
-            numbers,
-            session: this.session,
-            sequence,
+    async fn take(numbers: &Mutex<Self>) -> Number<'_> {
+        loop {
+            let window = Arc::clone(&lock(numbers).window);
+            let permit = window.acquire().await;
+            let mut this = lock(numbers);
+            // Otherwise, another session was opened meanwhile.
+            if let Some(permit) = permit.ok().filter(|_| Arc::ptr_eq(&window, &this.window)) {
+                permit.forget();
+                let sequence = this.next;
+                this.next += 1;
+                this.open.insert(sequence);
+                return Number {
+                    numbers,
+                    session: this.session,
+                    sequence,
+                };
+            }
         }
     }
 
@@ -304,11 +326,37 @@ impl Drop for Number<'_> {
     fn drop(&mut self) {
         let mut numbers = lock(self.numbers);
         if numbers.session == self.session {
+            let before = numbers.received(self.session);
             numbers.open.remove(&self.sequence);
+            let freed = numbers.received(self.session) - before;
+            numbers.window.add_permits(freed as usize);
         }
     }
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_number_waits_until_the_members_could_keep_its_reply() {
+        let numbers = Mutex::new(Numbers::of(SessionId(1)));
+        let take =
+            || match pin!(Numbers::take(&numbers)).poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(number) => Some(number),
+                Poll::Pending => None,
+            };
+        let first = take();
+        assert_eq!(std::iter::from_fn(take).take(5000).count(), 1023);
+        drop(first);
+        let next: Vec<_> = std::iter::from_fn(take).take(5000).collect();
+        assert_eq!((next.len(), next[0].sequence), (1024, 1025));
+    }
 }

@@ -35,7 +35,8 @@ impl Default for SessionConfig {
 /// Client session with the log, which applies each of its commands exactly once.
 ///
 /// The session numbers its commands and sends them again, through any member, until the outcome is known. Commands may
-/// be proposed concurrently; the log then decides their order.
+/// be proposed concurrently; the log then decides their order. A command waits while the one 1,024 places before it
+/// has no outcome, because members keep no more replies for a session.
 ///
 /// A session that has expired is opened again automatically, unless the outcome of a command is in doubt.
 pub struct Session<S: StateMachine> {

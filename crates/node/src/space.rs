@@ -18,6 +18,8 @@ pub(crate) struct Space {
     is_full: bool,
     /// Set if the last snapshot could not be written.
     snapshot_failed: Option<Failed>,
+    /// Set if the last snapshot was not written, because its type could not decode it.
+    undecodable: Option<Failed>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +36,11 @@ impl Space {
     pub(crate) const fn on_snapshot_failed(&mut self, newest: Option<SnapshotMeta>) {
         self.snapshot_failed = Some(Failed { newest });
     }
+
+    /// Records that the state behind `newest` cannot be stored at all.
+    pub(crate) const fn on_undecodable(&mut self, newest: Option<SnapshotMeta>) {
+        self.undecodable = Some(Failed { newest });
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
@@ -44,8 +51,10 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             .snapshot_failed
             .take_if(|failed| failed.newest != newest);
         // Without a snapshot the log fills up, and then refuses deletes, too.
-        let is_filling = space.snapshot_failed.is_some()
-            && self.replica.status().bytes > self.limits.log_bytes_max / 2;
+        let is_half_full = self.replica.status().bytes > self.limits.log_bytes_max / 2;
+        let is_filling = space.snapshot_failed.is_some() && is_half_full;
+        space.undecodable.take_if(|failed| failed.newest != newest);
+        self.outputs.is_unstorable = space.undecodable.is_some() && is_half_full;
         let is_full = space.no_room || is_filling;
         if std::mem::replace(&mut space.is_full, is_full) != is_full {
             self.replica.set_disk_full(is_full);

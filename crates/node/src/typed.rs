@@ -10,10 +10,10 @@ use tokio::time::{Instant, sleep};
 use crate::request::Request;
 use crate::{Applied, Node};
 
-/// Encodes a command. The member checks that it can be decoded.
+/// Encodes a command, and logs the cause if that fails.
 pub(crate) fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
     S::ENCODING
-        .write(command)
+        .encode(command)
         .map(Bytes::from)
         .map_err(|error| {
             tracing::error!(%error, "command not proposed");

@@ -97,6 +97,8 @@ impl TypedStateMachine for Forgetful {
 #[test]
 #[should_panic(expected = "the snapshot forgets something")]
 fn a_field_that_is_neither_in_the_snapshot_nor_in_the_digest_is_caught() {
-    let commands: Vec<_> = (1..9_u64).map(|number| encode_command(&number)).collect();
+    let commands: Vec<_> = (1..100_u64)
+        .map(|n| encode_command(&(n / 2 * (1 - n % 2))))
+        .collect();
     state_machine(Forgetful::default, &commands);
 }

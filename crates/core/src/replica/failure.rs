@@ -86,10 +86,10 @@ impl RequestError {
         Some(match self {
             Self::UNDECODABLE => (
                 "UNDECODABLE",
-                "the type of the command or state cannot decode its own encoding. postcard reads neither \
-                 `skip_serializing_if`, `flatten`, nor tagged or untagged enums: add \
-                 `const ENCODING: Encoding = Encoding::Cbor;` to the state machine. \
-                 `Encoding::encode` gives the details",
+                "the type of the command or state cannot decode its own encoding; the member's log or \
+                 `Encoding::encode` names the cause. postcard reads neither `skip_serializing_if`, \
+                 `flatten`, nor tagged or untagged enums: add `const ENCODING: Encoding = Encoding::Cbor;` \
+                 to the state machine. With CBOR, avoid the values that its documentation lists",
             ),
             Self::NOT_SWITCHED => (
                 "NOT_SWITCHED",

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::skipped_fields::first_skipped;
+use super::fingerprint::Fingerprint;
 
 /// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
 const CBOR: &[u8; 8] = b"\xff\xff\xff\xff\xffQRC";
@@ -25,13 +25,18 @@ pub enum Encoding {
     /// [postcard](https://docs.rs/postcard): small and fast, but without the names of fields.
     ///
     /// It cannot read `skip_serializing_if`, `flatten`, enums with `tag` or `untagged`, or
-    /// `serde_json::Value`, and `#[serde(default)]` has no effect.
+    /// `serde_json::Value`, and `#[serde(default)]` has no effect. A variant with `#[serde(skip)]`
+    /// must be the last one.
     #[default]
     Postcard,
     /// CBOR, by [ciborium](https://docs.rs/ciborium): it names fields and variants, so all of
     /// these work.
     ///
-    /// Values can be nested 256 deep. As in JSON, `Some(None)` and `Some(())` are read as `None`.
+    /// These values are refused, and need a type of your own in their place:
+    /// - `Some` of something that is written as null, such as `None`, `()` or JSON's `null`;
+    /// - within a tagged or untagged enum or a flattened field, 128-bit numbers, and types that are
+    ///   written as text only in JSON, such as `IpAddr`. A `String` works there;
+    /// - values that are nested more than 256 deep, or that their `Deserialize` changes.
     Cbor,
 }
 
@@ -47,7 +52,7 @@ impl EncodingError {
 }
 
 impl Encoding {
-    /// Encodes `value`, and checks that [`decode_command`] reads it.
+    /// Encodes `value`, and checks that [`decode_command`] reads the same value again.
     ///
     /// # Errors
     /// [`EncodingError`] with the cause and the way out, if it does not.
@@ -55,27 +60,21 @@ impl Encoding {
     where
         T: Serialize + DeserializeOwned,
     {
-        let bytes = self.write(value)?;
-        let decoded = match self {
-            Self::Postcard => from_postcard::<T>(&bytes),
-            Self::Cbor => from_cbor(&bytes[CBOR.len()..]),
+        let encoded = match self {
+            Self::Postcard => checked_postcard(value),
+            Self::Cbor => checked_cbor(value),
         };
-        decoded.map_err(|cause| self.error::<T>(&cause))?;
-        Ok(bytes)
+        encoded.map_err(|cause| self.error::<T>(&cause))
     }
 
-    /// Encodes `value` for a receiver that checks if it can be decoded. Fails only if it cannot be
-    /// written, or would be decoded as another value.
+    /// Returns the encoding that `bytes` claim to have.
     #[doc(hidden)]
-    pub fn write<T>(self, value: &T) -> Result<Vec<u8>, EncodingError>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        let written = match self {
-            Self::Postcard => to_postcard(value),
-            Self::Cbor => to_cbor(value),
-        };
-        written.map_err(|cause| self.error::<T>(&cause))
+    pub fn of(bytes: &[u8]) -> Self {
+        if bytes.starts_with(CBOR) {
+            Self::Cbor
+        } else {
+            Self::Postcard
+        }
     }
 
     /// Encodes `value` by postcard if that can read it again, and otherwise as CBOR.
@@ -93,29 +92,46 @@ impl Encoding {
         EncodingError(match self {
             Self::Postcard => format!(
                 "`{name}` cannot decode what postcard writes for it ({cause}). postcard reads neither \
-                 `skip_serializing_if`, `flatten`, nor tagged or untagged enums: add \
-                 `const ENCODING: Encoding = Encoding::Cbor;` to the state machine"
+                 `skip_serializing_if`, `flatten`, tagged or untagged enums, nor variants behind a \
+                 skipped one: add `const ENCODING: Encoding = Encoding::Cbor;` to the state machine"
             ),
             Self::Cbor => format!(
-                "`{name}` cannot decode the CBOR that it writes ({cause}): make its `Serialize` and \
-                 `Deserialize` agree, for example by `#[serde(default)]` on a field that is skipped"
+                "`{name}` cannot decode the CBOR that it writes ({cause}): give skipped fields \
+                 `#[serde(default)]`, and replace the values that the documentation of `Encoding::Cbor` lists"
             ),
         })
     }
 }
 
-fn to_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
+const CHANGED: &str = "it is read as another value";
+
+fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
     let bytes = postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?;
-    // The next field would take the place of a skipped one, and may even fit there.
-    if let Some(field) = first_skipped(value)
-        && from_postcard::<T>(&bytes).and_then(|read| to_cbor(&read)) != to_cbor(value)
+    let (written, read) = (Fingerprint::of::<false, T>(value), from_postcard(&bytes));
+    // The next field takes the place of a skipped one, and may even fit there.
+    if let Some(field) = written.skipped
+        && !read.as_ref().is_ok_and(|read| is_same(value, read))
     {
         return Err(format!("the field `{field}` is left out"));
+    }
+    // Only variants are compared, because a `Deserialize` that corrects values has always worked.
+    if Fingerprint::of::<false, T>(&read?).hash != written.hash {
+        return Err(CHANGED.into());
     }
     if marked_cbor::<T>(&bytes).is_some() {
         return Err("its first bytes equal the marker of CBOR".into());
     }
     Ok(bytes)
+}
+
+fn checked_cbor<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
+    let bytes = to_cbor(value)?;
+    let is_same = is_same(value, &from_cbor(&bytes[CBOR.len()..])?);
+    is_same.then_some(bytes).ok_or_else(|| CHANGED.into())
+}
+
+fn is_same<T: Serialize>(one: &T, other: &T) -> bool {
+    Fingerprint::of::<true, T>(one).hash == Fingerprint::of::<true, T>(other).hash
 }
 
 fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
@@ -196,7 +212,7 @@ mod tests {
         Put { job: u64 },
     }
 
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
     #[serde(untagged)]
     enum Untagged {
         Nothing,
@@ -246,7 +262,34 @@ mod tests {
         let order = Order { tags, amount, rest };
         let misread: Order = decode_command(&encode_command(&order)).expect("it fits");
         assert_eq!(misread.amount, [9]);
-        Encoding::Postcard.write(&order).expect_err("not the same");
+        needs_cbor(order);
+
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        enum Status {
+            #[serde(skip)]
+            #[allow(dead_code, reason = "only its place matters")]
+            Local,
+            Running,
+            Done,
+        }
+        let misread = decode_command(&encode_command(&Status::Running));
+        assert_eq!(misread, Some(Status::Done));
+        needs_cbor([Status::Running]);
+    }
+
+    #[test]
+    fn a_value_that_cbor_would_read_as_another_is_refused() {
+        let error = Encoding::Cbor.encode(&Some(Untagged::Nothing));
+        assert!(error.expect_err("it is null").0.contains(CHANGED));
+        Encoding::Cbor.encode(&Some(None::<u8>)).expect_err("null");
+        let exact = (Some(Some(1)), None::<u8>, f64::NAN, -0.0, 0.1_f32, 'a');
+        Encoding::Cbor.encode(&exact).expect("nothing is lost");
+    }
+
+    #[test]
+    fn the_order_of_a_hash_table_is_no_change() {
+        let names: std::collections::HashSet<_> = (0..99).map(Untagged::Number).collect();
+        Encoding::Cbor.encode(&names).expect("the same set");
     }
 
     /// Logs and snapshots on disk have this form.

@@ -1,68 +1,111 @@
-//! Search for fields that `skip_serializing_if` leaves out. postcard does not report them.
+//! Fingerprints of values, to notice one that is decoded as another. The types need no `PartialEq`.
 
 use serde::ser::{self, Serialize, Serializer};
 
-/// Returns the name of the first field that `value` leaves out.
-pub(super) fn first_skipped<T: Serialize>(value: &T) -> Option<&'static str> {
-    value.serialize(Search).err().and_then(|Found(field)| field)
+use crate::replica::mix;
+
+/// Hash of everything that a value shows to serde. It ignores the order within maps and sequences,
+/// which differs between equal hash tables.
+#[derive(Debug, Default)]
+pub(super) struct Fingerprint {
+    pub(super) hash: u64,
+    /// Name of a field that `skip_serializing_if` leaves out.
+    pub(super) skipped: Option<&'static str>,
 }
 
-/// Serializer that writes nothing, so the compiler removes it for types that skip no field.
-struct Search;
-
-/// End of the search: a skipped field, or an error of the value.
-#[derive(Debug, thiserror::Error)]
-#[error("a field is skipped")]
-struct Found(Option<&'static str>);
-
-impl ser::Error for Found {
-    fn custom<T: core::fmt::Display>(_: T) -> Self {
-        Self(None)
+impl Fingerprint {
+    /// Covers all of `value` if `EXACT`, and otherwise only the names of its variants, which costs
+    /// next to nothing.
+    pub(super) fn of<const EXACT: bool, T: Serialize>(value: &T) -> Self {
+        let mut total = Self::default();
+        // A value that fails here fails in its encoding, too.
+        let _ = value.serialize(Walk::<EXACT> {
+            total: &mut total,
+            place: 0,
+        });
+        total
     }
 }
 
-/// Defines methods that ignore their arguments and return `$value`.
-macro_rules! ignore {
-    ($type:ty = $value:expr; $($method:ident($($argument:ty),*))*) => {$(
+/// Serializer that adds one part of a value to a fingerprint.
+struct Walk<'a, const EXACT: bool> {
+    total: &'a mut Fingerprint,
+    /// Hash of the names of the fields around the part.
+    place: u64,
+}
+
+type Outcome<T = ()> = Result<T, core::fmt::Error>;
+
+#[inline]
+fn hash(seed: u64, bytes: &[u8]) -> u64 {
+    bytes.chunks(8).fold(seed, |hash, chunk| {
+        mix(
+            hash,
+            chunk
+                .iter()
+                .fold(1, |word, byte| word << 8 ^ u64::from(*byte)),
+        )
+    })
+}
+
+impl<const EXACT: bool> Walk<'_, EXACT> {
+    #[inline]
+    fn leaf(&mut self, kind: &str, bytes: &[u8]) {
+        if EXACT {
+            let leaf = hash(hash(self.place, kind.as_bytes()), bytes);
+            self.total.hash = self.total.hash.wrapping_add(leaf);
+        }
+    }
+
+    #[inline]
+    fn variant(mut self, name: &str) -> Self {
+        self.place = hash(self.place, name.as_bytes());
+        self.total.hash = self.total.hash.wrapping_add(self.place);
+        self
+    }
+
+    #[inline]
+    fn part<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Outcome {
+        let name = if EXACT { name.as_bytes() } else { &[] };
+        value.serialize(Walk::<EXACT> {
+            total: self.total,
+            place: hash(self.place, name),
+        })
+    }
+}
+
+/// Defines a method for each kind of value without parts.
+macro_rules! leaves {
+    ($($method:ident($($value:ident: $type:ty)?) $bytes:expr;)*) => {$(
         #[inline]
-        fn $method(self, $(_: $argument),*) -> Result<$type, Found> {
-            Ok($value)
+        fn $method(mut self, $($value: $type)?) -> Outcome {
+            self.leaf(stringify!($method), $bytes);
+            Ok(())
         }
     )*};
 }
 
-/// Defines methods that search their last argument.
-macro_rules! descend {
-    ($this:ty; $($method:ident($($argument:ty),*))*) => {$(
+macro_rules! numbers {
+    ($($method:ident($type:ty))*) => {
+        leaves!($($method(number: $type) &number.to_le_bytes();)*);
+    };
+}
+
+/// Defines a method for each kind of value whose parts follow.
+macro_rules! beginnings {
+    ($($method:ident($($argument:ty),*))*) => {$(
         #[inline]
-        fn $method<T: Serialize + ?Sized>(self: $this, $(_: $argument,)* value: &T) -> Result<(), Found> {
-            value.serialize(Search)
+        fn $method(self, $(_: $argument),*) -> Outcome<Self> {
+            Ok(self)
         }
     )*};
 }
 
-/// Implements the traits for the parts of a value.
-macro_rules! parts {
-    ($($name:ident { $($method:ident($($argument:ty),*))* } $($skip:ident)?;)*) => {$(
-        impl ser::$name for Search {
-            type Ok = ();
-            type Error = Found;
+type Name = &'static str;
 
-            descend!(&mut Self; $($method($($argument),*))*);
-            ignore!(() = (); end());
-            $(
-                #[inline]
-                fn $skip(&mut self, field: &'static str) -> Result<(), Found> {
-                    Err(Found(Some(field)))
-                }
-            )?
-        }
-    )*};
-}
-
-impl Serializer for Search {
+impl<const EXACT: bool> Serializer for Walk<'_, EXACT> {
     type Ok = ();
-    type Error = Found;
+    type Error = core::fmt::Error;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
     type SerializeTupleStruct = Self;
@@ -71,41 +114,100 @@ impl Serializer for Search {
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
-    ignore!(() = ();
+    numbers!(
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
-        serialize_bool(bool) serialize_f32(f32) serialize_f64(f64) serialize_char(char)
-        serialize_str(&str) serialize_bytes(&[u8]) serialize_none() serialize_unit()
-        serialize_unit_struct(&'static str) serialize_unit_variant(&'static str, u32, &'static str)
+        serialize_f32(f32) serialize_f64(f64)
     );
-    ignore!(Self = Self;
+    leaves!(
+        serialize_bool(value: bool) &[u8::from(value)];
+        serialize_char(value: char) &u32::from(value).to_le_bytes();
+        serialize_str(value: &str) value.as_bytes();
+        serialize_bytes(value: &[u8]) value;
+        serialize_unit_struct(name: Name) name.as_bytes();
+        serialize_none() &[];
+        serialize_unit() &[];
+    );
+    beginnings!(
         serialize_seq(Option<usize>) serialize_map(Option<usize>) serialize_tuple(usize)
-        serialize_tuple_struct(&'static str, usize) serialize_struct(&'static str, usize)
-        serialize_tuple_variant(&'static str, u32, &'static str, usize)
-        serialize_struct_variant(&'static str, u32, &'static str, usize)
-    );
-    descend!(Self;
-        serialize_some() serialize_newtype_struct(&'static str)
-        serialize_newtype_variant(&'static str, u32, &'static str)
+        serialize_tuple_struct(Name, usize) serialize_struct(Name, usize)
     );
 
-    fn collect_str<T: core::fmt::Display + ?Sized>(self, _: &T) -> Result<(), Found> {
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Outcome {
+        self.part("Some", value)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(mut self, name: Name, value: &T) -> Outcome {
+        self.part(name, value)
+    }
+
+    #[inline]
+    fn serialize_unit_variant(self, _: Name, _: u32, name: Name) -> Outcome {
+        self.variant(name);
         Ok(())
     }
 
-    /// Answers as postcard does, so that the value shows the same fields.
+    fn serialize_newtype_variant<T>(self, _: Name, _: u32, name: Name, value: &T) -> Outcome
+    where
+        T: Serialize + ?Sized,
+    {
+        value.serialize(self.variant(name))
+    }
+
+    #[inline]
+    fn serialize_tuple_variant(self, _: Name, _: u32, name: Name, _: usize) -> Outcome<Self> {
+        Ok(self.variant(name))
+    }
+
+    #[inline]
+    fn serialize_struct_variant(self, _: Name, _: u32, name: Name, _: usize) -> Outcome<Self> {
+        Ok(self.variant(name))
+    }
+
+    /// Answers as both encodings do, so that the value shows the same parts.
     #[inline]
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
+/// Implements the traits for parts without names, and for those with names.
+macro_rules! parts {
+    ($($trait:ident { $($method:ident)* })* ; $($named:ident)*) => {
+        $(impl<const EXACT: bool> ser::$trait for Walk<'_, EXACT> {
+            parts!(end);
+            $(fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Outcome {
+                self.part("", value)
+            })*
+        })*
+        $(impl<const EXACT: bool> ser::$named for Walk<'_, EXACT> {
+            parts!(end);
+
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Outcome {
+                self.part(name, value)
+            }
+
+            fn skip_field(&mut self, name: Name) -> Outcome {
+                self.total.skipped = Some(name);
+                Ok(())
+            }
+        })*
+    };
+    (end) => {
+        type Ok = ();
+        type Error = core::fmt::Error;
+
+        fn end(self) -> Outcome {
+            Ok(())
+        }
+    };
+}
+
 parts! {
-    SerializeSeq { serialize_element() };
-    SerializeTuple { serialize_element() };
-    SerializeTupleStruct { serialize_field() };
-    SerializeTupleVariant { serialize_field() };
-    SerializeMap { serialize_key() serialize_value() };
-    SerializeStruct { serialize_field(&'static str) } skip_field;
-    SerializeStructVariant { serialize_field(&'static str) } skip_field;
+    SerializeSeq { serialize_element }
+    SerializeTuple { serialize_element }
+    SerializeTupleStruct { serialize_field }
+    SerializeTupleVariant { serialize_field }
+    SerializeMap { serialize_key serialize_value };
+    SerializeStruct SerializeStructVariant
 }

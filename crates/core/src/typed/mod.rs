@@ -1,8 +1,8 @@
 //! State machines whose commands have a type, and whose state is serialized as a whole.
 
 pub(crate) mod encoding;
+mod fingerprint;
 mod serialized;
-mod skipped_fields;
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -202,10 +202,16 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     fn stored_reply(reply: &T::Reply) -> Vec<u8> {
         // The bytes count for the digest, so they differ between encodings only where they must.
-        match T::ENCODING {
-            Encoding::Postcard => postcard::to_extend(reply, Vec::new()).unwrap_or_default(),
-            Encoding::Cbor => Encoding::encode_in_any(reply).unwrap_or_default(),
-        }
+        let encoded = match T::ENCODING {
+            Encoding::Postcard => Encoding::Postcard.encode(reply),
+            Encoding::Cbor => Encoding::encode_in_any(reply),
+        };
+        encoded.unwrap_or_else(|_| {
+            // Older programs keep these bytes, which is harmless unless they read as another reply.
+            let bytes = postcard::to_extend(reply, Vec::new()).unwrap_or_default();
+            let is_misread = postcard::from_bytes::<T::Reply>(&bytes).is_ok();
+            if is_misread { Vec::new() } else { bytes }
+        })
     }
 
     fn advance(&mut self, time: Timestamp) {
@@ -359,6 +365,31 @@ mod tests {
             let mut chunks = iter::once(Bytes::from_static(bad));
             Words::restore(&mut chunks).expect_err("not a state");
         }
+    }
+
+    #[test]
+    fn a_reply_that_would_be_read_as_another_is_not_kept() {
+        #[derive(Clone, Debug, Serialize, serde::Deserialize)]
+        struct Receipt {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            id: Option<u8>,
+            amount: u8,
+            note: String,
+        }
+
+        impl TypedStateMachine for Receipt {
+            type Command = ();
+            type Reply = Self;
+
+            fn apply(&mut self, _: ApplyContext, (): ()) -> Self {
+                self.clone()
+            }
+        }
+
+        let (id, amount, note) = (None, 0, "\0".to_string());
+        let receipt = Receipt { id, amount, note };
+        decode_command::<Receipt>(&encode_command(&receipt)).expect("it fits");
+        assert_eq!(Receipt::stored_reply(&receipt), []);
     }
 
     #[test]

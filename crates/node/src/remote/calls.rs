@@ -60,7 +60,8 @@ impl<S: Queryable> Calls<S> {
                 Err(RequestError::UNDECODABLE)
             }
             Call::Apply { place, version } => {
-                let Applied { position, reply } = node.apply(place, version, body).await?;
+                let command = in_own_encoding::<S>(body)?;
+                let Applied { position, reply } = node.apply(place, version, command).await?;
                 // The client cannot decode an empty body either, and knows that the command was applied.
                 Ok((position.get(), encode(&reply).unwrap_or_default()))
             }
@@ -110,6 +111,15 @@ impl<S: Queryable> Calls<S> {
             (found.next().get(), write_commands(found.commands()))
         }))
     }
+}
+
+/// Converts the command of a client that has another encoding. After a change to CBOR, the log must
+/// get no more postcard, which the types may soon be unable to read.
+fn in_own_encoding<S: Queryable>(command: Bytes) -> Result<Bytes, RequestError> {
+    if Encoding::of(&command) == S::ENCODING {
+        return Ok(command);
+    }
+    crate::typed::encode::<S>(&decode_command(&command).ok_or(RequestError::UNDECODABLE)?)
 }
 
 fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {

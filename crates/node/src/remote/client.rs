@@ -16,7 +16,7 @@ use super::Queryable;
 use super::connection::Remote;
 use super::messages::{Answer, Call, read_commands};
 use crate::feed::{Feed, Page};
-use crate::retries::Retrying;
+use crate::retries::{NO_ANSWER, Retrying};
 use crate::{Applied, SessionConfig};
 
 /// Addresses, timeouts and encryption of a [`Client`].
@@ -59,6 +59,11 @@ pub enum ClientError {
     /// No member could be reached, so the request had no effect. The text has the reason for each.
     #[error("no member can be reached: {0}")]
     Unreachable(String),
+    /// The deadline has passed without an answer, and the request had no effect.
+    #[error(
+        "no member has answered in time: they are slow, have no leader, or lack the log index asked for"
+    )]
+    TimedOut,
     /// The command or query cannot be encoded, and was not sent.
     #[error(transparent)]
     Encoding(#[from] EncodingError),
@@ -74,7 +79,7 @@ pub enum ClientError {
 ///
 /// It connects when it is first used, stays with a member that answers, and turns to the next one
 /// after a failure. Clones share the connections and the session. Concurrent commands are applied
-/// in any order.
+/// in any order. A command waits while the one 1,024 places before it has no outcome.
 ///
 /// ```no_run
 /// # use quorate_core::{ClusterId, ReadLevel};
@@ -191,7 +196,7 @@ impl Members {
         Ok(Applied { position, reply })
     }
 
-    pub(crate) async fn state<S: StateMachine>(
+    pub(crate) async fn state<S: TypedStateMachine>(
         &self,
         options: ReadOptions,
     ) -> Result<Applied<S>, ClientError> {
@@ -201,8 +206,11 @@ impl Members {
         let patience = config.patience.max(config.deadline / 3);
         let copy = self.ask(Call::State { level, after }, Bytes::new(), patience);
         let Applied { position, reply } = copy.await?;
-        let reply = S::restore(&mut std::iter::once(reply));
-        let reply = reply.map_err(|_| ClientError::Answer(position))?;
+        // `upgrade` may take a later version for a former one.
+        let version = reply.first_chunk().copied().map(u16::from_le_bytes);
+        let known = Some(reply).filter(|_| version <= Some(S::VERSION));
+        let reply = known.and_then(|reply| S::restore(&mut std::iter::once(reply)).ok());
+        let reply = reply.ok_or(ClientError::Answer(position))?;
         Ok(Applied { position, reply })
     }
 
@@ -235,6 +243,7 @@ impl Members {
         match problems.filter(|_| error != RequestError::Unknown) {
             Some(_) if members.is_empty() => ClientError::Unreachable("no address is given".into()),
             Some(problems) => ClientError::Unreachable(problems.join("; ")),
+            None if error == NO_ANSWER => ClientError::TimedOut,
             None => error.into(),
         }
     }

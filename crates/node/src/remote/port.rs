@@ -22,6 +22,8 @@ use crate::Node;
 const PENDING_MAX: usize = 1024;
 /// Memory for the requests and answers of all connections, in bytes.
 const BUFFERED_BYTES_MAX: u32 = 2 * ANSWER_BYTES_MAX;
+/// Share of that memory for one connection. A single larger message counts as half of it.
+const SHARE_BYTES: u32 = 8 << 20;
 /// Time in which a new connection has to name its cluster.
 const HELLO_MAX: Duration = Duration::from_secs(5);
 /// Pause after a failed `accept`, for example because too many files are open.
@@ -60,8 +62,10 @@ impl Default for PortConfig {
 /// Whoever can connect may read the whole state and send any command. On a network that others use,
 /// require certificates of clients.
 ///
-/// Beside `config`, these limits hold: an answer has at most 128 MiB, all waiting requests and
-/// answers together 256 MiB, and decoding a request may take 256 KiB of stack.
+/// Beside `config`, these limits hold: an answer has at most 128 MiB. Waiting requests and answers
+/// take at most 256 MiB, and those of one connection 8 MiB, or two larger messages. Decoding a
+/// request may take 256 KiB of stack with postcard, and 256 levels with CBOR. That does not protect a
+/// type that holds nothing but itself, such as `struct Chain(Option<Box<Chain>>)`.
 pub async fn serve_clients<S: Queryable>(
     node: Node<S>,
     listener: TcpListener,
@@ -83,9 +87,12 @@ pub async fn serve_clients<S: Queryable>(
             };
             while connections.try_join_next().is_some() {}
             if connections.len() < port.config.connections_max {
-                let port = Arc::clone(&port);
+                let connection = Arc::new(Connection {
+                    port: Arc::clone(&port),
+                    memory: Arc::new(Semaphore::new(SHARE_BYTES as usize)),
+                });
                 connections.spawn(async move {
-                    if let Err(error) = port.serve(stream).await {
+                    if let Err(error) = connection.serve(stream).await {
                         tracing::debug!(%client, %error, "connection of a client ended");
                     }
                 });
@@ -107,10 +114,20 @@ struct Port<S: Queryable> {
     memory: Arc<Semaphore>,
 }
 
+/// Memory of a message, in the budgets of the port and of its connection.
+type Memory = [OwnedSemaphorePermit; 2];
+
+/// One connection to a port.
+struct Connection<S: Queryable> {
+    port: Arc<Port<S>>,
+    /// One permit for each byte of its share.
+    memory: Arc<Semaphore>,
+}
+
 /// Answer that waits for the socket, and holds its memory until then.
 struct Outgoing {
     frame: Frame,
-    _memory: Option<OwnedSemaphorePermit>,
+    _memory: Option<Memory>,
 }
 
 impl AsRef<Frame> for Outgoing {
@@ -119,7 +136,7 @@ impl AsRef<Frame> for Outgoing {
     }
 }
 
-impl<S: Queryable> Port<S> {
+impl<S: Queryable> Connection<S> {
     async fn serve(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
         let (answers, queue) = mpsc::channel(PENDING_MAX);
@@ -136,9 +153,9 @@ impl<S: Queryable> Port<S> {
     )]
     async fn open(&self, stream: TcpStream) -> io::Result<(ChannelReader, ChannelWriter)> {
         stream.set_nodelay(true)?;
-        let bytes_max = self.config.request_bytes_max + HEAD_BYTES_MAX;
+        let bytes_max = self.port.config.request_bytes_max + HEAD_BYTES_MAX;
         #[cfg(feature = "tls")]
-        if let Some(tls) = &self.config.tls {
+        if let Some(tls) = &self.port.config.tls {
             return Ok(channel(tls.accept(stream).await?, bytes_max));
         }
         Ok(channel(stream, bytes_max))
@@ -153,8 +170,8 @@ impl<S: Queryable> Port<S> {
         let Some((id, Some((Call::Hello { cluster }, _)))) = split(&reader.recv().await?) else {
             return Err(ErrorKind::InvalidData.into());
         };
-        let is_right = cluster == self.calls.cluster();
-        let limit = u64::from(is_right) * u64::from(self.config.request_bytes_max);
+        let is_right = cluster == self.port.calls.cluster();
+        let limit = u64::from(is_right) * u64::from(self.port.config.request_bytes_max);
         let answer = self.outgoing(id, None, Ok((limit, Bytes::new())));
         answers.send(answer).await.map_err(io::Error::other)?;
         if !is_right {
@@ -178,14 +195,14 @@ impl<S: Queryable> Port<S> {
             let payload = reader.recv().await?;
             let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
             let accepted = self.accept(request);
-            let port = Arc::clone(self);
+            let this = Arc::clone(self);
             while requests.try_join_next().is_some() {}
             requests.spawn(async move {
                 let outgoing = match accepted {
                     Ok((call, body, _memory)) => {
-                        port.outgoing(id, Some(call), port.calls.answer(call, body).await)
+                        this.outgoing(id, Some(call), this.port.calls.answer(call, body).await)
                     }
-                    Err(error) => port.outgoing(id, None, Err(error)),
+                    Err(error) => this.outgoing(id, None, Err(error)),
                 };
                 slot.send(outgoing);
             });
@@ -196,21 +213,25 @@ impl<S: Queryable> Port<S> {
     fn accept(
         &self,
         request: Option<(Call, Bytes)>,
-    ) -> Result<(Call, Bytes, OwnedSemaphorePermit), RequestError> {
-        let accepted = self.rate.accept(Instant::now());
-        accepted.map_err(|wait| self.calls.overloaded(wait))?;
+    ) -> Result<(Call, Bytes, Memory), RequestError> {
+        let accepted = self.port.rate.accept(Instant::now());
+        accepted.map_err(|wait| self.port.calls.overloaded(wait))?;
         let (call, body) = request.ok_or(RequestError::UNDECODABLE)?;
-        let memory = self.reserve(&body, self.config.request_bytes_max)?;
+        let memory = self.reserve(&body, self.port.config.request_bytes_max)?;
         Ok((call, body, memory))
     }
 
-    fn reserve(&self, body: &Bytes, limit: u32) -> Result<OwnedSemaphorePermit, RequestError> {
+    fn reserve(&self, body: &Bytes, limit: u32) -> Result<Memory, RequestError> {
         let (bytes, limit) = (body.len() as u64, limit.into());
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }
-        let memory = Arc::clone(&self.memory).try_acquire_many_owned(bytes as u32);
-        memory.map_err(|_| self.calls.overloaded(Duration::ZERO))
+        let take = |budget: &Arc<Semaphore>, bytes| {
+            let permit = Arc::clone(budget).try_acquire_many_owned(bytes);
+            permit.map_err(|_| self.port.calls.overloaded(Duration::ZERO))
+        };
+        let own = take(&self.memory, (bytes as u32).min(SHARE_BYTES / 2))?;
+        Ok([own, take(&self.port.memory, bytes as u32)?])
     }
 
     fn outgoing(&self, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {

@@ -51,7 +51,10 @@ async fn run<Q: Queryable + Default>(id: &str, port: &str, dir: &str, sweep: Q::
                 Some("switch") => println!("switch: {:?}", node.switch_version().await),
                 _ => break,
             },
-            halted = node.until_halted() => return Err(format!("ended: {halted:?}").into()),
+            halted = node.until_halted() => match halted {
+                Some(halted) => return Err(halted.into()),
+                None => return Err(node.stopped().await.into()),
+            },
         }
     }
     node.stop().await;

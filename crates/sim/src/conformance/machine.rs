@@ -12,7 +12,8 @@ const START: u64 = 1_700_000_000_000;
 /// Checks determinism, digests and snapshots of a state machine.
 ///
 /// Each command is applied a millisecond of log time after the previous one. Snapshots are taken at regular intervals, and the
-/// machines that are restored from them must go on as the original does.
+/// machines that are restored from them must go on as the original does. Only replies and digests show a difference, so a
+/// field that is in neither, and never changes them, can be forgotten unnoticed.
 ///
 /// # Panics
 /// If the machine violates the contract. The message names the rule.
@@ -54,6 +55,9 @@ pub fn state_machine<S: StateMachine>(make: impl Fn() -> S, commands: &[Bytes]) 
         }
         if index % step == 0 {
             snapshot(&one, &commands[index + 1..], index + 1);
+        }
+        // Not only at a fixed step, at which a forgotten field may always have its default.
+        if index % step <= 1 || index < 8 {
             restored.push((index, read(&chunks(one.snapshot(), 1 << 20))));
         }
     }

@@ -56,15 +56,23 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         let state = &mut self.state;
         let known = latest_version(&state.machine);
+        let is_due = version > state.machine.version_in_use();
         if version > known {
-            state.halted = Some(at.position);
             state.failure = Some(format!(
                 "the cluster switches to version {version} there, and this program has version \
                  {known}: install the later one"
             ));
+        } else if !is_due && state.bookkeeping.switched < Some(version) {
+            state.failure = Some(format!(
+                "version {version} begins there, but this state had it in force before: the empty \
+                 state and the result of `upgrade` must keep the version that they come from"
+            ));
+        }
+        if state.failure.is_some() {
+            state.halted = Some(at.position);
             return;
         }
-        if version > state.machine.version_in_use() {
+        if is_due {
             state.machine.apply_switch(at, version);
         }
         let book = &mut state.bookkeeping;

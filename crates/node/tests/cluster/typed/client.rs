@@ -12,7 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{CLUSTER, Words, alone, state};
 use crate::harness::within;
 
-async fn listen<S: Queryable>(node: &Node<S>, tune: impl FnOnce(&mut PortConfig)) -> SocketAddr {
+pub(super) async fn listen<S: Queryable>(
+    node: &Node<S>,
+    tune: impl FnOnce(&mut PortConfig),
+) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut config) = (listener.local_addr().unwrap(), PortConfig::default());
     tune(&mut config);

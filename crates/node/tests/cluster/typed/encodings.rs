@@ -1,10 +1,16 @@
 //! Values that their own type cannot decode, and the change to CBOR.
 
-use quorate_core::{ApplyContext, Encoding, RequestError, TypedStateMachine, encode_command};
-use quorate_node::OrderError;
+use quorate_core::{
+    ApplyContext, ByteBudget, Encoding, NodeId, Position, RequestError, TypedStateMachine,
+    encode_command,
+};
+use quorate_node::{Client, ClientConfig, Node, NodeConfig, OrderError, Queryable};
+use quorate_raft::{Raft, RaftConfig};
 use serde::{Deserialize, Serialize};
 
-use super::{alone, state};
+use super::client::listen;
+use super::{CLUSTER, alone, state};
+use crate::harness::within;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Job {
@@ -92,4 +98,46 @@ async fn what_postcard_cannot_read_is_not_stored_and_works_after_the_change_to_c
     let notes = state(&node).await.jobs.into_iter().map(|job| job.note);
     assert_eq!(notes.collect::<Vec<_>>(), [Some("a".into()), None, None]);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_log_that_fills_up_without_snapshots_names_the_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = NodeConfig::new(CLUSTER, NodeId(1), dir.path());
+    config.replica.budget = ByteBudget::of(ByteBudget::MIN);
+    (
+        config.replica.command_bytes_max,
+        config.replica.snapshot_every_bytes,
+    ) = (1 << 20, 1 << 20);
+    let raft = RaftConfig::for_voters(&[NodeId(1)]);
+    let node = Node::start::<Raft>(config, raft, Jobs::<false>::default)
+        .await
+        .unwrap();
+    state(&node).await;
+    node.execute(&Command::PutEmpty).await.unwrap();
+    let large = put(Some(&"a".repeat(1_000_000)));
+    within(async { while node.execute(&large).await != Err(RequestError::UNDECODABLE) {} }).await;
+    assert!(node.status().borrow().log.bytes > 16 << 20);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_command_of_a_client_is_stored_in_the_encoding_of_the_member() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone::<Jobs<true>>(dir.path()).await;
+    let config = ClientConfig::new(CLUSTER, [listen(&node, |_| {}).await]);
+    Client::<Jobs<false>>::new(config)
+        .execute(&put(Some("a")))
+        .await
+        .unwrap();
+    let stored = node.feed(Position(1)).next_bytes().await.unwrap().command;
+    assert_eq!(stored, Encoding::Cbor.encode(&put(Some("a"))).unwrap());
+    node.stop().await;
+}
+
+impl Queryable for Jobs<true> {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): ()) {}
 }

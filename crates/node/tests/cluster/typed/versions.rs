@@ -1,10 +1,14 @@
 //! The switch to a new version.
 
-use quorate_core::{ApplyContext, Encoding, Halted, RequestError, TypedStateMachine};
-use quorate_node::Node;
+use quorate_core::{
+    ApplyContext, Encoding, Halted, MalformedSnapshot, ReadLevel, RequestError, TypedStateMachine,
+    decode_command,
+};
+use quorate_node::{Client, ClientConfig, ClientError, Node, Queryable};
 use serde::{Deserialize, Serialize};
 
-use super::{alone, connect, start, state};
+use super::client::listen;
+use super::{CLUSTER, alone, connect, start, state};
 use crate::harness::within;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -25,6 +29,11 @@ impl TypedStateMachine for Old {
 
     fn apply(&mut self, _: ApplyContext, add: Add) {
         self.sum += add.number;
+    }
+
+    /// Takes any version for a former one.
+    fn upgrade(_: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
+        decode_command(state).ok_or(MalformedSnapshot("no sum"))
     }
 }
 
@@ -80,6 +89,28 @@ impl<const CBOR: bool> TypedStateMachine for New<CBOR> {
     }
 }
 
+impl Queryable for New {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): ()) {}
+}
+
+/// Program whose empty state has version 2 in force.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Hasty {
+    sum: u64,
+}
+
+impl TypedStateMachine for Hasty {
+    type Command = AddMany;
+    type Reply = ();
+
+    const VERSION: u16 = 2;
+
+    fn apply(&mut self, _: ApplyContext, _: AddMany) {}
+}
+
 #[tokio::test]
 async fn the_operator_can_go_back_until_the_switch_and_not_after_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -107,12 +138,20 @@ async fn the_operator_can_go_back_until_the_switch_and_not_after_it() {
     assert_eq!(halted.exit_code(), Halted::EXIT_CODE);
     old.stopped().await;
 
+    let hasty = alone::<Hasty>(dir.path()).await;
+    let halted = within(hasty.until_halted()).await.unwrap();
+    assert!(halted.reason.contains("in force before"), "{halted}");
+    hasty.stopped().await;
+
     // The command comes before the member has applied the switch again.
     let new = alone::<New>(dir.path()).await;
     new.execute(&TEN).await.unwrap();
     let (sum, count) = (22, Some(2));
     assert_eq!(state(&new).await, New { sum, count });
     new.snapshot().await.unwrap();
+    let client = Client::<Old>::new(ClientConfig::new(CLUSTER, [listen(&new, |_| {}).await]));
+    let copy = client.state(ReadLevel::Local).await;
+    assert!(matches!(copy, Err(ClientError::Answer(_))));
     new.stop().await;
 
     let refused = start::<Old>(dir.path(), 1, 1).await.unwrap_err();
