@@ -263,7 +263,10 @@ mod tests {
         let misread: Order = decode_command(&encode_command(&order)).expect("it fits");
         assert_eq!(misread.amount, [9]);
         needs_cbor(order);
+    }
 
+    #[test]
+    fn a_variant_that_postcard_would_read_as_another_is_refused() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         enum Status {
             #[serde(skip)]
