@@ -89,6 +89,7 @@ fn is_ci() -> bool {
 fn checks(seed: u32) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others.
     const EXAMPLES: &str = "build --workspace --example counter --example embed --example mutants";
+    const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
@@ -106,6 +107,7 @@ fn checks(seed: u32) -> Vec<Step> {
         step("tidy", "xtask tidy"),
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
+        step("processes as on macOS", PS).needs(&[needs::PS]),
         step("doctests", "test --workspace --doc"),
         script("packages", "crates/quorate/tests/packages.sh").needs(&[needs::PACKAGING]),
         step("examples", EXAMPLES),

@@ -25,6 +25,7 @@ pub(crate) const PACKAGING: Need = Need {
 };
 pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
 pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
+pub(crate) const PS: Need = Need::new("ps", "ps -A");
 // Debian's Python has the module `venv`, but makes no environment without `ensurepip`.
 pub(crate) const VENV: Need = Need::new("python3 with venv", "python3 -m ensurepip --version");
 pub(crate) const NODE: Need = Need::new("node", "node --version");

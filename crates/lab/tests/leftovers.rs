@@ -88,6 +88,13 @@ fn read_pid(path: &Path) -> Option<Pid> {
         .and_then(Pid::from_raw)
 }
 
+#[cfg(target_os = "linux")]
+fn alive(pid: Pid) -> bool {
+    fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()))
+        .is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[cfg(not(target_os = "linux"))]
 fn alive(pid: Pid) -> bool {
     let mut ps = Command::new("ps");
     ps.args(["-o", "stat=", "-p", &pid.as_raw_nonzero().to_string()]);
