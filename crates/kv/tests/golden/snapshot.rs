@@ -38,11 +38,12 @@ fn snapshots_of_version_1_are_read_and_written_again_in_that_version() {
     let mut image = taken.expect("a snapshot is due");
     let chunks = std::iter::from_fn(|| image.next_chunk(1 << 20));
     let written = chunks.collect::<Vec<_>>().concat();
-    // The first frame gains the author as a field (tag 3, member 1), which older versions skip.
+    // The first frame gains fields, which older versions skip: the author (tag 3, member 1), and the
+    // log index behind which the feed is known (tag 4, index 5).
     let (bookkeeping, rest) = STREAM.trim_end()[8..].split_at(24);
     assert_eq!(
         hexadecimal(&written),
-        format!("0f000000{bookkeeping}030101{rest}")
+        format!("12000000{bookkeeping}030101040105{rest}")
     );
 }
 
