@@ -4,7 +4,6 @@
 //! the check in turn, in many short rounds.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +11,7 @@ use quorate_benches::cluster::{Service, closed_loop};
 use quorate_benches::journal::directory;
 use quorate_benches::rounds::Rate;
 use quorate_core::{
-    ApplyContext, ClusterId, Durability, MalformedSnapshot, NodeId, RequestError, Serialized,
-    StateMachine, TypedStateMachine, encode_command,
+    ApplyContext, ClusterId, Durability, NodeId, TypedStateMachine, encode_command,
 };
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
@@ -22,8 +20,6 @@ use serde::{Deserialize, Serialize};
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const PAIRS: usize = 300;
 const ROUND: Duration = Duration::from_millis(20);
-
-static CHECKS: AtomicBool = AtomicBool::new(true);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Counters(BTreeMap<String, u64>);
@@ -44,64 +40,33 @@ impl TypedStateMachine for Counters {
     }
 }
 
-/// Counters whose check can be turned off.
-#[derive(Default)]
-struct Optional(Counters);
-
-impl StateMachine for Optional {
-    type Reply = u64;
-    type Snapshot = Serialized<Counters>;
-
-    fn apply(&mut self, at: ApplyContext, command: &[u8]) -> u64 {
-        StateMachine::apply(&mut self.0, at, command)
-    }
-
-    fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
-        if CHECKS.load(Ordering::Relaxed) {
-            self.0.check_command(command)?;
-        }
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Self::Snapshot {
-        self.0.snapshot()
-    }
-
-    fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
-        Counters::restore(chunks).map(Self)
-    }
-
-    fn digest(&self) -> u64 {
-        self.0.digest()
-    }
-
-    fn digest_version(&self) -> Option<u16> {
-        self.0.digest_version()
-    }
-}
-
 #[derive(Clone)]
-struct Leader(Node<Optional>);
+struct Leader {
+    node: Node<Counters>,
+    checks: bool,
+}
 
 impl Service for Leader {
     async fn commit(&self, _: Bytes) {
         let (name, amount) = ("visits".into(), 1);
         let add = Command::Add { name, amount };
-        let command = if CHECKS.load(Ordering::Relaxed) {
-            Counters::ENCODING.encode(&add).expect("it fits").into()
+        let applied = if self.checks {
+            self.node.execute(&add).await
         } else {
-            encode_command(&add)
+            self.node.propose_checked(encode_command(&add)).await
         };
-        self.0.propose(command).await.expect("the leader stays");
+        applied.expect("the leader stays");
     }
 }
 
 async fn measure(durability: Durability, clients: usize) {
-    let (dir, mut members) = (directory(), Vec::<Node<Optional>>::new());
+    let (dir, mut members) = (directory(), Vec::<Node<Counters>>::new());
     for id in VOTERS {
-        let mut config = NodeConfig::new(ClusterId(7), id, dir.path().join(id.to_string()));
-        config.journal.durability = durability;
-        let node = Node::start::<Raft>(config, RaftConfig::for_voters(&VOTERS), Optional::default);
+        let config = match durability {
+            Durability::Memory => NodeConfig::in_memory(ClusterId(7), id),
+            _ => NodeConfig::new(ClusterId(7), id, dir.path().join(id.to_string())),
+        };
+        let node = Node::start::<Raft>(config, RaftConfig::for_voters(&VOTERS), Counters::default);
         let node = node.await.expect("a member starts");
         for (other, known) in members.iter().zip(VOTERS) {
             other.set_peer(id, node.address());
@@ -112,13 +77,15 @@ async fn measure(durability: Durability, clients: usize) {
     let mut leadership = members[0].leadership();
     let led = leadership.wait_for(|now| now.leader.is_some()).await;
     let leader = led.expect("it runs").leader.expect("there is one");
-    let leader = Leader(members[leader.0 as usize - 1].clone());
+    let leaders = [false, true].map(|checks| Leader {
+        node: members[leader.0 as usize - 1].clone(),
+        checks,
+    });
     let (mut checked, mut ratios) = (Vec::new(), Vec::new());
     for pair in 0..PAIRS {
         let mut rates = [0.0; 2];
         for checks in [pair % 2, 1 - pair % 2] {
-            CHECKS.store(checks == 1, Ordering::Relaxed);
-            rates[checks] = closed_loop(&leader, clients, 0, ROUND).await;
+            rates[checks] = closed_loop(&leaders[checks], clients, 0, ROUND).await;
         }
         checked.push(rates[1]);
         ratios.push(rates[1] / rates[0]);

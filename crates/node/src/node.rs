@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionCall, SessionId,
-    SnapshotSource, StateMachine, Timestamp,
+    Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionId, SnapshotSource,
+    StateMachine, Timestamp,
 };
 use quorate_handoff::{BatchSender, Publisher, PushError};
 use quorate_transport::{Faults, LaneStatus, Transport};
@@ -22,7 +22,7 @@ use crate::file_check::LastCheck;
 use crate::halted::HaltedAt;
 use crate::links::Links;
 
-use crate::request::{Applied, Digest, Request};
+use crate::request::{Applied, Digest, Request, WriteKind};
 use crate::session::{Session, SessionConfig};
 use crate::status::{Leadership, NodeStatus};
 
@@ -110,11 +110,23 @@ impl<S: StateMachine> Node<S> {
         place: Option<(SessionId, u64, u64)>,
         command: Bytes,
     ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
-        let call = place.map(|(session, sequence, received)| SessionCall::Apply {
-            session,
-            sequence,
-            received,
-        });
+        self.write(place.map_or(WriteKind::Plain, WriteKind::at), command)
+    }
+
+    /// Proposes a command that the caller has checked, without showing it to the state machine first.
+    #[doc(hidden)]
+    pub fn propose_checked(
+        &self,
+        command: Bytes,
+    ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
+        self.write(WriteKind::Checked, command)
+    }
+
+    pub(crate) fn write(
+        &self,
+        kind: WriteKind,
+        command: Bytes,
+    ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
         let RequestLimits { limit, .. } = self.handle.refusal;
         let bytes = command.len() as u64;
@@ -122,7 +134,7 @@ impl<S: StateMachine> Node<S> {
             Err(RequestError::TooLarge { bytes, limit })
         } else {
             self.push(Request::Write {
-                call,
+                kind,
                 command,
                 answer,
                 since: std::time::Instant::now(),

@@ -69,11 +69,30 @@ pub(crate) type OpenAnswer = oneshot::Sender<Result<SessionId, RequestError>>;
 /// Channel for the outcome of closing a session.
 pub(crate) type CloseAnswer = oneshot::Sender<Result<(), RequestError>>;
 
+/// Way in which a command is passed to the replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WriteKind {
+    Plain,
+    /// The caller has checked the command on its own thread, so the state machine need not.
+    Checked,
+    Session(SessionCall),
+}
+
+impl WriteKind {
+    /// Returns the kind of a command with this session, number, and number up to which replies were received.
+    pub(crate) const fn at((session, sequence, received): (SessionId, u64, u64)) -> Self {
+        Self::Session(SessionCall::Apply {
+            session,
+            sequence,
+            received,
+        })
+    }
+}
+
 /// Request of a client.
 pub(crate) enum Request<S: StateMachine> {
     Write {
-        /// Session and number of the command, if it belongs to a session.
-        call: Option<SessionCall>,
+        kind: WriteKind,
         command: Bytes,
         answer: WriteAnswer<S>,
         /// Time of the client's call.

@@ -7,26 +7,26 @@ use crate::backup::Backup;
 use crate::core::Core;
 use crate::feed::PAGE_BYTES;
 use crate::orders::{OrderError, Waiter as Waiting};
-use crate::request::{Digest, Order, PeerProgress, Request, Waiter, tell};
+use crate::request::{Digest, Order, PeerProgress, Request, Waiter, WriteKind, tell};
 
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     pub(crate) fn on_request(&mut self, clock: Clock, request: Request<S>) {
         match request {
             Request::Write {
-                call,
+                kind,
                 command,
                 answer,
                 since,
             } => {
                 self.stages.times.waiting.record(since.elapsed());
-                self.write(clock, Waiter::Write(answer), call, command);
+                self.write(clock, Waiter::Write(answer), kind, command);
             }
             Request::Open { ttl, answer } => {
-                let call = Some(SessionCall::open(ttl));
+                let call = WriteKind::Session(SessionCall::open(ttl));
                 self.write(clock, Waiter::Open(answer), call, Bytes::new());
             }
             Request::Close { session, answer } => {
-                let call = Some(SessionCall::Close { session });
+                let call = WriteKind::Session(SessionCall::Close { session });
                 self.write(clock, Waiter::Close(answer), call, Bytes::new());
             }
             Request::Switch { answer } => {
@@ -72,18 +72,13 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
     }
 
-    fn write(
-        &mut self,
-        clock: Clock,
-        waiter: Waiter<S>,
-        call: Option<SessionCall>,
-        command: Bytes,
-    ) {
+    fn write(&mut self, clock: Clock, waiter: Waiter<S>, kind: WriteKind, command: Bytes) {
         let ticket = self.outputs.waiting.insert(waiter);
         let effects = &mut self.scratch.effects;
-        match call {
-            Some(call) => self.replica.call(clock, ticket, call, command, effects),
-            None => self.replica.submit(clock, ticket, command, effects),
+        match kind {
+            WriteKind::Plain => self.replica.submit(clock, ticket, command, effects),
+            WriteKind::Checked => self.replica.submit_checked(clock, ticket, command, effects),
+            WriteKind::Session(call) => self.replica.call(clock, ticket, call, command, effects),
         }
     }
 

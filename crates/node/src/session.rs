@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::{RequestError, SessionId, StateMachine, TypedStateMachine};
 
 use crate::node::Node;
-use crate::request::Applied;
+use crate::request::{Applied, WriteKind};
 use crate::retries::{Endpoint, Retrying};
 use crate::typed::encode;
 
@@ -105,7 +105,8 @@ impl<S: StateMachine> Endpoint for Node<S> {
         version: u16,
         command: Bytes,
     ) -> Result<Applied<S::Reply>, RequestError> {
-        self.propose_of(Some(place), version, command).await
+        self.propose_of(WriteKind::at(place), version, command)
+            .await
     }
 }
 

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_core::{ReadLevel, RequestError, SessionId, StateMachine, TypedStateMachine};
+use quorate_core::{ReadLevel, RequestError, StateMachine, TypedStateMachine};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use crate::request::Request;
+use crate::request::{Request, WriteKind};
 use crate::{Applied, Node};
 
 /// Encodes a command, and logs the cause if that fails.
@@ -34,7 +34,8 @@ impl<S: TypedStateMachine> Node<S> {
         command: &S::Command,
     ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
         let version = S::version_of(command);
-        let proposed = encode::<S>(command).map(|bytes| self.propose_of(None, version, bytes));
+        let proposed =
+            encode::<S>(command).map(|bytes| self.propose_of(WriteKind::Checked, version, bytes));
         async move { proposed?.await }
     }
 
@@ -67,17 +68,15 @@ impl<S: StateMachine> Node<S> {
     /// Proposes a command that needs `version` to be in force.
     pub(crate) fn propose_of(
         &self,
-        place: Option<(SessionId, u64, u64)>,
+        kind: WriteKind,
         version: u16,
         command: Bytes,
     ) -> impl Future<Output = Result<Applied<S::Reply>, RequestError>> + Send + use<S> {
         let queued = if version <= self.handle.version.load(Ordering::Relaxed) {
-            Ok(self.propose_at(place, command))
+            Ok(self.write(kind, command))
         } else {
             // Boxed, so that the future of the usual case stays small.
-            Err(Box::pin(
-                self.clone().propose_later(place, version, command),
-            ))
+            Err(Box::pin(self.clone().propose_later(kind, version, command)))
         };
         async move {
             match queued {
@@ -90,7 +89,7 @@ impl<S: StateMachine> Node<S> {
     /// Proposes a command after a check that this member's state is not merely behind the switch.
     async fn propose_later(
         self,
-        place: Option<(SessionId, u64, u64)>,
+        kind: WriteKind,
         version: u16,
         command: Bytes,
     ) -> Result<Applied<S::Reply>, RequestError> {
@@ -98,6 +97,6 @@ impl<S: StateMachine> Node<S> {
         if in_force.await? < version {
             return Err(RequestError::NOT_SWITCHED);
         }
-        self.propose_at(place, command).await
+        self.write(kind, command).await
     }
 }

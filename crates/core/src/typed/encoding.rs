@@ -118,8 +118,8 @@ fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8
     if Fingerprint::of::<false, T>(&read?).hash != written.hash {
         return Err(CHANGED.into());
     }
-    if marked_cbor::<T>(&bytes).is_some() {
-        return Err("its first bytes equal the marker of CBOR".into());
+    if marked_cbor::<T>(&bytes).is_some() || switch_in(&bytes).is_some() {
+        return Err("its first bytes equal a marker of Quorate".into());
     }
     Ok(bytes)
 }
@@ -310,6 +310,8 @@ mod tests {
         let value = (*CBOR, 7_u8);
         let bytes = Encoding::Postcard.encode(&value).expect("it is no CBOR");
         assert_eq!(decode_command(&bytes), Some(value));
+        let switch = Encoding::Postcard.encode(&(*SWITCH, [2_u8, 0]));
+        switch.expect_err("members would switch their version");
     }
 
     #[test]

@@ -44,6 +44,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.take(clock, ticket, None, command, out);
     }
 
+    /// Accepts a command as [`Self::submit`] does, which the caller has checked in place of the machine.
+    #[doc(hidden)]
+    pub fn submit_checked(
+        &mut self,
+        clock: Clock,
+        ticket: Ticket,
+        command: Bytes,
+        out: &mut Effects<L, S>,
+    ) {
+        let taken = self.may_write();
+        if let Err(failure) = taken.and_then(|()| self.enqueue(clock, ticket, None, command)) {
+            out.push(Effect::Fail { ticket, failure });
+        }
+    }
+
     pub(crate) fn take(
         &mut self,
         clock: Clock,
