@@ -1,4 +1,5 @@
-//! Cost of checking a typed command before it is proposed, in three members with Raft.
+//! Cost of checking a typed command before it is proposed, in three members with Raft: `execute`,
+//! compared with `encode_command` and no check, which is what `execute` did in version 0.1.1.
 //!
 //! The difference is smaller than the noise of most hosts. So the same cluster runs with and without
 //! the check in turn, in many short rounds.

@@ -106,7 +106,11 @@ impl Encoding {
 const CHANGED: &str = "it is read as another value";
 
 fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
-    let bytes = postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?;
+    // Most commands are short. One allocation of their size saves about what the check costs.
+    let bytes = match postcard::to_slice(value, &mut [0; 128]) {
+        Ok(short) => short.to_vec(),
+        Err(_) => postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?,
+    };
     let (written, read) = (Fingerprint::of::<false, T>(value), from_postcard(&bytes));
     // The next field takes the place of a skipped one, and may even fit there.
     if let Some(field) = written.skipped
