@@ -47,7 +47,7 @@ struct Directory<L: ReplicatedLog, S: quorate_core::StateMachine> {
     facts: Facts,
 }
 
-/// What the simulator knows about a directory. The checks use this, not the member's records.
+/// Facts about a directory, as the simulator knows them. The checks use this, not the member's records.
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Facts {
