@@ -1,6 +1,6 @@
 //! A full disk, in two steps.
 //!
-//! When no further segment fits on the disk, the current one has just been begun. The member reports
+//! The current segment has just been begun when no further one fits on the disk. The member reports
 //! a full disk then, but takes entries until half of that segment is used. So a program can still
 //! remove data, and let a smaller snapshot replace the files.
 
