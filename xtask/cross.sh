@@ -5,12 +5,12 @@
 #     xtask/cross.sh --probe   fails if a target is missing
 #
 # A target needs its standard library (`rustup target add`), or the source of that (`rustup component add rust-src`).
-# If QUORATE_CROSS_RUST names a directory, the oldest supported Rust in it is used instead. micromamba installs that if it is missing.
+# If CROSS_RUST names a directory, the oldest supported Rust in it is used instead. micromamba installs that if it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 macos=aarch64-apple-darwin windows=x86_64-pc-windows-msvc wasm=wasm32-unknown-unknown bare=thumbv7em-none-eabihf
-prefix=${QUORATE_CROSS_RUST:-}
+prefix=${CROSS_RUST:-}
 
 if [ -n "$prefix" ]; then
     if [ ! -x "$prefix/bin/cargo" ]; then
