@@ -37,6 +37,8 @@ Commands:
   loom      Run loom's exhaustive checks of quorate-handoff
   sim       Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
   explore   Walk through every order in which few things can happen: `cargo xtask explore --help`
+  networks  Compare all policies on simulated networks: narrow, far, lossy, partitioned
+  advise    Simulate your network and load, and name the best policy and the place of the leader: `cargo xtask advise --help`
   mutants   Put known bugs back and see the simulator find them: `cargo xtask mutants --help`
   help      Print this message or the help of the given subcommand(s)
 ";
@@ -87,6 +89,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         #[cfg(unix)]
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" | "explore" => run::example(&verb, arguments)?,
+        "networks" | "advise" => run::netsim(words)?,
         "mutants" => run::mutants(arguments)?,
         "wine"
             if arguments

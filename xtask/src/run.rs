@@ -18,6 +18,22 @@ pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
     succeeds(command)
 }
 
+/// Runs a command of `quorate-netsim`, optimised. Returns `true` if it succeeded.
+pub(crate) fn netsim(words: &[OsString]) -> Result<bool> {
+    let mut command = cargo();
+    command
+        .args([
+            "run",
+            "--release",
+            "--quiet",
+            "--package",
+            "quorate-netsim",
+            "--",
+        ])
+        .args(words);
+    succeeds(command)
+}
+
 /// Puts known bugs back and counts the seeds until the simulator finds each. Returns `true` if it found all.
 pub(crate) fn mutants(arguments: &[OsString]) -> Result<bool> {
     let mut arguments = arguments.to_vec();

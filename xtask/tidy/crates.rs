@@ -17,7 +17,13 @@ const SIMULATED: Names = &[
 #[rustfmt::skip]
 const RUNTIME: Names = &["quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
 /// Crates that nobody embeds.
-const TOOLS: Names = &["quorate-benches", "quorate-lab", "quorate-load", "xtask"];
+const TOOLS: Names = &[
+    "quorate-benches",
+    "quorate-lab",
+    "quorate-load",
+    "quorate-netsim",
+    "xtask",
+];
 
 /// Returns the crates that `name` may use, and those that only its tests may use. `None` permits all.
 fn allowed(name: &str) -> Option<(Names, Names)> {
@@ -30,7 +36,7 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-host" => (&["quorate-core", "quorate-journal"], &[]),
         "quorate-node" => (RUNTIME, PROTOCOLS),
         // The simulated disk lies below the real journal, and all protocols can be run.
-        "quorate-sim" => (SIMULATED, &[]),
+        "quorate-sim" | "quorate-netsim" => (SIMULATED, &[]),
         // It meets members only as their clients and operators do.
         "quorate-lab" => (&["quorate-core", "quorate-load", "quorate-sim"], &[]),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,

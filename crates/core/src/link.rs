@@ -20,9 +20,9 @@ pub enum ReplicationMode {
     /// The receiver decides: it gets what it has asked for, and the sender queues nothing.
     Pull,
     /// The sender decides. Large commands are sent header only, and the receiver fetches their bodies from any member that
-    /// has them. A peer that is behind decides itself.
+    /// has them. While the sender's link is full, each body leaves it only once. A peer that is behind decides itself.
     Mixed,
-    /// The sender decides. A peer that is behind decides itself.
+    /// As [`Self::Push`], but as [`Self::Mixed`] while the sender's link is full. A peer that is behind decides itself.
     Auto,
 }
 
@@ -116,9 +116,10 @@ pub struct LinkEvent {
 pub enum LinkReason {
     /// An operator or the configuration chose another mode.
     Directed,
-    /// The peer had not confirmed what was committed this long ago.
+    /// The peer had not confirmed what was committed this long ago. For a change to [`ActiveMode::Mixed`]: entries waited this
+    /// long for their commit.
     Behind(Duration),
-    /// The peer has been up to date for this long.
+    /// The peer has been up to date for this long. For a change from [`ActiveMode::Mixed`]: followers relayed bodies this long.
     CaughtUp(Duration),
 }
 

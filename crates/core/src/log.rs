@@ -149,6 +149,13 @@ pub trait ReplicatedLog: Sized {
         let _ = (peer, trip);
     }
 
+    /// Records the log index from which on entries are still on their way to `peer`, or `None` if none are.
+    ///
+    /// A layer that confirms every message calls this. A leader does not take such entries for lost, however late they are.
+    fn on_in_transit(&mut self, peer: NodeId, first: Option<Position>) {
+        let _ = (peer, first);
+    }
+
     /// Returns a measured round trip for which the election timeout is too short, if there is one. No leader can last with
     /// such links.
     fn too_far(&self) -> Option<Duration> {

@@ -378,6 +378,14 @@ impl ReplicatedLog for Paxos {
         info.durable = settled.then(|| self.acceptor.durable());
     }
 
+    fn on_in_transit(&mut self, peer: NodeId, first: Option<Position>) {
+        if let Proposer::Leading(leading) = &mut self.proposer
+            && let Some(peer) = leading.peers.iter_mut().find(|one| one.id == peer)
+        {
+            peer.in_transit = first;
+        }
+    }
+
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
         self.elector.on_round_trip(peer, trip);
     }

@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     pub(crate) round: u64,
     /// The last slot that it was told to be chosen.
     told: Position,
+    /// Log index from which on entries are known to be on their way to it.
+    pub(crate) in_transit: Option<Position>,
     /// `None` until it has told which slots it lacks.
     sending: Option<Sending>,
 }
@@ -77,6 +79,7 @@ impl Peer {
             has_answered: chosen.is_some(),
             round: 0,
             told: Position::ZERO,
+            in_transit: None,
             sending: None,
         };
         if let Some(chosen) = chosen {
@@ -205,6 +208,10 @@ impl Peer {
             return;
         };
         let (first, end) = sending.lacks;
+        // On a full link, a second copy of what is still on its way would delay everything else.
+        let end = self
+            .in_transit
+            .map_or(end, |in_transit| end.min(in_transit));
         let due = first < sending.repair && sending.stuck.is_none() && first < end;
         let budget = credit.left().min(view.config.append_bytes_max);
         if due && budget > 0 {

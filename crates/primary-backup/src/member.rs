@@ -375,10 +375,12 @@ impl ReplicatedLog for PrimaryBackup {
     }
 
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
-        let members = &self.members;
-        self.trips.retain(|id| members.slot(id).is_some());
-        if members.slot(peer).is_some() {
-            self.trips.note(peer, trip);
+        self.note_round_trip(peer, trip);
+    }
+
+    fn on_in_transit(&mut self, peer: NodeId, first: Option<Position>) {
+        if let Some(peer) = self.peer_mut(peer) {
+            peer.in_transit = first;
         }
     }
 
@@ -443,9 +445,7 @@ impl ReplicatedLog for PrimaryBackup {
 
     fn on_sender(&mut self, _: Instant, from: NodeId, info: &SenderInfo) {
         let next = self.log.last().position.next();
-        if let Role::Primary(primary) = &mut self.role
-            && let Some(peer) = primary.peers.iter_mut().find(|peer| peer.id == from)
-        {
+        if let Some(peer) = self.peer_mut(from) {
             peer.on_sender(info, next);
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct Peer {
     flight: Option<Flight>,
     /// `true` if a message was lost or reordered since entries were last sent at full speed.
     lossy: bool,
+    /// Log index from which on entries are known to be on their way to it.
+    pub(crate) in_transit: Option<Position>,
     /// Snapshot without which the backup cannot continue.
     need: Option<Need>,
     /// Time at which it was told instead that its disk has lost something.
@@ -83,6 +85,7 @@ impl Peer {
             told: Position::ZERO,
             flight: Some(Flight::probe(next)),
             lossy: false,
+            in_transit: None,
             need: None,
             refused: None,
         }
@@ -190,6 +193,7 @@ impl Peer {
         let trip = view.trips.to(self.id);
         let patience = Flight::patience(view.config.heartbeat_interval, trip);
         if let Some(flight) = &mut self.flight
+            && let patience = flight.unless_in_transit(patience, verified, self.in_transit)
             && flight.on_alive(verified, view.now, patience)
         {
             self.probe(verified.max(self.held).next());

@@ -1,5 +1,7 @@
 //! The primary: proposals, commits, messages to each backup, and the snapshots that backups need.
 
+use core::time::Duration;
+
 use quorate_core::parts::{PeerSlot, Proposals};
 use quorate_core::{
     Batch, BatchKind, Credit, Instant, NodeId, Output, Position, Rejection, SnapshotMeta, Ticket,
@@ -11,7 +13,7 @@ use crate::Run;
 use crate::epoch::POSITION_MAX;
 use crate::member::{Out, PrimaryBackup};
 use crate::message::{Holding, Missing};
-use crate::peer::View;
+use crate::peer::{Peer, View};
 use crate::role::{Primary, Role};
 
 /// No-ops that are appended at once if the log has to grow beyond entries that a backup has lost.
@@ -146,6 +148,23 @@ impl PrimaryBackup {
     ) {
         if self.on_holding(now, slot, holding) {
             self.after_progress(now, Some(slot), out);
+        }
+    }
+
+    /// Returns the state of a backup, if this member is the primary.
+    pub(crate) fn peer_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
+        let Role::Primary(primary) = &mut self.role else {
+            return None;
+        };
+        primary.peers.iter_mut().find(|peer| peer.id == id)
+    }
+
+    /// Records the round trip to a member, and forgets those to former members.
+    pub(crate) fn note_round_trip(&mut self, peer: NodeId, trip: Duration) {
+        let members = &self.members;
+        self.trips.retain(|id| members.slot(id).is_some());
+        if members.slot(peer).is_some() {
+            self.trips.note(peer, trip);
         }
     }
 

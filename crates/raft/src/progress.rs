@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     told: Position,
     /// `true` if a message was lost or reordered since entries were last sent at full speed.
     lossy: bool,
+    /// Log index from which on entries are known to be on their way to it.
+    pub(crate) in_transit: Option<Position>,
     progress: Progress,
 }
 
@@ -75,6 +77,7 @@ impl Peer {
             round: 0,
             told: Position::ZERO,
             lossy: false,
+            in_transit: None,
             progress: Progress::Entries(Flight::probe(next)),
         }
     }
@@ -163,6 +166,7 @@ impl Peer {
         let trip = view.trips.to(self.id);
         let patience = Flight::patience(view.config.heartbeat_interval, trip);
         if let Progress::Entries(flight) = &mut self.progress
+            && let patience = flight.unless_in_transit(patience, verified, self.in_transit)
             && flight.on_alive(verified, view.now, patience)
         {
             self.probe(verified.max(self.held).next());

@@ -367,6 +367,14 @@ impl ReplicatedLog for Raft {
         info.vote_hold = self.vote_hold.as_ref().and_then(VoteHold::hold);
     }
 
+    fn on_in_transit(&mut self, peer: NodeId, first: Option<Position>) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(peer) = leader.peers.iter_mut().find(|one| one.id == peer)
+        {
+            peer.in_transit = first;
+        }
+    }
+
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
         let members = &self.members;
         self.trips.retain(|id| members.slot(id).is_some());

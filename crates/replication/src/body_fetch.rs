@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::{Batch, Instant, NodeId, VisitBatches};
+use quorate_core::{Batch, Instant, Message, NodeId, Position, VisitBatches};
 use smallvec::SmallVec;
 
 use crate::frame::{BodyRequest, MissingBody};
@@ -45,6 +45,30 @@ pub(crate) enum Step {
     GiveUp,
 }
 
+/// Returns the time to wait for a body of `bytes` bytes: `least`, and its time on a link of 1 MB/s.
+pub(crate) fn timeout(least: Duration, bytes: u64) -> Duration {
+    least.saturating_add(Duration::from_micros(bytes))
+}
+
+impl<M: Message> Waiting<M> {
+    /// Returns the rest of the batch at log index `at`, if it has arrived with this message.
+    pub(crate) fn held(&self, at: Position) -> Option<Batch> {
+        let mut skip = at.get().checked_sub(self.message.first()?.get());
+        let (mut index, mut found) = (0, None);
+        let mut needs = self.needs.iter().peekable();
+        self.message.batches(&mut |batch| {
+            let need = needs.next_if(|need| need.void.index == index);
+            let length = need.map_or(batch.len(), |need| need.void.hollow.len());
+            if let Some(skip) = skip.filter(|skip| *skip < length && need.is_none()) {
+                found = Some(batch.slice(skip, length));
+            }
+            skip = skip.and_then(|skip| skip.checked_sub(length));
+            index += 1;
+        });
+        found
+    }
+}
+
 impl<M: VisitBatches> Waiting<M> {
     pub(crate) fn new(
         arrival: Option<u64>,
@@ -57,7 +81,7 @@ impl<M: VisitBatches> Waiting<M> {
             found: None,
             asked: None,
             tried: SmallVec::new(),
-            patience: patience + Duration::from_micros(void.hollow.bytes()),
+            patience: timeout(patience, void.hollow.bytes()),
             void,
         });
         Self {
@@ -184,7 +208,7 @@ impl MissingPart {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use quorate_core::{CommandId, Position};
+    use quorate_core::CommandId;
 
     use super::*;
 

@@ -46,7 +46,8 @@ pub struct LinkLimits {
     /// Mixed: smallest batch that is sent without its body to peers that are not needed for the quorum, in bytes.
     /// Default: 32 KiB.
     pub hollow_bytes: u64,
-    /// Mixed: smallest batch that is sent without its body to a peer that is behind, in bytes. Default: 512.
+    /// Mixed: smallest batch that is sent without its body to a peer that is behind, or while followers relay, in bytes.
+    /// Default: 512.
     pub catchup_bytes: u64,
     /// Maximum size of unconfirmed bodies sent to a peer on request, in bytes. Default: 8 MiB.
     pub lend_bytes: u64,

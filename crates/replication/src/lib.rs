@@ -59,9 +59,10 @@
 //! | `frame.rs` | messages between members |
 //! | `linked.rs` | the log with its links |
 //! | `sending.rs`, `sender.rs`, `in_flight.rs`, `send_window.rs` | sending: credit, and the capacity of a link |
-//! | `lag.rs` | detection of peers that are behind |
+//! | `lag.rs`, `sender/mode.rs`, `fairness.rs` | peers that are behind |
 //! | `receiving.rs`, `receiver.rs` | receiving: data that is done |
 //! | `strip.rs`, `full_copies.rs`, `body_speed.rs`, `body_fetch.rs` | bodies: removed, sent to some members, fetched by the others |
+//! | `bottleneck.rs`, `relay.rs` | one copy of each body while the leader's link is full |
 //! | `feed.rs`, `learner/` | learners, and the members that feed them |
 //!
 //! `docs/replication.md` compares the cost of the modes.
@@ -74,7 +75,9 @@ extern crate std;
 
 mod body_fetch;
 mod body_speed;
+mod bottleneck;
 mod config;
+mod fairness;
 mod feed;
 mod frame;
 mod full_copies;
@@ -86,6 +89,7 @@ mod linked_members;
 mod membership;
 mod receiver;
 mod receiving;
+mod relay;
 mod send_window;
 mod sender;
 mod sending;

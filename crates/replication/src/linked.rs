@@ -11,11 +11,13 @@ use quorate_core::{
 use smallvec::SmallVec;
 
 use crate::body_fetch::Waiting;
+use crate::fairness::RoundTrip;
 use crate::feed::Feed;
 use crate::frame::{Body, BodyRequest, Frame, FrameHeader};
 use crate::lag::History;
 use crate::linked_members::LinkedMembers;
 use crate::receiver::Receiver;
+use crate::relay::{Carrier, Relay};
 use crate::sender::Sender;
 use crate::strip::Fingerprints;
 use crate::{LinkLimits, LinkedConfig};
@@ -50,9 +52,14 @@ pub struct Linked<L: ReplicatedLog> {
     pub(crate) disk: Disk,
     pub(crate) prints: Fingerprints,
     pub(crate) waiting: Vec<WaitingRequest>,
+    /// Set if entries have arrived since the waiting requests were last checked.
+    pub(crate) has_arrivals: bool,
     pub(crate) watch: Watch,
+    pub(crate) relay: Relay,
     /// Number of the last request for a body.
     pub(crate) questions: u64,
+    /// Time of the last step.
+    last_step: Instant,
 }
 
 /// Start number and limits of this member.
@@ -78,8 +85,8 @@ pub(crate) struct Peer<M> {
     pub(crate) silent_until: Instant,
     /// Time at which the peer last sent a requested body.
     pub(crate) last_body: Instant,
-    /// Last measured round trip. Zero if unknown.
-    pub(crate) round_trip: Duration,
+    pub(crate) round_trip: RoundTrip,
+    pub(crate) carrier: Carrier,
     /// Control messages that are sent with the next frame, at the latest at the end of this step.
     pub(crate) control: SmallVec<[M; 1]>,
 }
@@ -166,25 +173,28 @@ impl<L: ReplicatedLog> Linked<L> {
 
     /// Does everything that follows from a step: confirmations, credit, requests and answers for bodies, and pages.
     fn settle(&mut self, now: Instant, out: &mut Out<L>) {
+        self.last_step = now;
         self.follow(now);
         for peer in &mut self.peers {
             peer.receiver.settle(self.disk.durable);
         }
+        self.share_link(now);
         self.grant_credit(now, out);
         self.ask(now, out);
         self.answer_waiting(now, out);
         self.feed(now, out);
-        self.look(now);
+        self.look(now, out);
         self.flush(out);
     }
 
-    fn look(&mut self, now: Instant) {
+    fn look(&mut self, now: Instant, out: &mut Out<L>) {
         let status = self.log.status();
         if status.role != RoleKind::Leader {
             self.watch.history.clear();
-            return;
+            return self.end_relaying(now, out);
         }
         self.watch.history.note(now, status.committed);
+        self.check_bottleneck(now, &status, out);
         let budget = &self.name.budget;
         let watched = self.peers.iter().any(|peer| peer.sender.is_watched(budget));
         if watched && self.watch.due.is_none() {
@@ -316,7 +326,10 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
                 due: None,
                 begun: false,
             },
+            has_arrivals: false,
+            relay: Relay::default(),
             questions: 0,
+            last_step: now,
         })
     }
 
@@ -411,7 +424,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
 
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
         if let Some(index) = self.index(peer) {
-            self.peers[index].round_trip = trip;
+            self.peers[index].round_trip.note(self.last_step, trip);
         }
         self.log.on_round_trip(peer, trip);
     }

@@ -1,13 +1,13 @@
 //! Links follow the configuration of the log: members that join get one, members that leave lose it.
 
-use core::time::Duration;
-
 use quorate_core::{Instant, Life, NodeId, ReplicatedLog};
 use smallvec::SmallVec;
 
+use crate::fairness::RoundTrip;
 use crate::linked::{Linked, Peer};
 use crate::linked_members::LinkedMembers;
 use crate::receiver::Receiver;
+use crate::relay::Carrier;
 use crate::sender::Sender;
 
 impl<L: ReplicatedLog> Linked<L> {
@@ -74,7 +74,8 @@ impl<M> Peer<M> {
             no_bodies_until: Instant::ZERO,
             silent_until: Instant::ZERO,
             last_body: Instant::ZERO,
-            round_trip: Duration::ZERO,
+            round_trip: RoundTrip::new(),
+            carrier: Carrier::default(),
             control: SmallVec::new(),
         }
     }

@@ -7,7 +7,7 @@ use quorate_core::parts::RoundTrips;
 use quorate_core::{Batch, Input, Instant, Mark, Message, NodeId, ReplicatedLog};
 use smallvec::{SmallVec, smallvec};
 
-use crate::body_fetch::{Step, Waiting};
+use crate::body_fetch::{Step, Waiting, timeout};
 use crate::frame::{Body, BodyRequest, CHARGE, Frame, FrameHeader, MissingBody, body_bytes};
 use crate::in_flight::Kind;
 use crate::linked::{Linked, Out, Peer, WaitingRequest};
@@ -36,6 +36,8 @@ impl<L: ReplicatedLog> Linked<L> {
         };
         let (life, budget) = (self.name.life, &self.name.budget);
         let current = self.peers[index].on_head(now, &head, life, budget);
+        let in_transit = self.peers[index].sender.in_transit();
+        self.log.on_in_transit(from, in_transit);
         match body {
             Body::Carried(messages) => {
                 for message in messages {
@@ -101,6 +103,7 @@ impl<L: ReplicatedLog> Linked<L> {
             return;
         }
         let number = sink.arrive(stamp);
+        self.has_arrivals = true;
         if voids.is_empty() && sink.queue.is_empty() {
             return self.deliver(now, from, index, (number, message), out);
         }
@@ -108,7 +111,8 @@ impl<L: ReplicatedLog> Linked<L> {
         let mut waiting = Waiting::new(number, message, bytes, voids, patience);
         // Bodies that this member already holds need not be requested.
         waiting.find(|void| {
-            find(&self.log, &void.want(0, None)).and_then(|pieces| void.fill(&pieces))
+            self.find(&void.want(0, None))
+                .and_then(|pieces| void.fill(&pieces))
         });
         self.peers[index].receiver.enqueue(waiting);
         self.advance(now, index, out);
@@ -194,7 +198,10 @@ impl<L: ReplicatedLog> Linked<L> {
         let lenders = self.peers.iter().filter(sends_bodies).map(|peer| peer.id);
         let lenders: Vec<_> = lenders.collect();
         let busy = |id| lenders.contains(&id);
-        let trips = self.peers.iter().map(|peer| (peer.id, peer.round_trip));
+        let trips = self
+            .peers
+            .iter()
+            .map(|peer| (peer.id, peer.round_trip.last));
         let trips: SmallVec<[_; 8]> = trips.collect();
         let trip = |id| {
             let known = trips.iter().find(|(peer, _)| *peer == id);
@@ -243,9 +250,22 @@ impl<L: ReplicatedLog> Linked<L> {
         found
     }
 
+    /// Returns a body from the log, or from messages that wait for other bodies.
+    ///
+    /// Without the latter, each carrier could pass on its body only after the carrier before it had.
+    fn find(&self, want: &BodyRequest) -> Option<Vec<Batch>> {
+        let logged = |at| Some(self.log.held(at, u64::MAX)?.1);
+        let arrived = |at| {
+            let queues = self.peers.iter().map(|peer| &peer.receiver.queue);
+            queues.flatten().find_map(|waiting| waiting.held(at))
+        };
+        find(want, logged).or_else(|| find(want, |at| arrived(at).or_else(|| logged(at))))
+    }
+
     /// Processes a request for a body.
     fn on_want(&mut self, now: Instant, index: usize, want: BodyRequest, out: &mut Out<L>) {
-        if let Some(pieces) = find(&self.log, &want) {
+        self.skip_carrier(now, &want);
+        if let Some(pieces) = self.find(&want) {
             return self.lend(now, index, &want, pieces, out);
         }
         let from = self.peers[index].id;
@@ -254,7 +274,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let waiting = self.waiting.iter().filter(|waiting| waiting.from == from);
         if want.expected && ahead && waiting.count() < self.name.budget.parked_max {
             // The body should arrive soon, so the answer waits for it.
-            let until = now + self.name.budget.body_timeout / 2;
+            let until = now + timeout(self.name.budget.body_timeout * 3 / 4, want.bytes);
             self.waiting.push(WaitingRequest { from, want, until });
         } else {
             self.lend(now, index, &want, Vec::new(), out);
@@ -263,14 +283,12 @@ impl<L: ReplicatedLog> Linked<L> {
 
     /// Answers waiting requests whose bodies have arrived, or whose time is over.
     pub(crate) fn answer_waiting(&mut self, now: Instant, out: &mut Out<L>) {
-        if self.waiting.is_empty() {
+        let has_arrivals = core::mem::take(&mut self.has_arrivals);
+        if !has_arrivals && self.waiting.iter().all(|waiting| waiting.until > now) {
             return;
         }
-        let last = self.log.status().last;
         for waiting in core::mem::take(&mut self.waiting) {
-            let here =
-                waiting.want.first.get().saturating_add(waiting.want.count) <= last.get() + 1;
-            let found = here.then(|| find(&self.log, &waiting.want)).flatten();
+            let found = self.find(&waiting.want);
             let Some(index) = self.index(waiting.from) else {
                 continue;
             };

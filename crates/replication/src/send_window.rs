@@ -38,14 +38,14 @@ pub(crate) struct Departure {
 
 /// Best value of the current period and the one before.
 #[derive(Clone, Debug)]
-struct Extreme<T> {
+pub(crate) struct Extreme<T> {
     before: Option<T>,
     current: Option<T>,
     since: Instant,
 }
 
 impl<T: Copy> Extreme<T> {
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             before: None,
             current: None,
@@ -53,7 +53,7 @@ impl<T: Copy> Extreme<T> {
         }
     }
 
-    fn best(&self, better: fn(T, T) -> T) -> Option<T> {
+    pub(crate) fn best(&self, better: fn(T, T) -> T) -> Option<T> {
         match (self.before, self.current) {
             (Some(before), Some(current)) => Some(better(before, current)),
             (before, current) => before.or(current),
@@ -61,7 +61,13 @@ impl<T: Copy> Extreme<T> {
     }
 
     /// Adds a value. Returns `true` if a new period has started.
-    fn note(&mut self, now: Instant, span: Duration, value: T, better: fn(T, T) -> T) -> bool {
+    pub(crate) fn note(
+        &mut self,
+        now: Instant,
+        span: Duration,
+        value: T,
+        better: fn(T, T) -> T,
+    ) -> bool {
         let turned = self.current.is_some() && now.since(self.since) >= span;
         if turned || self.current.is_none() {
             (self.before, self.current, self.since) = (self.current, None, now);

@@ -3,18 +3,16 @@
 //! The log holds the entries that the peer lacks; this side holds only numbers. It gives the log its credit
 //! ([`Credit::Only`]), counts the data sent, and processes the confirmations.
 
+mod mode;
+
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use quorate_core::{
-    ActiveMode, Credit, Instant, LinkEvent, LinkReason, LinkStatus, NodeId, Position,
-    ReplicationMode,
-};
+use quorate_core::{ActiveMode, Credit, Instant, LinkStatus, NodeId, Position, ReplicationMode};
 
 use crate::LinkLimits;
 use crate::body_speed::BodySpeed;
 use crate::in_flight::{InFlight, Kind, Load, Span};
-use crate::lag::History;
 use crate::send_window::{Departure, SendWindow};
 
 #[derive(Clone, Debug)]
@@ -22,6 +20,10 @@ pub(crate) struct Sender {
     peer: NodeId,
     direction: ReplicationMode,
     flow: ActiveMode,
+    /// Set while the leader lets its followers relay bodies.
+    relays: bool,
+    /// Set while the peer leaves the leader's link to others that lag.
+    pub(crate) yields: bool,
     /// Bytes sent in this run.
     sent: u64,
     /// Bytes confirmed by the current run of the peer, or given up with an earlier run, and the time of the last
@@ -32,7 +34,11 @@ pub(crate) struct Sender {
     flights: VecDeque<InFlight>,
     /// Bytes in flight that are requested bodies.
     requested: u64,
+    /// Total of bytes sent after the last message without bodies.
+    last_hollow: u64,
     send_window: SendWindow,
+    /// Time from sending to confirmation of the last confirmed message.
+    last_trip: Duration,
     body_speed: BodySpeed,
     /// Time at which a message without bodies was last confirmed.
     filled: Instant,
@@ -79,9 +85,13 @@ struct Totals {
     messages: u64,
     bytes: u64,
     hollow: u64,
+    confirmed: u64,
 }
 
 impl Sender {
+    /// Bytes in flight to a peer that yields. Their confirmations show sooner than heartbeats when the queue is gone.
+    const YIELDING: u64 = 4 << 10;
+
     pub(crate) fn new(
         peer: NodeId,
         direction: ReplicationMode,
@@ -91,13 +101,17 @@ impl Sender {
         Self {
             peer,
             direction,
-            flow: flow(direction, false),
+            flow: mode::flow(direction, false),
+            relays: false,
+            yields: false,
             sent: 0,
             done: (0, now),
             grant: 0,
             flights: VecDeque::new(),
             requested: 0,
+            last_hollow: 0,
             send_window: SendWindow::new(budget),
+            last_trip: Duration::ZERO,
             body_speed: BodySpeed::default(),
             filled: Instant::ZERO,
             limited: 0,
@@ -139,6 +153,11 @@ impl Sender {
         self.sent - self.done.0
     }
 
+    /// Returns the total of confirmed bytes of entries, also of those whose bodies came from other members.
+    pub(crate) const fn confirmed(&self) -> u64 {
+        self.totals.confirmed
+    }
+
     /// Returns the measured speed at which the peer takes large bodies.
     pub(crate) const fn body_speed(&self) -> &BodySpeed {
         &self.body_speed
@@ -159,8 +178,17 @@ impl Sender {
             self.grant
                 .saturating_sub(self.done.0)
                 .min(budget.fetch_bytes)
+        } else if self.last_hollow > self.done.0 {
+            // The window fits this link, but missing bodies take a longer way, and later messages wait behind them.
+            self.send_window.window().max(budget.fetch_bytes)
         } else {
             self.send_window.window()
+        };
+        let most = match self.yields {
+            false => most,
+            true if self.last_trip < budget.probe_after / 2 => most.min(Self::YIELDING),
+            // Any credit lets one command pass, and a large one would take the link for long.
+            true => 0,
         };
         most.saturating_sub(self.in_flight_bytes())
     }
@@ -192,6 +220,17 @@ impl Sender {
             stale: false,
         };
         Some(Credit::Only(allowance))
+    }
+
+    /// Returns the log index from which on entries are in flight.
+    pub(crate) fn in_transit(&self) -> Option<Position> {
+        let current = self.flights.iter().filter(|one| one.stamp > self.ahead.1);
+        current
+            .map(|flight| flight.kind)
+            .find_map(|kind| match kind {
+                Kind::Entries(span) => span.map(|span| span.first),
+                Kind::Lent => None,
+            })
     }
 
     /// Returns `true` if all these entries are already in flight, unchanged.
@@ -243,6 +282,7 @@ impl Sender {
             Kind::Lent => self.requested += bytes,
         }
         let load = if hollow > 0 {
+            self.last_hollow = self.sent;
             Load::Hollow
         } else if bodies >= budget.hollow_bytes {
             self.body_speed.on_sent(now, bodies);
@@ -296,6 +336,7 @@ impl Sender {
     }
 
     fn land(&mut self, now: Instant, flight: &InFlight) {
+        self.last_trip = now.since(flight.departure.at);
         match flight.load {
             Load::Small => {}
             Load::Hollow => self.filled = now,
@@ -309,7 +350,10 @@ impl Sender {
             }
         }
         match flight.kind {
-            Kind::Entries(Some(span)) => self.progress.reached = span.last,
+            Kind::Entries(Some(span)) => {
+                self.progress.reached = span.last;
+                self.totals.confirmed += flight.bytes;
+            }
             Kind::Entries(None) => {}
             Kind::Lent => self.requested -= flight.bytes,
         }
@@ -361,75 +405,15 @@ impl Sender {
         self.probe.at
     }
 
+    /// Returns the time for which the peer has confirmed nothing of the data in flight.
+    pub(crate) const fn stalled_for(&self, now: Instant) -> Duration {
+        now.since(self.done.1)
+    }
+
     /// Returns `true` if the peer confirms data in good time.
     pub(crate) fn is_lively(&self, now: Instant, budget: &LinkLimits) -> bool {
         let oldest = self.flights.front().map(|flight| flight.departure.at);
         oldest.is_none_or(|at| now.since(at) < budget.body_timeout)
-    }
-
-    /// Returns `true` if the active mode may change with time.
-    pub(crate) fn is_watched(&self, budget: &LinkLimits) -> bool {
-        let adapts = matches!(
-            self.direction,
-            ReplicationMode::Mixed | ReplicationMode::Auto
-        );
-        adapts && (self.progress.behind || !self.is_at_rest(budget))
-    }
-
-    /// Sets the replication mode.
-    pub(crate) fn direct(&mut self, direction: ReplicationMode) -> Option<LinkEvent> {
-        let changed = direction != self.direction;
-        self.direction = direction;
-        (self.progress.behind, self.progress.near) = (false, None);
-        changed.then(|| self.turn(LinkReason::Directed))
-    }
-
-    /// Changes the active mode if the peer has fallen behind or caught up.
-    pub(crate) fn check_lag(
-        &mut self,
-        now: Instant,
-        history: &History,
-        budget: &LinkLimits,
-    ) -> Option<LinkEvent> {
-        if !self.is_watched(budget) {
-            self.progress.near = None;
-            return None;
-        }
-        let lag = if self.is_at_rest(budget) {
-            Duration::ZERO
-        } else {
-            history.lag(now, self.progress.reached)
-        };
-        if !self.progress.behind {
-            self.progress.behind = lag >= budget.behind_after;
-            return self
-                .progress
-                .behind
-                .then(|| self.turn(LinkReason::Behind(lag)));
-        }
-        if lag > budget.behind_after / 4 {
-            self.progress.near = None;
-            return None;
-        }
-        let near = now.since(*self.progress.near.get_or_insert(now));
-        if near < budget.restore_after {
-            return None;
-        }
-        (self.progress.behind, self.progress.near) = (false, None);
-        Some(self.turn(LinkReason::CaughtUp(near)))
-    }
-
-    fn turn(&mut self, why: LinkReason) -> LinkEvent {
-        let from = self.flow;
-        self.flow = flow(self.direction, self.progress.behind);
-        self.told.stale = true;
-        LinkEvent {
-            peer: self.peer,
-            direction: self.direction,
-            from,
-            to: self.flow,
-            why,
-        }
     }
 
     pub(crate) fn status(&self, budget: &LinkLimits) -> LinkStatus {
@@ -445,16 +429,6 @@ impl Sender {
             bytes: self.totals.bytes,
             hollow: self.totals.hollow,
         }
-    }
-}
-
-/// Returns the active mode for a configured one.
-const fn flow(direction: ReplicationMode, behind: bool) -> ActiveMode {
-    match (direction, behind) {
-        (ReplicationMode::Push, _) | (ReplicationMode::Auto, false) => ActiveMode::Push,
-        (ReplicationMode::Pull, _) | (ReplicationMode::Auto, true) => ActiveMode::Pull,
-        (ReplicationMode::Mixed, false) => ActiveMode::Mixed,
-        (ReplicationMode::Mixed, true) => ActiveMode::Catchup,
     }
 }
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use quorate_core::{ActiveMode, Epoch, Input, Instant, Message, NodeId, Output, ReplicatedLog};
 use smallvec::{SmallVec, smallvec};
 
-use crate::frame::{Body, CHARGE, Frame, FrameHeader, body_bytes};
+use crate::frame::{Body, CHARGE, Frame, FrameHeader, MissingBody, body_bytes};
 use crate::in_flight::{Kind, Span};
 use crate::linked::{Linked, Out};
 use crate::strip::{Lack, strip};
@@ -76,26 +76,8 @@ impl<L: ReplicatedLog> Linked<L> {
         if span.is_some_and(|span| self.peers[index].sender.is_repeat(&span, bytes)) {
             return;
         }
-        let (to, flow) = (self.peers[index].id, self.peers[index].sender.flow());
-        let budget = &self.name.budget;
-        let mut prints = core::mem::take(&mut self.prints);
-        let voids = match (flow, span) {
-            (ActiveMode::Mixed, Some(Span { first, .. })) => {
-                let lack = |at| self.lacks(now, to, at);
-                strip(&mut message, first, budget.hollow_bytes, &mut prints, lack)
-            }
-            (ActiveMode::Catchup, Some(Span { first, .. })) => {
-                // Older bodies may be fetched from any member, the newest from a member that is sent it now.
-                let lack = |at| match self.lacks(now, to, at) {
-                    Lack::Nothing => Lack::Body(None),
-                    lack @ Lack::Body(_) => lack,
-                };
-                strip(&mut message, first, budget.catchup_bytes, &mut prints, lack)
-            }
-            (ActiveMode::Mixed | ActiveMode::Catchup, None)
-            | (ActiveMode::Push | ActiveMode::Pull, _) => Vec::new(),
-        };
-        self.prints = prints;
+        let to = self.peers[index].id;
+        let voids = span.map_or_else(Vec::new, |span| self.strip(now, index, &mut message, span));
         let missing: u64 = voids.iter().map(|void| void.hollow.bytes()).sum();
         let body = if voids.is_empty() {
             Body::Carried(smallvec![message])
@@ -107,6 +89,47 @@ impl<L: ReplicatedLog> Linked<L> {
         let budget = &self.name.budget;
         peer.sender.on_sent(now, Kind::Entries(span), sizes, budget);
         out.send(to, peer.frame(self.name.life, &self.name.budget, body));
+    }
+
+    /// Removes the bodies that the peer at `index` should fetch from other members, and returns their descriptions.
+    fn strip(
+        &mut self,
+        now: Instant,
+        index: usize,
+        message: &mut L::Message,
+        span: Span,
+    ) -> Vec<MissingBody> {
+        let (to, flow) = (self.peers[index].id, self.peers[index].sender.flow());
+        if matches!(flow, ActiveMode::Push | ActiveMode::Pull) {
+            return Vec::new();
+        }
+        let (relays, is_behind) = (self.relay.is_on(), flow == ActiveMode::Catchup);
+        if relays {
+            self.assign_carriers(now, span.last);
+        }
+        let mut prints = core::mem::take(&mut self.prints);
+        let lack = |at| {
+            let lack = match self.relay.carrier(at) {
+                Some(carrier) if carrier == to => return Lack::Nothing,
+                Some(carrier) => Lack::Body(Some(carrier)),
+                None if relays => Lack::Nothing,
+                None => self.lacks(now, to, at),
+            };
+            let is_old = is_behind || relays && at <= self.log.status().committed;
+            match lack {
+                // Any member can have an older body.
+                Lack::Nothing if is_old => Lack::Body(None),
+                lack => lack,
+            }
+        };
+        let least = if relays || is_behind {
+            self.name.budget.catchup_bytes
+        } else {
+            self.name.budget.hollow_bytes
+        };
+        let voids = strip(message, span.first, least, &mut prints, lack);
+        self.prints = prints;
+        voids
     }
 
     /// Tells the log its credit for each peer, if that has changed.

@@ -7,9 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use quorate_core::{
-    Batch, BatchKind, CommandId, Life, NodeId, Position, ReplicatedLog, Timestamp, VisitBatches,
-};
+use quorate_core::{Batch, BatchKind, CommandId, Life, NodeId, Position, Timestamp, VisitBatches};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::frame::{BodyRequest, MissingBody};
@@ -122,13 +120,17 @@ impl MissingBody {
     }
 }
 
-/// Returns the requested body in the parts in which `log` holds it, or `None` if it does not.
-pub(crate) fn find<L: ReplicatedLog>(log: &L, want: &BodyRequest) -> Option<Vec<Batch>> {
+/// Returns the requested body in the parts in which it is held, or `None` if it is not. `held` returns the rest of the batch at
+/// a log index.
+pub(crate) fn find(
+    want: &BodyRequest,
+    held: impl Fn(Position) -> Option<Batch>,
+) -> Option<Vec<Batch>> {
     let (mut pieces, mut bytes) = (Vec::new(), 0);
     let (node, life, sequence) = want.origin;
     let (mut at, mut left, mut number) = (want.first, want.count, sequence);
     while left > 0 {
-        let (_, batch) = log.held(at, u64::MAX)?;
+        let batch = held(at)?;
         let batch = if batch.len() > left {
             batch.slice(0, left)
         } else {

@@ -19,6 +19,10 @@ pub(crate) struct Network {
     latest: [[Moment; HOSTS_MAX]; HOSTS_MAX],
     /// Time before which all messages of a link are lost, because their connection has failed.
     dead: [[Moment; HOSTS_MAX]; HOSTS_MAX],
+    /// Bytes of entries and snapshots that each host can send in a second, if that is limited.
+    pub(crate) rate: Option<u64>,
+    /// Time at which each host has sent those that wait for its link.
+    free: [Moment; HOSTS_MAX],
 }
 
 /// Combined effect of all active faults.
@@ -43,6 +47,8 @@ impl Network {
             last: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
             latest: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
             dead: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
+            rate: None,
+            free: [Moment::START; HOSTS_MAX],
         }
     }
 
@@ -73,6 +79,7 @@ impl Network {
     /// 1988).
     pub(crate) fn heal(&mut self, now: Moment) -> Moment {
         self.on.clear();
+        self.rate = None;
         self.sum_up();
         let latest = now.after(self.mix.delay.1);
         for last in self.last.as_flattened_mut() {
@@ -109,6 +116,24 @@ impl Network {
         let latest = &mut self.latest[from][to];
         *latest = first.max(second.unwrap_or(first)).max(*latest);
         [Some(first), second]
+    }
+
+    /// Queues a message with entries or a snapshot chunk that would arrive `at`, and returns its actual arrival.
+    pub(crate) fn queue(
+        &mut self,
+        now: Moment,
+        [from, to]: [usize; 2],
+        bytes: usize,
+        at: Moment,
+    ) -> Moment {
+        let Some(rate) = self.rate else {
+            return at;
+        };
+        let time = Duration::from_nanos(bytes as u64 * 1_000_000_000 / rate.max(1));
+        self.free[from] = self.free[from].max(now).after(time);
+        let at = at.after(Duration::from_nanos(self.free[from].0 - now.0));
+        self.latest[from][to] = self.latest[from][to].max(at);
+        at
     }
 
     /// Returns the time after which no message that was sent so far arrives on this link.
@@ -216,6 +241,15 @@ mod tests {
         network.end(3);
         assert!(network.fate(Moment(7), 0, 1)[0].is_some());
         assert!(!network.is_lost(0, 1, Moment(7)));
+    }
+
+    #[test]
+    fn messages_to_all_members_share_a_narrow_link() {
+        let mut network = network();
+        network.rate = Some(1_000_000_000);
+        let mut queue = |link| network.queue(Moment(0), link, 100, Moment(7));
+        let arrivals = [[0, 1], [0, 2], [1, 0]].map(&mut queue);
+        assert_eq!(arrivals, [107, 207, 107].map(Moment));
     }
 
     #[test]

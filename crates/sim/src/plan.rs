@@ -1,5 +1,6 @@
 //! Plan of a run. It contains everything that is drawn from the seed, except for the random numbers of the network.
 
+mod bandwidth;
 mod changes;
 mod clocks;
 mod damage;

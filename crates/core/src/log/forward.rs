@@ -10,7 +10,7 @@ macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
-            expect_snapshot);
+            expect_snapshot, on_in_transit);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -82,6 +82,11 @@ macro_rules! forward_log {
     (@on_round_trip $log:tt) => {
         fn on_round_trip(&mut self, peer: $crate::NodeId, trip: ::core::time::Duration) {
             $crate::ReplicatedLog::on_round_trip(&mut self.$log, peer, trip);
+        }
+    };
+    (@on_in_transit $log:tt) => {
+        fn on_in_transit(&mut self, peer: $crate::NodeId, first: Option<$crate::Position>) {
+            $crate::ReplicatedLog::on_in_transit(&mut self.$log, peer, first);
         }
     };
     (@too_far $log:tt) => {

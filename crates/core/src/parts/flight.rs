@@ -56,6 +56,27 @@ impl Flight {
         heartbeat.saturating_mul(2).max(heartbeat + trip)
     }
 
+    /// Returns `patience`, or an endless time if the entry that the peer needs is known to be on its way. The peer has the
+    /// entries up to `verified`, and those from `in_transit` on are on their way.
+    ///
+    /// On a full link, a second copy would wait behind the first and delay everything else.
+    pub fn unless_in_transit(
+        &self,
+        patience: Duration,
+        verified: Position,
+        in_transit: Option<Position>,
+    ) -> Duration {
+        let needed = match self.state {
+            State::Probe { .. } => self.next,
+            State::Stream { .. } => verified.next(),
+        };
+        if in_transit.is_some_and(|first| first <= needed) {
+            Duration::MAX
+        } else {
+            patience
+        }
+    }
+
     /// Returns the next entry to send and the bytes that the window allows. `None` if an answer must come first, or
     /// everything up to `last` was sent.
     pub fn ready(&self, last: Position) -> Option<(Position, u64)> {

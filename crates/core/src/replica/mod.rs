@@ -183,12 +183,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.log.links()
     }
 
-    /// Sends everything that was submitted since the last call.
+    /// Sends everything that was submitted since the last call. Behind a queue, small commands wait up to 25 ms for others.
     ///
     /// To be called once for each iteration of the driver's loop, after all requests and events.
     pub fn flush(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         self.measure(clock.now);
-        self.writes.gather(clock.now);
+        self.writes.gather_if_due(clock.now);
         self.reads.gather(clock.now);
         self.follow_distance();
         self.hand_over(clock, out);

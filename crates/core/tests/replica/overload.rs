@@ -250,3 +250,28 @@ fn a_log_that_is_nearly_full_is_shortened_though_nothing_more_is_applied() {
     again.order(Order::Weigh(log));
     assert!(again.replica.log().compacted().is_some());
 }
+
+#[test]
+fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    for number in 0..40 {
+        bench.submit(number, &COMMAND);
+    }
+    let first = bench.handed();
+    assert_eq!(first.len(), 18, "one mebibyte");
+    bench.order(Order::Commit(first[0].2.clone()));
+    assert!(bench.replica.deadline() <= Some(bench.clock.now));
+    assert_eq!(bench.turn().handed().len(), 2);
+
+    // Half of the timeout is over. Sent commands may still be committed, so only the others are rejected.
+    bench.after(500);
+    let rejected = bench.out.iter().filter_map(|effect| match effect {
+        Effect::Fail { ticket, failure } => {
+            assert!(matches!(failure, RequestError::Overloaded { .. }));
+            Some(ticket.0)
+        }
+        _ => None,
+    });
+    assert!(rejected.eq((20..40).rev()));
+}

@@ -8,8 +8,8 @@ use quorate_core::Rng;
 pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
-    Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, changes, clocks,
-    damage, deposed, disks, distance, leases, orders, promises, renames, repairs, returns,
+    Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, bandwidth, changes,
+    clocks, damage, deposed, disks, distance, leases, orders, promises, renames, repairs, returns,
     shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
@@ -107,6 +107,7 @@ impl ExtendedPlan {
         damage::draw_dispute(&mut Rng::new(seed ^ 0x6469_7370_7574), &mut extended);
         let mut rng = Rng::new(seed ^ 0x7072_6f6d_6973);
         promises::draw(&mut rng, &mut extended, options.transfers);
+        bandwidth::draw(&mut Rng::new(seed ^ 0x6e61_7272_6f77), &mut extended);
         extended
     }
 }
@@ -337,10 +338,11 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 30, "{on:?}");
+        assert_eq!(on.len(), 31, "{on:?}");
         let rare = [
             "decay",
             "wipe",
+            "narrow links",
             "returns with less",
             "old disk",
             "all voters replaced",

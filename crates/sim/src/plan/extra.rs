@@ -78,6 +78,11 @@ pub enum ExtraFaultKind {
     },
     /// A fault of a run in which a member can have several directories.
     History(HistoryFault),
+    /// Each host can send entries and snapshots only at this rate, to all others together. Other messages overtake them.
+    NarrowLinks {
+        /// Rate of each host.
+        bytes_per_second: u64,
+    },
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -103,6 +108,7 @@ impl ExtraFaultKind {
             Self::Forget { .. } => "returns with less",
             Self::OldDisk => "old disk",
             Self::History(_) => "several directories",
+            Self::NarrowLinks { .. } => "narrow links",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } | Self::CorruptState { .. } => "damaged state",
@@ -157,6 +163,7 @@ impl ExtendedPlan {
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::History(_)
+            | ExtraFaultKind::NarrowLinks { .. }
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageJournals

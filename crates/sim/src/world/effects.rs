@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_core::{
-    AutoPromotionProgress, Effect, Mark, NodeId, Position, ReadLevel, ReadStamp, ReplicaMessage,
-    ReplicatedLog, SenderInfo, StateMachine, Ticket, TransferProgress, encode_with_info,
+    ActiveMode, AutoPromotionProgress, Effect, Mark, NodeId, Position, ReadLevel, ReadStamp,
+    ReplicaMessage, ReplicatedLog, ReplicationMode, SenderInfo, StateMachine, Ticket,
+    TransferProgress, encode_with_info,
 };
 
 use super::orders::WISH_GRANTED;
@@ -162,7 +163,13 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         effect: &Effect<TappedLog<P::Log>, TappedMachine<Machine<W>>>,
     ) {
         let line = match effect {
-            Effect::Link(event) => format!("link {event}"),
+            Effect::Link(event) => {
+                if (event.direction, event.to) == (ReplicationMode::Auto, ActiveMode::Mixed) {
+                    self.trace
+                        .mark("links: a leader let its followers relay bodies");
+                }
+                format!("link {event}")
+            }
             Effect::Configured(configuration) => {
                 self.hosts[host].configured = None;
                 self.moved = self.now;
@@ -255,7 +262,10 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             return Ok(());
         }
         let bytes = encode_with_info(parcel, &self.sender_info(host, to, parcel)).to_bytes();
-        for at in fate.into_iter().flatten() {
+        for mut at in fate.into_iter().flatten() {
+            if parcel.is_bulk() {
+                at = self.network.queue(sent, [host, peer], bytes.len(), at);
+            }
             let parcel = bytes.clone();
             self.agenda.put(
                 at,

@@ -27,6 +27,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 machine.image = (loss == Loss::Latest).then(|| machine.disk.image());
             }
             ExtraFaultKind::History(_) => unreachable!("such plans run in a world of their own"),
+            ExtraFaultKind::NarrowLinks { bytes_per_second } => {
+                self.network.rate = Some(bytes_per_second);
+            }
             ExtraFaultKind::OldDisk => self.copy_disk(index),
             ExtraFaultKind::ReplaceVoters => return self.replace_voters(),
             ExtraFaultKind::CutFromVoters => self.cut_from_voters(index),
@@ -43,6 +46,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     pub(super) fn on_extra_end(&mut self, index: usize) {
         match self.extra[index].kind {
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
+            ExtraFaultKind::NarrowLinks { .. } => self.network.rate = None,
             ExtraFaultKind::OldDisk => self.put_back(index),
             ExtraFaultKind::CutFromVoters => self.network.end(self.plan.faults.len() + index),
             ExtraFaultKind::DamageRecords { member } => {

@@ -109,6 +109,12 @@ impl Intake {
             .min(self.most)
     }
 
+    /// Returns the part of a command's `latency` that it has spent in queues.
+    pub(crate) fn queued(&self, latency: Duration) -> Duration {
+        // Without any queue, a command of a follower takes twice as long as one of the leader.
+        latency.saturating_sub(self.base.saturating_mul(2))
+    }
+
     /// Returns the highest recent rate in bytes per second, or zero if none was measured.
     fn rate(&self) -> u64 {
         self.rates.iter().copied().max().unwrap_or_default()

@@ -2,8 +2,9 @@
 //!
 //! 1. [`Replica::submit`] takes a command on any member. `intake` limits how much may be in flight.
 //! 2. `queue` numbers the command and gathers it into a batch with all others of this iteration of the event loop.
+//!    While earlier commands wait in a queue, `linger` lets the batch grow for longer.
 //! 3. [`Replica::flush`] gives the batch to the leader: to the log of this member, or to another member as
-//!    [`ReplicaMessage::Forward`].
+//!    [`ReplicaMessage::Forward`]. `slow_start` holds back the rest of a large burst.
 //! 4. The leader stamps the batch with log time and proposes it to the log, which replicates it.
 //! 5. Once the batch is committed, every member applies it ([`Replica::apply`]). `origins` skips commands that were applied
 //!    before.
@@ -14,9 +15,11 @@
 
 mod common_version;
 pub(crate) mod intake;
+mod linger;
 pub(crate) mod notices;
 pub(crate) mod origins;
 pub(crate) mod queue;
+mod slow_start;
 pub(crate) mod switch;
 pub(crate) mod versions;
 

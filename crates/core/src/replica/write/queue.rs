@@ -7,8 +7,10 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::intake::Intake;
+use super::linger::Linger;
+use super::slow_start::SlowStart;
 use crate::replica::{ReplicaConfig, RequestError};
-use crate::time::earlier;
+use crate::time::{earlier, earliest};
 use crate::{
     Batch, BatchBuilder, BatchKind, CommandId, Epoch, Instant, Rejection, Serial, SessionCall,
     Ticket,
@@ -26,9 +28,17 @@ pub(crate) struct Writes {
     /// Kind of the batch being built. Commands of sessions and others need separate batches.
     kind: BatchKind,
     tickets: Vec<Ticket>,
+    linger: Linger,
     queue: VecDeque<Pending>,
     /// Number of batches at the front that were sent to the leader of `epoch`.
     handed: usize,
+    /// Their size in bytes.
+    handed_bytes: u64,
+    /// Time since which batches wait for the window of `slow_start`.
+    held_since: Option<Instant>,
+    slow_start: SlowStart,
+    /// Time of the current iteration of the event loop.
+    now: Instant,
     epoch: Epoch,
     /// Earliest time at which one of those is sent again.
     again: Option<Instant>,
@@ -62,6 +72,7 @@ struct Pending {
 #[derive(Clone, Copy, Debug)]
 struct Sent {
     number: Serial,
+    at: Instant,
     /// `true` if the leader rejected this attempt, so that it had no effect.
     refused: bool,
     again: Option<Instant>,
@@ -84,8 +95,13 @@ impl Writes {
             gathering: BatchBuilder::new(),
             kind: BatchKind::Commands,
             tickets: Vec::new(),
+            linger: Linger::default(),
             queue: VecDeque::new(),
             handed: 0,
+            handed_bytes: 0,
+            held_since: None,
+            slow_start: SlowStart::new(config),
+            now: Instant::ZERO,
             epoch: Epoch::default(),
             again: None,
             next: 0,
@@ -98,7 +114,10 @@ impl Writes {
     }
 
     pub(crate) fn on_turn(&mut self, now: Instant, led: bool, base: impl FnOnce() -> Duration) {
-        let own = Intake::weight(self.commands as u64, self.bytes);
+        self.now = now;
+        // A queue before the window says nothing about the capacity.
+        let bytes = self.held_since.map_or(self.bytes, |_| self.handed_bytes);
+        let own = Intake::weight(self.commands as u64, bytes);
         self.intake.on_turn(now, led, own, base);
     }
 
@@ -161,11 +180,25 @@ impl Writes {
         Ok(())
     }
 
-    /// Ends the batch being built and queues it.
-    pub(crate) fn gather(&mut self, now: Instant) {
+    /// Ends the batch being built, unless it should wait for more commands.
+    pub(crate) fn gather_if_due(&mut self, now: Instant) {
         if self.tickets.is_empty() {
             return;
         }
+        let age = |oldest: &Pending| (now + self.config.request_timeout).since(oldest.deadline);
+        let age = self.queue.front().map_or(Duration::ZERO, age);
+        let queued = self.intake.queued(age);
+        if !self.linger.holds(now, self.gathering.bytes(), queued) {
+            self.gather(now);
+        }
+    }
+
+    /// Ends the batch being built and queues it.
+    fn gather(&mut self, now: Instant) {
+        if self.tickets.is_empty() {
+            return;
+        }
+        self.linger.clear();
         let tickets = self.tickets.drain(..).map(Some).collect();
         let mut gathering = core::mem::take(&mut self.gathering);
         let kind = self.kind;
@@ -209,13 +242,9 @@ impl Writes {
     pub(crate) fn attempt(&mut self, now: Instant, epoch: Epoch, lossy: bool) -> Option<Attempt> {
         if self.epoch != epoch {
             (self.epoch, self.handed, self.again) = (epoch, 0, None);
+            (self.handed_bytes, self.held_since) = (0, None);
         }
-        let index = self.overdue(now).or_else(|| {
-            let next = self.handed;
-            self.queue.get_mut(next)?.patience = self.config.retry_interval;
-            self.handed += 1;
-            Some(next)
-        })?;
+        let index = self.overdue(now).or_else(|| self.next_unsent(now))?;
         let number = self.attempt.advance();
         let pending = &mut self.queue[index];
         pending.maybe = pending.maybe();
@@ -226,6 +255,7 @@ impl Writes {
             .min(self.config.request_timeout);
         pending.sent = Some(Sent {
             number,
+            at: now,
             refused: false,
             again,
         });
@@ -234,6 +264,25 @@ impl Writes {
             number,
             batch: pending.batch.clone(),
         })
+    }
+
+    /// Returns the first batch that was not sent in this epoch, if the window has room, and counts it as sent.
+    fn next_unsent(&mut self, now: Instant) -> Option<usize> {
+        let Some(pending) = self.queue.get_mut(self.handed) else {
+            self.held_since = None;
+            return None;
+        };
+        if self.handed_bytes >= self.slow_start.window() {
+            // A queue that keeps moving is no reason to reject anything, so the wait is that of its first batch.
+            let timeout = Instant::ZERO + self.config.request_timeout;
+            let queued_at = Instant::ZERO + pending.deadline.since(timeout);
+            self.held_since = Some(self.held_since.unwrap_or(now).max(queued_at));
+            return None;
+        }
+        pending.patience = self.config.retry_interval;
+        self.handed_bytes += pending.batch.bytes();
+        self.handed += 1;
+        Some(self.handed - 1)
     }
 
     /// Returns an attempt number for another kind of forward. The leader expects one sequence for all kinds.
@@ -304,6 +353,11 @@ impl Writes {
         let ticket = pending.tickets.get_mut(offset as usize)?.take()?;
         pending.open -= 1;
         if pending.open == 0 {
+            if let Some(sent) = pending.sent {
+                let queued = self.intake.queued(self.now.since(sent.at));
+                let (bytes, is_limited) = (pending.batch.bytes(), self.held_since.is_some());
+                self.slow_start.on_completed(bytes, queued, is_limited);
+            }
             self.forget(index);
         }
         Some(ticket)
@@ -340,6 +394,17 @@ impl Writes {
         otherwise: RequestError,
         mut fail: impl FnMut(Ticket, RequestError),
     ) {
+        if self.held_until().is_some_and(|until| until <= now) {
+            self.held_since = None;
+            // A batch that was sent to an earlier leader may be in a log, so it must stay.
+            while let Some(pending) = self.queue.back().filter(|last| last.sent.is_none()) {
+                let retry_after = self.config.retry_interval;
+                for ticket in pending.tickets.iter().flatten() {
+                    fail(*ticket, RequestError::Overloaded { retry_after });
+                }
+                self.forget(self.queue.len() - 1);
+            }
+        }
         while let Some(pending) = self.queue.front() {
             if pending.deadline > now {
                 return;
@@ -358,6 +423,7 @@ impl Writes {
             fail(ticket, RequestError::Stopped);
         }
         self.gathering = BatchBuilder::new();
+        self.linger.clear();
         for pending in self.queue.drain(..) {
             let failure = pending.fate(RequestError::Stopped);
             for ticket in pending.tickets.iter().flatten() {
@@ -365,12 +431,24 @@ impl Writes {
             }
         }
         (self.bytes, self.commands, self.handed, self.again) = (0, 0, 0, None);
+        (self.handed_bytes, self.held_since) = (0, None);
     }
 
-    /// Returns the time of the next expiry or retry. Without a leader there are no retries.
+    /// Returns the time of the next expiry, batch or retry. Without a leader there are no retries.
     pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
         let expiry = self.queue.front().map(|pending| pending.deadline);
-        earlier(expiry, self.again.filter(|_| led))
+        // Commands are applied after the flush, so those that have waited for them need another one at once.
+        let lingering = self.linger.deadline(self.queue.is_empty());
+        let released = self
+            .held_since
+            .filter(|_| self.handed_bytes < self.slow_start.window());
+        let sending = earlier(self.again, released).filter(|_| led);
+        earliest([expiry, lingering, self.held_until(), sending])
+    }
+
+    /// Returns the time at which batches that wait for the window are rejected. If they were sent later, they might time out.
+    fn held_until(&self) -> Option<Instant> {
+        Some(self.held_since? + self.config.request_timeout / 2)
     }
 
     /// Returns the number of pending commands and their size in bytes.
@@ -382,7 +460,10 @@ impl Writes {
         if let Some(pending) = self.queue.remove(index) {
             self.bytes -= pending.batch.bytes();
             self.commands -= pending.tickets.len();
-            self.handed -= usize::from(index < self.handed);
+            if index < self.handed {
+                self.handed -= 1;
+                self.handed_bytes -= pending.batch.bytes();
+            }
         }
     }
 }

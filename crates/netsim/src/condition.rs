@@ -1,0 +1,184 @@
+//! Networks and loads under which policies are measured.
+
+use std::time::Duration;
+
+/// Hosts, the network between them, and the load. Members count from zero, and member 0 leads.
+#[derive(Clone, Debug)]
+pub(crate) struct Condition {
+    pub(crate) name: &'static str,
+    pub(crate) about: &'static str,
+    /// Round trip between each two members.
+    pub(crate) round_trips: Vec<Vec<Duration>>,
+    /// Number of members that have no vote. They are the last ones.
+    pub(crate) learners: usize,
+    /// Rate at which each host can send, in Mbit/s.
+    pub(crate) mbit: u64,
+    /// Rate at which the last member can receive, in Mbit/s, if it is limited.
+    pub(crate) slow_mbit: Option<u64>,
+    /// One in this many messages between members is lost. Zero means none.
+    pub(crate) loss: u64,
+    /// Duration of a sync of the journal.
+    pub(crate) sync: Duration,
+    /// Number of clients. Each sends a request when it has the answer to its last one.
+    pub(crate) clients: usize,
+    /// Members to which the clients connect, in turns.
+    pub(crate) clients_at: Vec<usize>,
+    /// Size of a value, in bytes.
+    pub(crate) value: usize,
+    /// Share of reads among the requests, in percent.
+    pub(crate) reads: u64,
+    pub(crate) failure: Failure,
+}
+
+/// Failure that follows the measurement of throughput and latency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// The leader dies.
+    Leader,
+    /// Member 1 loses its link to the leader and falls behind. Then all links fail except its links to the other followers.
+    Partition,
+    /// The last member dies.
+    Follower,
+}
+
+/// Round trip between two hosts in one room.
+pub(crate) const ROOM: Duration = Duration::from_micros(200);
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+impl Condition {
+    /// Returns `members` hosts that are `round_trip` apart, with links of 10 Gbit/s and 16 clients that write to the leader.
+    pub(crate) fn new(name: &'static str, members: usize, round_trip: Duration) -> Self {
+        Self {
+            name,
+            about: "",
+            round_trips: vec![vec![round_trip; members]; members],
+            learners: 0,
+            mbit: 10_000,
+            slow_mbit: None,
+            loss: 0,
+            sync: ms(1),
+            clients: 16,
+            clients_at: vec![0],
+            value: 256,
+            reads: 0,
+            failure: Failure::Leader,
+        }
+    }
+
+    pub(crate) const fn members(&self) -> usize {
+        self.round_trips.len()
+    }
+
+    /// Returns all named conditions.
+    pub(crate) fn all() -> Vec<Self> {
+        let mut all = vec![Self {
+            about: "3 members in one room, 16 clients, 256 B",
+            ..Self::new("room", 3, ROOM)
+        }];
+        all.extend(far());
+        all.extend(narrow());
+        all.push(Self {
+            about: "5 members; only one follower, which is behind, still reaches a quorum",
+            clients: 4,
+            clients_at: vec![0, 1],
+            failure: Failure::Partition,
+            ..Self::new("partition", 5, ms(2))
+        });
+        all
+    }
+
+    /// Returns the named condition, or an error that lists the names.
+    pub(crate) fn named(name: &str) -> Result<Self, String> {
+        let all = Self::all();
+        let names: Vec<_> = all.iter().map(|one| one.name).collect();
+        let found = all.into_iter().find(|one| one.name == name);
+        found.ok_or_else(|| format!("the conditions are {}", names.join(", ")))
+    }
+}
+
+fn far() -> [Condition; 5] {
+    let regions = [[0, 30, 80], [30, 0, 100], [80, 100, 0]];
+    [
+        Condition {
+            about: "3 regions, 30, 80 and 100 ms apart, 1 Gbit/s, 48 clients in all of them, 1 kB",
+            round_trips: regions.map(|row| row.map(ms).to_vec()).to_vec(),
+            mbit: 1000,
+            clients: 48,
+            clients_at: vec![0, 1, 2],
+            value: 1000,
+            ..Condition::new("regions", 3, ROOM)
+        },
+        Condition {
+            about: "3 members 100 ms apart, 1 client that writes to a follower",
+            clients: 1,
+            clients_at: vec![1],
+            ..Condition::new("far-follower", 3, ms(100))
+        },
+        Condition {
+            about: "3 members 100 ms apart, 1 client that reads from a follower",
+            clients: 1,
+            clients_at: vec![1],
+            reads: 100,
+            ..Condition::new("far-read", 3, ms(100))
+        },
+        Condition {
+            about: "3 members 100 ms apart, 64 clients, 32 kB",
+            clients: 64,
+            value: 32_000,
+            ..Condition::new("far-bulk", 3, ms(100))
+        },
+        Condition {
+            about: "3 members 50 ms apart, 2 % of the messages lost, 32 clients, 256 B",
+            loss: 50,
+            clients: 32,
+            ..Condition::new("far-lossy", 3, ms(50))
+        },
+    ]
+}
+
+fn narrow() -> [Condition; 6] {
+    let large = |name, members, about| Condition {
+        about,
+        mbit: 100,
+        clients: 8,
+        value: 100_000,
+        ..Condition::new(name, members, ROOM)
+    };
+    [
+        large("narrow3", 3, "3 members, 100 Mbit/s, 8 clients, 100 kB"),
+        large("narrow5", 5, "5 members, 100 Mbit/s, 8 clients, 100 kB"),
+        Condition {
+            failure: Failure::Follower,
+            ..large(
+                "dead-follower",
+                5,
+                "as `narrow5`, but a follower dies instead of the leader",
+            )
+        },
+        Condition {
+            about: "5 members, 20 Mbit/s, 256 clients, 1 kB",
+            mbit: 20,
+            clients: 256,
+            value: 1000,
+            ..Condition::new("narrow5-small", 5, ROOM)
+        },
+        Condition {
+            about: "3 members, 200 Mbit/s, but one follower receives 10; 16 clients, 20 kB",
+            mbit: 200,
+            slow_mbit: Some(10),
+            value: 20_000,
+            ..Condition::new("slow-follower", 3, ROOM)
+        },
+        Condition {
+            about: "3 voters and 6 read replicas, 100 Mbit/s, 64 clients, 10 kB",
+            learners: 6,
+            mbit: 100,
+            clients: 64,
+            value: 10_000,
+            ..Condition::new("replicas", 9, ROOM)
+        },
+    ]
+}

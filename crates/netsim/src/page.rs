@@ -1,0 +1,108 @@
+//! The page that compares all policies.
+
+use quorate_core::{Protocol, ReplicationMode};
+
+use crate::condition::{Condition, Failure};
+use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, winners};
+
+const INTRODUCTION: &str = "\
+# Policies on simulated networks
+
+This page shows which protocol and which replication mode is best on which network. `cargo xtask networks` prints it, with the same
+figures every time. [Choosing](../choosing.md) explains the results and compares them with real servers.
+
+The best policies are those within 5 % of the highest rate, among those that lose no write. In `partition`, they are those that serve
+clients again.
+
+| condition | network and load | best protocols | best modes | best, requests/s | `raft/push`, requests/s |
+|---|---|---|---|---:|---:|";
+
+const METHOD: &str = "
+## Method
+
+Members run the production code with the server's default settings, in virtual time. Each client sends a request when it has the answer
+to its last one. It is at the leader, unless the condition says otherwise. Clients warm up for a second, and are measured for six seconds
+or 12,000 requests. Then the leader dies, unless the condition names another failure.
+
+- Each host has a link with a rate, 10 Gbit/s by default, and a queue of 20 ms. Connections get unequal shares of a full link, as with TCP.
+  Packets have headers, but are neither lost nor acknowledged.
+- A sync takes 1 ms. Processors take no time, and all clients together send at most 40,000 requests a second. So `room` shows no
+  [real rate](../performance.md).
+- *Leader's bytes* are those that it sends for each request. *Lag* is the number of entries that the last follower lacks at the end.
+- *Rejected* requests had no effect, and their clients try again after 20 ms. *Unknown* ones have timed out. Both include the warm-up.
+- *Outage* is the longest time without an answer after the failure. It comes from one election, whose timeout is random, so differences of
+  300 ms mean nothing. With primary-backup, an operator promotes a backup after two seconds.
+- *Lost* writes were acknowledged, and the next leader does not have them.";
+
+const COLUMNS: &str = "\
+| policy | requests/s | p50, ms | p99, ms | leader's bytes | lag | rejected | unknown | outage, ms | lost |
+|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
+
+/// Measures all policies under the conditions, and returns the page.
+pub(crate) fn page(conditions: &[Condition]) -> String {
+    let (mut map, mut tables) = (vec![INTRODUCTION.to_owned()], Vec::new());
+    for condition in conditions {
+        let mut policies = safe_policies();
+        // A primary that waits for nobody is the same everywhere: one condition shows the gain, and one the loss.
+        policies.extend(matches!(condition.name, "regions" | "narrow5-small").then(lossy_policy));
+        let rows = measure_all(&policies, condition);
+        map.push(summary(condition, &rows));
+        let Condition { name, about, .. } = condition;
+        tables.push(format!("\n## {name}\n\n{about}.\n\n{COLUMNS}"));
+        tables.extend(rows.iter().map(line));
+    }
+    [map, vec![METHOD.to_owned()], tables].concat().join("\n")
+}
+
+fn summary(condition: &Condition, rows: &[Row]) -> String {
+    let best = winners(rows, condition);
+    let protocols = Protocol::ALL.map(|one| {
+        let wins = best.iter().any(|row| row.policy.protocol == one);
+        wins.then_some(one.name())
+    });
+    let modes = ReplicationMode::ALL.map(|one| {
+        let wins = best.iter().any(|row| row.policy.strategy == one);
+        wins.then_some(one.name())
+    });
+    let rates = if condition.failure == Failure::Partition {
+        "|".to_owned()
+    } else {
+        let rate = best.iter().map(|row| row.figures.rate).fold(0.0, f64::max);
+        let default = rows.first().map_or(0.0, |row| row.figures.rate);
+        format!("{rate:.0} | {default:.0}")
+    };
+    let Condition { name, about, .. } = condition;
+    let (protocols, modes) = (list(&protocols), list(&modes));
+    format!("| [{name}](#{name}) | {about} | {protocols} | {modes} | {rates} |")
+}
+
+fn list(names: &[Option<&str>]) -> String {
+    let present: Vec<_> = names.iter().flatten().copied().collect();
+    if present.len() == names.len() {
+        "any".to_owned()
+    } else {
+        present.join(", ")
+    }
+}
+
+fn line(row: &Row) -> String {
+    let figures = &row.figures;
+    let deposed = if figures.deposed {
+        " (the leader changed)"
+    } else {
+        ""
+    };
+    format!(
+        "| `{}`{deposed} | {:.0} | {} | {} | {} | {} | {} | {} | {} | {} |",
+        row.name(),
+        figures.rate,
+        millis(figures.p50),
+        millis(figures.p99),
+        figures.leader_bytes,
+        figures.lag,
+        figures.rejected,
+        figures.unknown,
+        row.outage(),
+        figures.lost,
+    )
+}

@@ -1,0 +1,331 @@
+//! One measurement: a leader is found, clients warm up and are measured, and then something fails.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_core::{
+    ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
+    ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
+};
+use quorate_paxos::{Paxos, PaxosConfig};
+use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
+use quorate_raft::{Raft, RaftConfig};
+use quorate_replication::{Linked, LinkedConfig};
+
+use crate::cluster::{Answer, ClientEvent, Cluster, id};
+use crate::condition::{Condition, Failure};
+use crate::machine::Writes;
+
+const WARM_UP: Duration = Duration::from_secs(1);
+/// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
+const STEPS: u32 = 24;
+const STEP: Duration = Duration::from_millis(250);
+const ENOUGH: usize = 12_000;
+/// Time after which a failure counts as lasting.
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(10);
+/// Time after a failure at which an operator promotes a backup.
+const OPERATOR: Duration = Duration::from_secs(2);
+/// Time between two requests of all clients together. It keeps clients from acting in step.
+const PACE: Duration = Duration::from_micros(25);
+/// Time for which a client waits after an error.
+const RETRY: Duration = Duration::from_millis(20);
+/// Start number of all members. Servers derive it from the time, and every message carries it.
+const LIFE: Life = Life(1_800_000_000_000_000);
+
+/// Result of a measurement.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Figures {
+    /// Answered requests per second.
+    pub(crate) rate: f64,
+    pub(crate) p50: Duration,
+    pub(crate) p99: Duration,
+    /// Bytes that the leader has sent for each answered request, packet headers included.
+    pub(crate) leader_bytes: u64,
+    /// Entries that the last follower lacks at the end of the measurement.
+    pub(crate) lag: u64,
+    /// Requests that failed without an effect.
+    pub(crate) rejected: u64,
+    /// Writes with an unknown outcome.
+    pub(crate) unknown: u64,
+    /// `true` if leadership has moved before the failure.
+    pub(crate) deposed: bool,
+    /// Longest time without an answer after the failure. `None` if service has not returned within [`OUTAGE_MAX`].
+    pub(crate) outage: Option<Duration>,
+    /// Acknowledged writes that the leader after the failure does not have.
+    pub(crate) lost: usize,
+}
+
+/// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.
+pub(crate) fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
+    let members: Vec<_> = (0..condition.members()).map(id).collect();
+    let (voters, learners) = members.split_at(members.len() - condition.learners);
+    match policy.protocol {
+        Protocol::Raft => run::<Raft>(policy, condition, |id| RaftConfig {
+            learners: learners.to_vec(),
+            ..RaftConfig::new(id, voters)
+        }),
+        Protocol::Paxos => run::<Paxos>(policy, condition, |id| PaxosConfig {
+            learners: learners.to_vec(),
+            ..PaxosConfig::new(id, voters)
+        }),
+        Protocol::PrimaryBackup => {
+            run::<PrimaryBackup>(policy, condition, |id| PrimaryBackupConfig {
+                learners: learners.to_vec(),
+                write_ack: policy.write_ack,
+                ..PrimaryBackupConfig::new(id, voters)
+            })
+        }
+    }
+}
+
+fn run<L: ReplicatedLog>(
+    policy: Policy,
+    condition: &Condition,
+    config: impl Fn(NodeId) -> L::Config,
+) -> Option<Figures> {
+    let members: Vec<_> = (0..condition.members()).map(id).collect();
+    let replica = |id: &NodeId| {
+        let config = LinkedConfig::new(config(*id), *id, LIFE, &members, policy.strategy);
+        let config = Linked::<L>::within(config, &ByteBudget::DEFAULT);
+        let empty = PersistedState {
+            records: &mut [].into_iter(),
+            durable: Mark::ZERO,
+            snapshot: None,
+            configuration: None,
+        };
+        let log =
+            Linked::<L>::restore(config, Instant::ZERO, empty).expect("the defaults are valid");
+        let state = Restored::empty(Writes::default());
+        let mut replica = Replica::new(ReplicaConfig::new(*id, LIFE), log, state);
+        replica.split_batches();
+        replica
+    };
+    let mut run = Run {
+        condition,
+        policy,
+        cluster: Cluster::new(condition, members.iter().map(replica).collect()),
+        open: BTreeMap::new(),
+        last_ticket: Ticket::ZERO,
+        next_request: Instant::ZERO,
+        rng: Rng::new(2),
+        acknowledged: Vec::new(),
+        answers: Vec::new(),
+        figures: Figures::default(),
+    };
+    run.elect()?;
+    run.load();
+    run.fail();
+    Some(run.figures)
+}
+
+struct Run<'a, L: ReplicatedLog> {
+    condition: &'a Condition,
+    policy: Policy,
+    cluster: Cluster<'a, L>,
+    open: BTreeMap<Ticket, Request>,
+    last_ticket: Ticket,
+    /// Earliest time of the next request.
+    next_request: Instant,
+    rng: Rng,
+    acknowledged: Vec<Ticket>,
+    /// Times at which the answered requests of this phase were sent and answered.
+    answers: Vec<(Instant, Instant)>,
+    figures: Figures,
+}
+
+struct Request {
+    client: usize,
+    host: usize,
+    sent: Instant,
+    is_write: bool,
+}
+
+impl<L: ReplicatedLog> Run<'_, L> {
+    /// Makes member 0 the leader.
+    fn elect(&mut self) -> Option<()> {
+        for _ in 0..10 {
+            self.run_for(Duration::from_secs(2));
+            match self.leader() {
+                Some(0) => return Some(()),
+                Some(leader) => self.cluster.turn(leader, |replica, clock, out| {
+                    replica.transfer(clock, Ticket::ZERO, Some(id(0)), out);
+                }),
+                None => {}
+            }
+        }
+        None
+    }
+
+    fn load(&mut self) {
+        let epoch = self.cluster.hosts[0].replica.status().epoch;
+        for client in 0..self.condition.clients {
+            self.schedule(client, Duration::ZERO);
+        }
+        self.run_for(WARM_UP);
+        self.answers.clear();
+        let (start, sent) = (self.cluster.now, self.cluster.hosts[0].outbound.sent);
+        for _ in 0..STEPS {
+            if self.answers.len() < ENOUGH {
+                self.run_for(STEP);
+            }
+        }
+        let times = self.answers.iter().map(|(sent, at)| at.since(*sent));
+        let mut times: Vec<_> = times.collect();
+        times.sort_unstable();
+        let percentile = |percent| times.get(times.len() * percent / 100).copied();
+        let (hosts, figures) = (&self.cluster.hosts, &mut self.figures);
+        figures.rate = times.len() as f64 / self.cluster.now.since(start).as_secs_f64();
+        figures.p50 = percentile(50).unwrap_or_default();
+        figures.p99 = percentile(99).unwrap_or_default();
+        figures.leader_bytes = (hosts[0].outbound.sent - sent) / times.len().max(1) as u64;
+        let status = hosts[0].replica.status();
+        let applied = hosts.iter().map(|host| host.replica.applied().get()).min();
+        figures.lag = status.committed.get().saturating_sub(applied.unwrap_or(0));
+        figures.deposed = status.epoch != epoch || status.role != RoleKind::Leader;
+    }
+
+    fn fail(&mut self) {
+        // Errors that the failure causes do not count.
+        let figures = self.figures.clone();
+        self.strike();
+        let start = self.cluster.now;
+        self.answers.clear();
+        // A follower's death may show only when the next entries wait for it.
+        let settled = match self.condition.failure {
+            Failure::Follower => start + Duration::from_secs(2),
+            Failure::Leader | Failure::Partition => start,
+        };
+        let mut promoted = L::ELECTS || self.condition.failure == Failure::Follower;
+        while self.answers.last().is_none_or(|(sent, _)| *sent < settled) {
+            let elapsed = self.cluster.now.since(start);
+            if elapsed >= OUTAGE_MAX {
+                self.figures = figures;
+                return;
+            }
+            if elapsed >= OPERATOR && !std::mem::replace(&mut promoted, true) {
+                // Only force replaces a primary that may be alone with acknowledged writes.
+                let force = self.policy.write_ack != WriteAck::Quorum;
+                self.cluster.turn(self.successor(), |replica, clock, out| {
+                    replica.promote(clock, Ticket::ZERO, (None, force), out);
+                });
+            }
+            self.run_for(RETRY);
+        }
+        let times = || self.answers.iter().map(|(_, at)| *at);
+        let gaps = times().zip([start].into_iter().chain(times()));
+        let outage = gaps.map(|(at, before)| at.since(before)).max();
+        let acknowledged = std::mem::take(&mut self.acknowledged);
+        let leader = self.leader().unwrap_or(1);
+        let machine = self.cluster.hosts[leader].replica.machine();
+        let lost = acknowledged.iter().filter(|one| !machine.contains(one.0));
+        self.figures = Figures {
+            outage,
+            lost: lost.count(),
+            ..figures
+        };
+    }
+
+    fn strike(&mut self) {
+        let members = self.condition.members();
+        let victim = match self.condition.failure {
+            Failure::Leader => 0,
+            Failure::Follower => members - 1,
+            Failure::Partition => {
+                self.cluster.cut.push((0, 1));
+                self.run_for(Duration::from_millis(100));
+                let pairs = (0..members).flat_map(|a| (a + 1..members).map(move |b| (a, b)));
+                return self.cluster.cut.extend(pairs.filter(|(a, _)| *a != 1));
+            }
+        };
+        self.cluster.hosts[victim].is_dead = true;
+        // Its clients notice that their connections are closed.
+        let clients = self.open.values().filter(|request| request.host == victim);
+        let clients: Vec<_> = clients.map(|request| request.client).collect();
+        self.open.retain(|_, request| request.host != victim);
+        for client in clients {
+            self.schedule(client, RETRY);
+        }
+    }
+
+    /// Returns the backup that an operator promotes: the first with the longest log, or the only one that reaches a quorum.
+    fn successor(&self) -> usize {
+        if self.condition.failure == Failure::Partition {
+            return 1;
+        }
+        let backups = (1..self.condition.members() - self.condition.learners).rev();
+        let last = |host: &usize| self.cluster.hosts[*host].replica.status().last;
+        backups.max_by_key(last).unwrap_or(1)
+    }
+
+    fn leader(&self) -> Option<usize> {
+        let hosts = self.cluster.hosts.iter().enumerate();
+        let alive = hosts.filter(|(_, host)| !host.is_dead);
+        let statuses = alive.map(|(index, host)| (index, host.replica.status()));
+        let leaders = statuses.filter(|(_, status)| status.role == RoleKind::Leader);
+        Some(leaders.max_by_key(|(_, status)| status.epoch)?.0)
+    }
+
+    fn run_for(&mut self, time: Duration) {
+        let end = self.cluster.now + time;
+        while let Some(event) = self.cluster.next(end) {
+            match event {
+                ClientEvent::Ready(client) => self.request(client),
+                ClientEvent::Answered(answer) => self.on_answer(&answer),
+            }
+        }
+    }
+
+    fn schedule(&mut self, client: usize, wait: Duration) {
+        self.next_request = self.next_request.max(self.cluster.now) + PACE;
+        self.cluster.wake_client(self.next_request + wait, client);
+    }
+
+    fn request(&mut self, client: usize) {
+        let (condition, level) = (self.condition, self.policy.read_level);
+        let mut host = condition.clients_at[client % condition.clients_at.len()];
+        if self.cluster.hosts[host].is_dead {
+            host = usize::from(host == 0);
+        }
+        self.last_ticket = self.last_ticket.next();
+        let (ticket, is_write) = (self.last_ticket, self.rng.below(100) >= condition.reads);
+        let request = Request {
+            client,
+            host,
+            sent: self.cluster.now,
+            is_write,
+        };
+        self.open.insert(ticket, request);
+        self.cluster.turn(host, |replica, clock, out| {
+            if is_write {
+                replica.submit(
+                    clock,
+                    ticket,
+                    Writes::command(ticket.0, condition.value),
+                    out,
+                );
+            } else {
+                replica.read(clock, ticket, level, out);
+            }
+        });
+    }
+
+    fn on_answer(&mut self, answer: &Answer) {
+        let Some(request) = self.open.remove(&answer.ticket) else {
+            return;
+        };
+        match answer.error {
+            None => {
+                self.answers.push((request.sent, self.cluster.now));
+                if request.is_write {
+                    self.acknowledged.push(answer.ticket);
+                }
+            }
+            Some(RequestError::Unknown) => self.figures.unknown += 1,
+            Some(_) => self.figures.rejected += 1,
+        }
+        self.schedule(
+            request.client,
+            answer.error.map_or(Duration::ZERO, |_| RETRY),
+        );
+    }
+}

@@ -1,0 +1,145 @@
+//! Holds the policies to the limits of the links, and checks the two commands.
+
+use std::time::Duration;
+
+use clap::Parser;
+
+use crate::condition::Condition;
+use crate::run::{Figures, measure};
+use crate::{Command, advice, page};
+
+fn named(name: &str) -> Condition {
+    Condition::named(name).expect("a named condition")
+}
+
+/// Measures a policy, and checks what must hold under any load.
+fn figures(policy: &str, condition: &Condition) -> Figures {
+    let figures = measure(policy.parse().expect("a policy"), condition).expect("a leader");
+    assert!(
+        !figures.deposed && figures.unknown == 0 && figures.lost == 0,
+        "{policy}: {figures:?}"
+    );
+    figures
+}
+
+/// Returns the number of values that one link carries in a second.
+fn capacity(condition: &Condition) -> f64 {
+    condition.mbit as f64 * 125_000.0 / condition.value as f64
+}
+
+#[test]
+fn full_link_carries_each_entry_once_and_followers_stay_together() {
+    let small = named("narrow5-small");
+    let large = Condition {
+        mbit: 30,
+        ..named("narrow5")
+    };
+    for condition in [small, large] {
+        for policy in ["raft", "raft/pull", "paxos", "paxos/pull", "primary-backup"] {
+            let figures = figures(policy, &condition);
+            let limit = capacity(&condition) / 4.0;
+            assert!(figures.rate > 0.85 * limit, "{policy}: {figures:?}");
+            assert!((figures.lag as f64) < limit, "{policy}: {figures:?}");
+        }
+    }
+}
+
+#[test]
+fn burst_beyond_the_link_is_rejected_instead_of_timing_out() {
+    let condition = Condition {
+        clients: 256,
+        ..named("narrow5")
+    };
+    for policy in ["raft", "paxos"] {
+        let figures = figures(policy, &condition);
+        assert!(figures.rejected > 0 && figures.rate > 25.0, "{figures:?}");
+    }
+}
+
+#[test]
+fn one_copy_leaves_a_leader_whose_link_is_full() {
+    let cases = [
+        ("narrow3", "paxos/auto"),
+        ("narrow5", "raft/auto"),
+        ("narrow5", "primary-backup/mixed"),
+        ("narrow5-small", "paxos/mixed"),
+    ];
+    for (name, policy) in cases {
+        let condition = named(name);
+        let figures = figures(policy, &condition);
+        assert!(
+            figures.rate > 0.7 * capacity(&condition),
+            "{name} {policy}: {figures:?}"
+        );
+    }
+}
+
+#[test]
+fn dead_carrier_delays_commits_briefly() {
+    let figures = figures("raft/auto", &named("dead-follower"));
+    let outage = figures.outage.expect("commits go on");
+    assert!(outage < Duration::from_millis(500), "{figures:?}");
+}
+
+#[test]
+fn slow_follower_is_no_carrier() {
+    let condition = Condition {
+        slow_mbit: Some(10),
+        ..named("narrow5")
+    };
+    let figures = figures("raft/auto", &condition);
+    assert!(figures.rate > 0.8 * capacity(&condition), "{figures:?}");
+}
+
+#[test]
+fn acknowledgement_by_the_primary_alone_loses_writes() {
+    let condition = Condition {
+        clients_at: vec![0],
+        mbit: 10,
+        ..named("regions")
+    };
+    let policy = "primary-backup/push/one/local".parse().expect("a policy");
+    assert!(measure(policy, &condition).expect("a primary").lost > 0);
+}
+
+#[test]
+fn page_names_the_winners_and_is_the_same_every_time() {
+    let conditions = [named("far-lossy")];
+    let page = page::page(&conditions);
+    assert!(page.contains("256 B | paxos | any |"), "{page}");
+    assert_eq!(page, page::page(&conditions));
+}
+
+fn advise(line: &str) -> Result<String, String> {
+    let words = ["xtask", "advise"].into_iter().chain(line.split(' '));
+    match Command::try_parse_from(words).map_err(|error| error.to_string())? {
+        Command::Advise(arguments) => advice::advise(&arguments),
+        Command::Networks { .. } => unreachable!("the line says advise"),
+    }
+}
+
+#[test]
+fn advice_puts_the_leader_near_the_clients() {
+    let advice = advise("--rtt a:b=30,a:c=80,b:c=100 --clients-at c --clients 1").expect("advice");
+    assert!(
+        advice.starts_with("Use --policy raft/push with the leader at c."),
+        "{advice}"
+    );
+    assert!(advice.contains("at most 81 ms"), "{advice}");
+}
+
+#[test]
+fn wrong_arguments_of_advise_are_explained() {
+    let cases = [
+        ("--rtt a:b=1,a:c=1", "add --rtt b:c=MS"),
+        ("--rtt a:b=1,b:a=2,a:c=1,b:c=1", "twice"),
+        ("--rtt a:b=1", "names 2 sites"),
+        ("--rtt a:a=1", "two different sites"),
+        ("--rtt a:b=30ms", "without the unit"),
+        ("--clients-at x", "the sites are a, b, c"),
+    ];
+    for (line, expected) in cases {
+        let error = advise(line).expect_err(line);
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
