@@ -5,6 +5,7 @@ mod access;
 #[cfg_attr(not(feature = "tls"), path = "no_certificates.rs")]
 mod certificates;
 mod metrics;
+mod protocol;
 mod repairs;
 mod tools;
 
@@ -99,6 +100,22 @@ impl End {
     fn new(code: u8, why: impl std::fmt::Display) -> Self {
         let (why, keep) = (why.to_string(), None);
         Self { code, why, keep }
+    }
+
+    /// Converts the error of a start, and names the right protocol if the member has a wrong one.
+    fn of_start(error: StartError, settings: &Settings) -> Self {
+        let dir = &settings.node.data_dir;
+        if matches!(error, StartError::Record { .. })
+            && let Some(right) = protocol::written_with(dir)
+            && right != settings.server.policy.protocol
+        {
+            let why = format!(
+                "{} holds the log of another protocol: start this member with --protocol {right}",
+                dir.display()
+            );
+            return Self::new(error.exit_code(), why);
+        }
+        error.into()
     }
 
     /// Prints the reason as the last line, where an operator looks first.
@@ -212,7 +229,7 @@ async fn run(
     raise_descriptor_limit();
     let disk = SyncDelay::default();
     let node = tokio::select! {
-        node = start(options, settings, &disk) => node?,
+        node = start(options, settings, &disk) => node.map_err(|error| End::of_start(error, settings))?,
         // Nothing is lost: a start can be cut off anywhere.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");

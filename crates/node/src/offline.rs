@@ -140,7 +140,7 @@ fn read<L: ReplicatedLog, S: StateMachine>(
     let newest_entry = log.held(status.last, u64::MAX);
     // The epoch that a member has only heard of says nothing about its entries.
     let stored = found.newest.map(|newest| newest.epoch).unwrap_or_default();
-    let (epoch, written) = newest_entry.map_or((stored, base.time()), |(epoch, batch)| {
+    let (epoch, time) = newest_entry.map_or((stored, Timestamp::ZERO), |(epoch, batch)| {
         (epoch, batch.label().time)
     });
     let configuration = log.configuration().clone();
@@ -152,7 +152,8 @@ fn read<L: ReplicatedLog, S: StateMachine>(
         is_set_aside: false,
         configuration,
         last: (status.last, epoch),
-        written,
+        // The entries that a protocol adds by itself, such as the first of a term, have no time.
+        written: time.max(state.time()),
         damage,
         position,
         state,

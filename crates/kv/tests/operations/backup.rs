@@ -54,6 +54,15 @@ fn a_backup_of_a_running_member_starts_a_new_cluster(protocol: &str, number: u8)
     ];
     let said = succeed(&[&replay[..], &settings(text(&later))].concat());
     assert_eq!(field(&said, "position"), until);
+    let wrong = if protocol == "raft" { "paxos" } else { "raft" };
+    for dir in [&new, &old] {
+        let refused = run(&[&settings(text(dir))[..], &ANY, &["--protocol", wrong]].concat());
+        let said = String::from_utf8(refused.stderr).unwrap();
+        assert!(
+            said.ends_with(&format!("--protocol {protocol}\n")),
+            "{said}"
+        );
+    }
     for (dir, value) in [(&new, 1), (&later, 2)] {
         for value in value..value + 2 {
             let member = Member::start(1, dir, &more);
@@ -215,6 +224,20 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     members[1].until("GET a\n", "$1\r\n1\r\n");
     members[2].until("SET a 2\n", "+OK\r\n");
     members[0].until("GET a\n", "$1\r\n2\r\n");
+}
+
+#[test]
+fn recover_prints_the_log_time_of_a_log_that_ends_without_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::start(1, dir.path(), &ANY);
+    member.until("SET a 1\n", "+OK\r\n");
+    member.ask("QUORATE SNAPSHOT\n");
+    member.stop();
+    // The first entry of the next term has no time.
+    let member = Member::start(1, dir.path(), &ANY);
+    member.until("GET a\n", "$1\r\n1\r\n");
+    member.stop();
+    assert_ne!(field(&succeed(&["recover", text(dir.path())]), "time"), "0");
 }
 
 #[test]
