@@ -84,6 +84,8 @@ async fn tcp_asks_silent_clients_whether_they_are_there() {
     client.expect("+PONG\r\n").await;
     let port = client.0.local_addr().unwrap().port();
     let remote = format!("0100007F:{port:04X}");
+    // A connection of another process may have had the same remote port.
+    let local = format!("0100007F:{:04X}", client.0.peer_addr().unwrap().port());
     // The kernel's list of connections: addresses, then queues, then the timer that runs. 02 is that of keepalive.
     let timer = || {
         let list = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
@@ -91,7 +93,7 @@ async fn tcp_asks_silent_clients_whether_they_are_there() {
             .lines()
             .map(|line| line.split_whitespace().collect::<Vec<_>>());
         let line = lines
-            .find(|words| words[2] == remote)
+            .find(|words| words[1] == local && words[2] == remote)
             .expect("the server's end");
         line[5][..2].to_owned()
     };
