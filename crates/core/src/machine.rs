@@ -79,6 +79,14 @@ pub trait StateMachine: Sized + Send + 'static {
         Ok(())
     }
 
+    /// Returns `true` if a command can make the state larger.
+    ///
+    /// While [disks are full](crate::DiskSpace), such commands fail with [`RequestError::NoRoom`], so that the rest of the journal is
+    /// left to those that remove data. With the default, `false`, any command may use it up.
+    fn adds_data(&self, _command: &[u8]) -> bool {
+        false
+    }
+
     /// Returns the version to which `_command` switches a typed machine, if it is such an entry.
     #[doc(hidden)]
     fn switch_in(&self, _command: &[u8]) -> Option<u16> {

@@ -56,6 +56,8 @@ pub struct SenderInfo {
     pub disk_full: bool,
     /// `true` if it leads, and the members whose disks are not full are no quorum.
     pub quorum_full: bool,
+    /// Bytes of commands that add data which still fit once its disk is full, unless it leads.
+    pub disk_reserve: Option<u64>,
 }
 
 const WALL: u8 = 1;
@@ -78,6 +80,7 @@ const CONFIRMED: u8 = 22;
 const OVERRULED: u8 = 23;
 const DISK_FULL: u8 = 24;
 const QUORUM_FULL: u8 = 25;
+const DISK_RESERVE: u8 = 26;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -102,6 +105,7 @@ impl SenderInfo {
             (OVERRULED, self.overruled.then_some(1)),
             (DISK_FULL, self.disk_full.then_some(1)),
             (QUORUM_FULL, self.quorum_full.then_some(1)),
+            (DISK_RESERVE, self.disk_reserve),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -125,7 +129,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; QUORUM_FULL as usize + 1];
+        let mut facts = [None; DISK_RESERVE as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -165,6 +169,7 @@ impl SenderInfo {
             overruled: holds(OVERRULED),
             disk_full: holds(DISK_FULL),
             quorum_full: holds(QUORUM_FULL),
+            disk_reserve: fact(DISK_RESERVE),
         })
     }
 }
@@ -203,6 +208,7 @@ mod tests {
             overruled: true,
             disk_full: true,
             quorum_full: true,
+            disk_reserve: Some(4096),
         }
     }
 
@@ -233,6 +239,7 @@ mod tests {
             &[22, 1, 6],
             &[23, 1, 1],
             &[24, 1, 1, 25, 1, 1],
+            &[26, 2, 0, 16],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

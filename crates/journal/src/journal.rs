@@ -141,11 +141,34 @@ impl<D: Disk> Journal<D> {
             .map_or(SpareSegment::Ready, |store| store.segments.room())
     }
 
-    /// Returns `true` if half of the current segment is free. Its space is allocated, so it also takes records while the
-    /// disk is full.
-    pub(crate) fn has_reserve(&self) -> bool {
+    /// Returns `true` if a quarter of the current segment is free. Its space is allocated, so it also takes records while
+    /// the disk is full.
+    pub fn has_reserve(&self) -> bool {
         let tail = self.store.as_ref().map(|store| &store.segments.tail);
-        !self.blocked && tail.is_none_or(|tail| tail.offset + self.batch.bytes <= tail.capacity / 2)
+        !self.blocked
+            && tail.is_none_or(|tail| tail.offset + self.batch.bytes <= tail.capacity / 4 * 3)
+    }
+
+    /// Allocates the space of the spare segment, unless that is done or has failed.
+    ///
+    /// Call it between [`append`](Self::append) and [`sync`](Self::sync). Then a full disk is known before any record of
+    /// the last segment is acknowledged.
+    ///
+    /// # Errors
+    /// As [`make_room`](Self::make_room).
+    pub fn allocate_spare(&mut self) -> Result<(), JournalError> {
+        if self.room() == SpareSegment::Making && self.spare_bytes().is_none() {
+            self.make_room()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the spare segment in bytes, or `None` if its space is not allocated. Without records on disk,
+    /// there is no limit.
+    pub fn spare_bytes(&self) -> Option<u64> {
+        let store = self.store.as_ref();
+        let bytes = store.map_or(Some(u64::MAX), |store| store.segments.spare_bytes());
+        bytes.filter(|_| !self.blocked)
     }
 
     /// Takes records of up to 512 MiB from now on, whatever the config says. One that exceeds

@@ -187,6 +187,14 @@ impl<D: Disk> Segments<D> {
         }
     }
 
+    /// Returns the size of the spare segment, if its space is allocated.
+    pub(crate) fn spare_bytes(&self) -> Option<u64> {
+        match self.making {
+            Making::Zeroed { bytes, .. } => Some(bytes),
+            Making::No | Making::Refused => self.ready.back().map(|spare| spare.capacity),
+        }
+    }
+
     /// Returns `true` if the current segment fills faster than the spare one is made.
     pub(crate) fn is_late(&self) -> bool {
         let (zeroed, bytes) = match self.making {

@@ -46,6 +46,8 @@ struct Shared {
     /// Duration of the last sync, in microseconds.
     sync_us: AtomicU64,
     has_reserve: AtomicBool,
+    /// Size of the spare segment, or zero while the disk is full.
+    spare_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -84,6 +86,14 @@ impl Shared {
         }
     }
 
+    /// Publishes the space on the disk. `is_held` is `true` if records wait for space.
+    fn note_space<D: Disk>(&self, journal: &Journal<D>, is_held: bool) {
+        let has_reserve = !is_held && journal.has_reserve();
+        self.has_reserve.store(has_reserve, Ordering::Release);
+        let bytes = journal.spare_bytes().unwrap_or_default();
+        self.spare_bytes.store(bytes, Ordering::Release);
+    }
+
     fn note_sync(&self, begun: Instant) {
         let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.sync_us.store(took, Ordering::Relaxed);
@@ -94,21 +104,23 @@ impl JournalThread {
     /// Starts the thread, which calls `notify` for each event. The next commit waits until `notify` returns.
     ///
     /// # Errors
-    /// [`JournalError::Io`] if no thread can be started.
+    /// [`JournalError::Io`] if no thread can be started, or the disk fails.
     pub fn spawn<D>(
-        journal: Journal<D>,
+        mut journal: Journal<D>,
         notify: impl FnMut(JournalEvent) + Send + 'static,
     ) -> Result<Self, JournalError>
     where
         D: Disk + Send + 'static,
         D::File: Send,
     {
+        journal.allocate_spare()?;
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
             wake: Condvar::new(),
             bytes: AtomicU64::new(0),
             sync_us: AtomicU64::new(0),
-            has_reserve: AtomicBool::new(false),
+            has_reserve: AtomicBool::new(journal.has_reserve()),
+            spare_bytes: AtomicU64::new(journal.spare_bytes().unwrap_or_default()),
         });
         let shared_journal = Arc::new(Mutex::new(SharedJournal {
             journal: Some(journal),
@@ -208,11 +220,18 @@ impl JournalThread {
         self.shared.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns `true` if records are still written although the disk is full, because half of the current segment is free.
+    /// Returns `true` if records are still written although the disk is full, because a quarter of the current segment is free.
     ///
     /// Ask after [`JournalEvent::Room`] has reported a full disk.
     pub fn has_reserve(&self) -> bool {
         self.shared.has_reserve.load(Ordering::Acquire)
+    }
+
+    /// Returns the size of the spare segment in bytes, or `None` if the disk is full.
+    ///
+    /// It tells of a full disk before [`JournalEvent::Durable`] reports a record of the last segment.
+    pub fn spare_bytes(&self) -> Option<u64> {
+        Some(self.shared.spare_bytes.load(Ordering::Acquire)).filter(|bytes| *bytes > 0)
     }
 
     /// Writes and syncs the queued records, ends the thread, and returns the last record.
@@ -346,6 +365,8 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
         }
         let idle = bytes == 0;
         self.unsynced += bytes;
+        journal.allocate_spare()?;
+        self.shared.note_space(journal, !held.is_empty());
         if journal.is_dirty() {
             let begun = Instant::now();
             if let Some(durable) = when_room(journal.sync())? {
@@ -366,10 +387,7 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
             SpareSegment::Full => drop(journal.make_room()?),
             SpareSegment::Making | SpareSegment::Ready => {}
         }
-        let has_reserve = held.is_empty() && journal.has_reserve();
-        self.shared
-            .has_reserve
-            .store(has_reserve, Ordering::Release);
+        self.shared.note_space(journal, !held.is_empty());
         let room = journal.room() != SpareSegment::Full;
         if room != self.room {
             self.room = room;

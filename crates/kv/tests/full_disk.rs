@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_core::{ByteBudget, ClusterId, NodeId};
 use quorate_journal::MemDisk;
-use quorate_kv::KvStore;
+use quorate_kv::store::Raw;
+use quorate_kv::{Command, KvStore};
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 
@@ -104,6 +105,53 @@ async fn full_disks_take_deletes_through_every_member_and_then_writes() {
     assert_eq!(members[0].ask("DELEX 0003 IFNE x").await, ":1\r\n");
     assert_eq!(members[0].ask("FLUSHALL").await, "+OK\r\n");
     until_written(&members).await;
+}
+
+#[tokio::test]
+async fn more_writes_under_way_than_the_disks_hold_leave_room_for_deletes() {
+    for size in [1, 3] {
+        let disks: Vec<_> = (0..size).map(|_| disk(2_400_000)).collect();
+        let members = cluster(&disks, |_| ()).await;
+        let value = vec![7; 100_000];
+        let write = |number: usize| {
+            let key = number.to_le_bytes();
+            let pairs = vec![(Raw(&key), Raw(&value))];
+            let command = Command::SetMany { pairs }.encode();
+            members[number % size].node.propose_at(None, command)
+        };
+        let mut refused = 0;
+        for outcome in (0..60).map(write).collect::<Vec<_>>() {
+            refused += usize::from(outcome.await.is_err());
+        }
+        assert!((40..55).contains(&refused), "{refused}");
+        for member in &members {
+            assert_eq!(member.ask("DEL a").await, ":0\r\n");
+        }
+        assert_eq!(members[0].ask("FLUSHALL").await, "+OK\r\n");
+        until_written(&members).await;
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_takes_no_entries_asks_for_space_and_names_its_disk() {
+    let disks = [MemDisk::new(), MemDisk::new(), disk(2_400_000)];
+    let members = cluster(&disks, |config| {
+        config.replica.request_timeout = Duration::from_secs(1);
+    })
+    .await;
+    let leader = || members[0].node.leadership().borrow().leader;
+    if leader() == Some(NodeId(3)) {
+        members[2].node.transfer(Some(NodeId(1))).await.unwrap();
+    }
+    let set = format!("SET a {}", "v".repeat(20_000));
+    while !members[2].node.disk_space().is_exhausted {
+        members[0].ask(&set).await;
+    }
+    assert_eq!(members[0].ask("SET b 1").await, "+OK\r\n");
+    let status = members[2].ask("INFO").await;
+    assert!(status.contains("not even deletes"), "{status}");
+    let said = members[2].ask("GET b").await;
+    assert!(said.ends_with("no room on disk\r\n"), "{said}");
 }
 
 #[tokio::test]

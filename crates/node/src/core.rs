@@ -268,7 +268,8 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let mut notices = std::mem::take(&mut self.scratch.notices);
         for notice in notices.drain(..) {
             match notice {
-                Notice::Event(Event::Room { available }) => self.state.space.on_room(available),
+                // It only wakes this task: `follow_space` asks the journal, which may know more.
+                Notice::Event(Event::Room { .. }) => {}
                 Notice::Event(Event::SnapshotFailed) => {
                     self.state.space.on_snapshot_failed(self.replica.snapshot());
                     self.on_snapshot_failed(clock, OrderError::SnapshotFailed);

@@ -144,6 +144,11 @@ impl JournalQueue {
         self.writer.as_ref().is_none_or(Writer::has_reserve)
     }
 
+    /// Returns the size of the next segment in bytes, or `None` if it does not fit on the disk.
+    pub(crate) fn spare_bytes(&self) -> Option<u64> {
+        (self.writer.as_ref()).map_or(Some(u64::MAX), Writer::spare_bytes)
+    }
+
     fn bytes_under_way(&self) -> u64 {
         self.writer.as_ref().map_or(0, Writer::bytes_under_way)
     }

@@ -68,6 +68,10 @@ impl Writer {
         self.thread.has_reserve()
     }
 
+    pub(crate) fn spare_bytes(&self) -> Option<u64> {
+        self.thread.spare_bytes()
+    }
+
     /// Returns the error of the journal, or `None` if its thread panicked.
     pub(crate) fn failure(&self) -> Option<JournalError> {
         self.failure.get().cloned()

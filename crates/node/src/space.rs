@@ -1,8 +1,9 @@
 //! A full disk, in two steps.
 //!
 //! The current segment has just been begun when no further one fits on the disk. The member reports
-//! a full disk then, but takes entries until half of that segment is used. So a program can still
-//! remove data, and let a smaller snapshot replace the files.
+//! a full disk then, but goes on. Half of that segment is the reserve for commands under way, and a
+//! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
+//! stops taking entries, which leaves the rest to records in its queue and to votes.
 
 use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
 
@@ -28,10 +29,6 @@ struct Failed {
 }
 
 impl Space {
-    pub(crate) const fn on_room(&mut self, available: bool) {
-        self.no_room = !available;
-    }
-
     /// Records that no snapshot could be written behind `newest`.
     pub(crate) const fn on_snapshot_failed(&mut self, newest: Option<SnapshotMeta>) {
         self.snapshot_failed = Some(Failed { newest });
@@ -47,6 +44,11 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     /// Tells the replica and the operator about changes.
     pub(crate) fn follow_space(&mut self, clock: Clock) {
         let (space, newest) = (&mut self.state.space, self.replica.snapshot());
+        let spare_bytes = self.outputs.journal.spare_bytes();
+        space.no_room = spare_bytes.is_none();
+        if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
+            self.replica.set_disk_reserve(bytes / 2);
+        }
         space
             .snapshot_failed
             .take_if(|failed| failed.newest != newest);

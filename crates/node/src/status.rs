@@ -125,7 +125,8 @@ impl<S: StateMachine> Node<S> {
     /// Returns whether this member's disk is full, or those of too many members.
     ///
     /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
-    /// member still takes entries for half a segment, or until the log is full. Use them to remove data,
+    /// member then refuses commands that [add data](StateMachine::adds_data), and takes others until three
+    /// quarters of the segment are used, or the log is full. Use them to remove data,
     /// then order two [snapshots](Node::snapshot) with a command between them, which replace the files.
     pub fn disk_space(&self) -> DiskSpace {
         self.handle.storage.borrow().space

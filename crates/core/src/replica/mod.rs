@@ -191,6 +191,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.writes.gather_if_due(clock.now);
         self.reads.gather(clock.now);
         self.follow_distance();
+        self.release_waiting(clock, out);
         self.hand_over(clock, out);
         self.seek_readmission(clock, out);
         self.ask(clock, out);
@@ -206,6 +207,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             // The log holds proposals back for others that may follow. None will, in this iteration.
             self.step_log(clock.now, Input::Tick, out);
         }
+        self.disks.on_flushed(self.leading.status.last);
     }
 
     /// Sets the retry timeouts of writes and reads to at least the time that the leader needs to answer.
@@ -285,6 +287,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.promotions.deadline(),
             self.version_deadline(),
             self.health.deadline(),
+            self.disks.deadline(),
         ];
         earliest(deadlines)
     }
@@ -425,6 +428,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.reads.forget_questions();
             self.promotions = Promotions::default();
             self.writes.intake.on_leadership();
+            self.disks.on_leadership(status.last);
             self.leading.advance = None;
             self.comparison.on_leadership();
             // The next leader may complete the change that this one has started.

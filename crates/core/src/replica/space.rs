@@ -1,20 +1,28 @@
-//! Full disks: which members have one, and whether the others are still a quorum.
+//! Full disks: which members have one, and how the rest of them is kept for deletes.
 //!
-//! A member with a full disk takes entries for a while longer. Once a quorum needs such a member,
-//! the clients of all members must leave that rest to the commands that free space.
+//! A member learns that its disk is full when it begins the last journal file that fits. Entries
+//! cannot overtake each other, so a delete is only written if all entries before it are. Therefore
+//! the leader, which all commands pass, keeps one rule: the commands that
+//! [add data](StateMachine::adds_data) and are not written yet fit into the *reserve* of each voter,
+//! a part of that file. Further ones wait. They are refused once a quorum needs a full disk.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 use super::Replica;
-use crate::{Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine};
+use super::event::{Clock, Effects};
+use super::write::Proposal;
+use crate::{
+    Batch, BatchKind, Instant, NodeId, Position, Rejection, ReplicatedLog, SenderInfo, SessionCall,
+    StateMachine,
+};
 
 /// Time without a message after which the space of a member no longer counts.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
 /// Space on the disks of a cluster, as one member knows it.
 ///
-/// While either field is `true`, a program should propose only commands that make the state smaller.
+/// While any field is `true`, the member refuses commands that [add data](StateMachine::adds_data).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskSpace {
@@ -22,14 +30,82 @@ pub struct DiskSpace {
     pub is_full: bool,
     /// `true` if a disk is full, and the members that answer and have space are no quorum.
     pub is_quorum_full: bool,
+    /// `true` if this member takes no entries any more, not even deletes. Only more space helps.
+    pub is_exhausted: bool,
 }
 
-/// Reports about disks since the start of this member.
+/// Last report of another member.
+#[derive(Clone, Copy, Debug)]
+struct Report {
+    at: Instant,
+    is_full: bool,
+    is_quorum_full: bool,
+    reserve: Option<u64>,
+}
+
+impl Report {
+    fn has_space(&self, now: Instant) -> bool {
+        !self.is_full && now.since(self.at) < SILENT_MAX
+    }
+}
+
+/// Proposals of this leader that are not written yet.
+#[derive(Debug, Default)]
+struct Unwritten {
+    /// Last log index and weight of the proposals of each earlier iteration of the event loop.
+    earlier: VecDeque<(Position, u64)>,
+    /// Weight of those of this iteration. The log may not have given them an index yet.
+    current: u64,
+    /// Sum of both.
+    weight: u64,
+    /// Log index up to which entries are not in the sum.
+    start: Position,
+}
+
+/// Proposal that waits for the reserves, or behind one that does.
+#[derive(Debug)]
+struct Waiting {
+    proposal: Proposal,
+    adds_data: bool,
+    until: Instant,
+}
+
+/// Reports about disks since the start of this member, and the proposals that depend on them.
 #[derive(Debug, Default)]
 pub(super) struct Disks {
     is_full: bool,
-    /// Time of the last report of each member, and the report.
-    told: BTreeMap<NodeId, (Instant, DiskSpace)>,
+    reserve: Option<u64>,
+    told: BTreeMap<NodeId, Report>,
+    unwritten: Unwritten,
+    waiting: VecDeque<Waiting>,
+    waiting_bytes: u64,
+}
+
+impl Disks {
+    pub(super) const fn on_proposed(&mut self, weight: u64) {
+        self.unwritten.current += weight;
+        self.unwritten.weight += weight;
+    }
+
+    /// Assigns the proposals of this iteration to the end of the log.
+    pub(super) fn on_flushed(&mut self, last: Position) {
+        let weight = core::mem::take(&mut self.unwritten.current);
+        if weight > 0 {
+            self.unwritten.earlier.push_back((last, weight));
+        }
+    }
+
+    /// Forgets the proposals of an earlier term, which may never be written.
+    pub(super) fn on_leadership(&mut self, last: Position) {
+        self.unwritten = Unwritten {
+            start: last,
+            ..Unwritten::default()
+        };
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.waiting.front().map(|waiting| waiting.until)
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -39,42 +115,160 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.disks.is_full = is_full;
     }
 
+    /// Records how many bytes of commands that add data still fit once the disk is full, and tells
+    /// the other members. A leader has no more of them under way. There is no limit by default.
+    pub const fn set_disk_reserve(&mut self, bytes: u64) {
+        self.disks.reserve = Some(bytes);
+    }
+
     /// Returns the space on the disks.
     pub fn disk_space(&self, now: Instant) -> DiskSpace {
-        let Disks { is_full, told } = &self.disks;
+        let Disks { is_full, told, .. } = &self.disks;
         let is_quorum_full = if self.leads() {
-            let configuration = self.log.configuration();
-            let has_space = |id| match told.get(&id) {
-                _ if id == self.config.id => !is_full,
-                Some((at, space)) => !space.is_full && now.since(*at) < SILENT_MAX,
-                None => false,
-            };
-            let mut full = told.iter().filter(|(_, (_, space))| space.is_full);
-            (*is_full || full.any(|(id, _)| configuration.member(*id).is_some()))
-                && (configuration.quorum()).is_ok_and(|quorum| !quorum.reached(has_space))
+            let has_space = |id| self.has_space(now, id);
+            self.is_any_full()
+                && (self.configuration().quorum()).is_ok_and(|quorum| !quorum.reached(has_space))
         } else {
             let leader = self.leading.status.leader.and_then(|id| told.get(&id));
-            leader.is_some_and(|(_, space)| space.is_quorum_full)
+            leader.is_some_and(|report| report.is_quorum_full)
         };
+        let is_log_full = self.leading.status.bytes >= self.config.budget.log;
         DiskSpace {
             is_full: *is_full,
             is_quorum_full,
+            is_exhausted: !self.leading.room || (*is_full && is_log_full),
         }
+    }
+
+    fn is_any_full(&self) -> bool {
+        let mut full = self.disks.told.iter().filter(|(_, report)| report.is_full);
+        self.disks.is_full || full.any(|(id, _)| self.configuration().contains(*id))
+    }
+
+    fn has_space(&self, now: Instant, id: NodeId) -> bool {
+        if id == self.config.id {
+            return !self.disks.is_full;
+        }
+        (self.disks.told.get(&id)).is_some_and(|report| report.has_space(now))
+    }
+
+    /// Returns `true` if a batch has a command that adds data.
+    pub(super) fn adds_data(&self, batch: &Batch) -> bool {
+        let machine = &self.state.machine;
+        let mut commands = batch.commands().map(|(_, command)| command);
+        match batch.kind() {
+            BatchKind::Commands => commands.any(|it| machine.adds_data(it)),
+            BatchKind::Session => commands.filter_map(SessionCall::split).any(|(call, it)| {
+                matches!(call, SessionCall::Apply { .. }) && machine.adds_data(it)
+            }),
+            _ => false,
+        }
+    }
+
+    /// Returns the log index up to which the members that will take deletes have written the log.
+    fn written(&self, now: Instant) -> Position {
+        let status = self.leading.status;
+        let written = status.committed.min(status.durable);
+        if !self.is_any_full() {
+            return written;
+        }
+        // A member with a full disk helps to commit, but the others must do without it soon.
+        let peers = self.log.peers();
+        let matched = |id| match peers.iter().find(|peer| peer.id == id) {
+            _ if !self.has_space(now, id) => Position::ZERO,
+            _ if id == self.config.id => written,
+            peer => peer.map_or(Position::ZERO, |peer| peer.matched),
+        };
+        let quorum = self.configuration().quorum();
+        quorum.map_or(written, |quorum| quorum.position(matched).min(written))
+    }
+
+    /// Returns `true` if `batch` has to wait, provided that it adds data.
+    fn exceeds_reserve(&self, now: Instant, batch: &Batch) -> bool {
+        let Disks {
+            told, unwritten, ..
+        } = &self.disks;
+        let needed = unwritten.weight + batch.weight();
+        let lacks = |reserve: Option<u64>| reserve.is_some_and(|reserve| reserve < needed);
+        let other_lacks = |(id, report): (&NodeId, &Report)| {
+            lacks(report.reserve) && report.has_space(now) && self.configuration().votes(*id)
+        };
+        // A batch that is larger than a reserve goes alone, or it would never go.
+        let exceeds =
+            unwritten.weight > 0 && (lacks(self.disks.reserve) || told.iter().any(other_lacks));
+        let lags = self.is_any_full() && self.written(now) < unwritten.start;
+        (exceeds || lags) && self.leads() && !self.disk_space(now).is_quorum_full
+    }
+
+    /// Proposes or refuses a batch, or lets it wait until earlier ones are written.
+    pub(super) fn offer(&mut self, clock: Clock, proposal: Proposal, out: &mut Effects<L, S>) {
+        let (now, batch) = (clock.now, &proposal.batch);
+        let is_first = self.disks.waiting.is_empty();
+        if is_first && !(self.exceeds_reserve(now, batch) && self.adds_data(batch)) {
+            return self.decide(clock, &proposal, out);
+        }
+        if !is_first && self.disks.waiting_bytes + batch.bytes() > self.config.budget.commands {
+            return self.refuse(now, &proposal, self.overloaded(), out);
+        }
+        self.disks.waiting_bytes += batch.bytes();
+        self.disks.waiting.push_back(Waiting {
+            adds_data: self.adds_data(batch),
+            // A refusal in time tells the client that nothing was done.
+            until: now + self.config.request_timeout / 2,
+            proposal,
+        });
+    }
+
+    /// Lets waiting proposals go on, as far as earlier ones are written.
+    pub(super) fn release_waiting(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        let now = clock.now;
+        if !self.disks.unwritten.earlier.is_empty() {
+            let written = self.written(now);
+            let unwritten = &mut self.disks.unwritten;
+            while let Some(&(last, weight)) = unwritten.earlier.front()
+                && last <= written
+            {
+                unwritten.earlier.pop_front();
+                (unwritten.start, unwritten.weight) = (last, unwritten.weight - weight);
+            }
+        }
+        while let Some(first) = self.disks.waiting.front() {
+            let waits = first.adds_data && self.exceeds_reserve(now, &first.proposal.batch);
+            if waits && now < first.until {
+                return;
+            }
+            let Waiting { proposal, .. } = self.disks.waiting.pop_front().expect("it has a front");
+            self.disks.waiting_bytes -= proposal.batch.bytes();
+            if waits {
+                self.refuse(now, &proposal, self.overloaded(), out);
+            } else {
+                self.decide(clock, &proposal, out);
+            }
+        }
+    }
+
+    const fn overloaded(&self) -> Rejection {
+        let retry_after = self.config.retry_after;
+        Rejection::Overloaded { retry_after }
     }
 
     pub(super) fn describe_disks(&self, now: Instant, info: &mut SenderInfo) {
         info.disk_full = self.disks.is_full;
         info.quorum_full = self.leads() && self.disk_space(now).is_quorum_full;
+        // Only a leader needs that of the others.
+        info.disk_reserve = self.disks.reserve.filter(|_| !self.leads());
     }
 
     pub(super) fn on_disks(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {
         // Messages with entries carry no facts, and every other one has the clock.
         if info.sent.is_some() {
-            let space = DiskSpace {
+            let report = Report {
+                at: now,
                 is_full: info.disk_full,
                 is_quorum_full: info.quorum_full,
+                reserve: info.disk_reserve,
             };
-            self.disks.told.insert(from, (now, space));
+            self.disks.told.insert(from, report);
         }
     }
 }

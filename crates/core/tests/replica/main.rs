@@ -15,6 +15,7 @@ mod readmission;
 mod reads;
 mod scroll;
 mod sessions;
+mod space;
 mod support;
 mod versions;
 mod wishes;

@@ -31,6 +31,10 @@ impl StateMachine for Scroll {
         self.lines.len() as u64
     }
 
+    fn adds_data(&self, command: &[u8]) -> bool {
+        command.starts_with(b"+")
+    }
+
     fn command_version(&self) -> u16 {
         self.version
     }

@@ -50,6 +50,11 @@ impl Scripted {
         out.push(Output::Commit(entry));
     }
 
+    fn append(&mut self, batch: Batch, out: &mut Outbox<Self>) {
+        self.status.last = self.status.last.plus(batch.len());
+        out.send(NodeId(99), Order::Proposed(batch));
+    }
+
     /// Handles inputs about members.
     fn on_members(&mut self, now: Instant, input: Input<Order>, out: &mut Outbox<Self>) {
         let to = NodeId(99);
@@ -271,7 +276,7 @@ impl ReplicatedLog for Scripted {
             },
             Input::Propose { ticket, batch } => match self.refuse.take() {
                 Some(why) => out.push(Output::Reject { ticket, why }),
-                None => out.send(to, Order::Proposed(batch)),
+                None => self.append(batch, out),
             },
             // A snapshot of another member is always suitable.
             Input::Held { by, snapshot, .. } => out.push(Output::Fetch { from: by, snapshot }),

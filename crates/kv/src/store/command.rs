@@ -199,7 +199,6 @@ impl<'a> Command<'a> {
     }
 
     /// Returns `true` if it can make the state larger.
-    #[cfg(feature = "server")]
     pub(super) const fn adds_data(&self) -> bool {
         match self {
             Self::Set { .. } | Self::SetMany { .. } | Self::Add { .. } | Self::Append { .. } => {
@@ -213,19 +212,26 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Returns the keys that it may write, or `None` for all.
-    #[cfg(feature = "server")]
-    pub(crate) fn keys(&self) -> Option<Vec<&'a [u8]>> {
-        Some(match self {
+    /// Returns the key of a command that cannot have several.
+    pub(super) const fn only_key(&self) -> Option<&'a [u8]> {
+        match self {
             Self::Set { key, .. }
             | Self::Take { key }
             | Self::Add { key, .. }
             | Self::Append { key, .. }
             | Self::Expire { key, .. }
-            | Self::Persist { key } => vec![key.0],
+            | Self::Persist { key } => Some(key.0),
+            Self::SetMany { .. } | Self::Delete { .. } | Self::Clear => None,
+        }
+    }
+
+    /// Returns the keys that it may write, or `None` for all.
+    #[cfg(feature = "server")]
+    pub(crate) fn keys(&self) -> Option<Vec<&'a [u8]>> {
+        Some(match self {
             Self::SetMany { pairs } => pairs.iter().map(|(key, _)| key.0).collect(),
             Self::Delete { keys } => keys.iter().map(|key| key.0).collect(),
-            Self::Clear => return None,
+            _ => vec![self.only_key()?],
         })
     }
 

@@ -195,17 +195,6 @@ impl KvStore {
     }
 }
 
-/// Returns `true` if an encoded command of any version can make the state larger.
-#[cfg(feature = "server")]
-pub(crate) fn adds_data(command: &[u8]) -> bool {
-    let adds = |steps: &[Step<'_>]| {
-        (steps.iter()).any(|step| matches!(step, Step::Write(command) if command.adds_data()))
-    };
-    Command::decode(command).is_some_and(|it| it.adds_data())
-        || Transaction::decode(command).is_some_and(|it| adds(&it.steps))
-        || Update::decode(command).is_some_and(|it| adds(&it.steps) || !it.edits.is_empty())
-}
-
 /// Frees a replaced state on another thread, so that nobody waits for it.
 impl Drop for KvStore {
     fn drop(&mut self) {
@@ -230,6 +219,15 @@ impl StateMachine for KvStore {
             self.observers.each(|it| it.on_flat_digests());
         }
         reply
+    }
+
+    fn adds_data(&self, command: &[u8]) -> bool {
+        let adds = |steps: &[Step<'_>]| {
+            (steps.iter()).any(|step| matches!(step, Step::Write(command) if command.adds_data()))
+        };
+        Command::decode(command).is_some_and(|it| it.adds_data())
+            || Transaction::decode(command).is_some_and(|it| adds(&it.steps))
+            || Update::decode(command).is_some_and(|it| adds(&it.steps) || !it.edits.is_empty())
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {

@@ -5,7 +5,8 @@
 //!    While earlier commands wait in a queue, `linger` lets the batch grow for longer.
 //! 3. [`Replica::flush`] gives the batch to the leader: to the log of this member, or to another member as
 //!    [`ReplicaMessage::Forward`]. `slow_start` holds back the rest of a large burst.
-//! 4. The leader stamps the batch with log time and proposes it to the log, which replicates it.
+//! 4. The leader stamps the batch with log time and proposes it to the log, which replicates it. `space` lets it wait
+//!    while a full disk could not take it.
 //! 5. Once the batch is committed, every member applies it ([`Replica::apply`]). `origins` skips commands that were applied
 //!    before.
 //! 6. The member that took the command replies to its client.
@@ -32,6 +33,15 @@ use crate::{
     Batch, Epoch, Input, Instant, NodeId, Rejection, ReplicatedLog, Serial, SessionCall,
     StateMachine, Status, Ticket,
 };
+
+/// Attempt of a member, possibly this one, to get a batch into the log of this leader.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    from: NodeId,
+    epoch: Epoch,
+    attempt: Serial,
+    pub(crate) batch: Batch,
+}
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Accepts a client's command. The result is one [`Effect::Reply`] or [`Effect::Fail`] with `ticket`.
@@ -110,6 +120,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if !self.leading.room {
             return Err(RequestError::NoRoom);
         }
+        let is_command = matches!(call, None | Some(SessionCall::Apply { .. }));
+        let space = self.disk_space(clock.now);
+        if (space.is_full || space.is_quorum_full)
+            && is_command
+            && self.state.machine.adds_data(&command)
+        {
+            return Err(RequestError::NoRoom);
+        }
         self.writes.submit(clock.now, ticket, call, command)
     }
 
@@ -121,15 +139,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let Some(attempt) = self.writes.attempt(clock.now, epoch, !here) else {
                 return;
             };
-            if !here {
+            if here {
+                let proposal = Proposal {
+                    from: leader,
+                    epoch,
+                    attempt: attempt.number,
+                    batch: attempt.batch,
+                };
+                self.offer(clock, proposal, out);
+            } else {
                 let parcel = ReplicaMessage::Forward {
                     epoch,
                     attempt: attempt.number,
                     batch: attempt.batch,
                 };
                 out.push(Effect::Send { to: leader, parcel });
-            } else if let Some(why) = self.propose(clock, attempt.batch, out) {
-                self.on_refused(clock.now, attempt.number, why, out);
             }
         }
     }
@@ -152,27 +176,53 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         *newest = attempt;
-        let refused = if self.leading.status.epoch == epoch && self.leads() {
-            match self.writes.admit(&batch) {
-                Ok(()) => {
-                    let forward = Forward::of(&batch);
-                    let refused = self.propose(clock, batch, out);
-                    if refused.is_none() {
-                        self.writes.intake.on_proposed(forward);
-                    }
-                    refused
-                }
-                Err(retry_after) => Some(Rejection::Overloaded { retry_after }),
-            }
-        } else {
-            let Status { leader, epoch, .. } = self.leading.status;
+        let proposal = Proposal {
+            from,
+            epoch,
+            attempt,
+            batch,
+        };
+        self.offer(clock, proposal, out);
+    }
+
+    /// Proposes a batch now, or refuses it.
+    pub(crate) fn decide(&mut self, clock: Clock, proposal: &Proposal, out: &mut Effects<L, S>) {
+        let Status { leader, epoch, .. } = self.leading.status;
+        let (is_own, batch) = (proposal.from == self.config.id, &proposal.batch);
+        let refused = if proposal.epoch != epoch || !(is_own || self.leads()) {
             Some(Rejection::NotLeader { leader, epoch })
+        } else if self.disk_space(clock.now).is_quorum_full && self.adds_data(batch) {
+            Some(Rejection::NoRoom)
+        } else if is_own {
+            self.propose(clock, batch.clone(), out)
+        } else if let Err(retry_after) = self.writes.admit(batch) {
+            Some(Rejection::Overloaded { retry_after })
+        } else {
+            let refused = self.propose(clock, batch.clone(), out);
+            if refused.is_none() {
+                self.writes.intake.on_proposed(Forward::of(batch));
+            }
+            refused
         };
         if let Some(why) = refused {
-            out.push(Effect::Send {
-                to: from,
-                parcel: ReplicaMessage::Refused { attempt, why },
-            });
+            self.refuse(clock.now, proposal, why, out);
+        }
+    }
+
+    /// Tells the member that has made an attempt that it had no effect.
+    pub(crate) fn refuse(
+        &mut self,
+        now: Instant,
+        proposal: &Proposal,
+        why: Rejection,
+        out: &mut Effects<L, S>,
+    ) {
+        let (to, attempt) = (proposal.from, proposal.attempt);
+        if to == self.config.id {
+            self.on_refused(now, attempt, why, out);
+        } else {
+            let parcel = ReplicaMessage::Refused { attempt, why };
+            out.push(Effect::Send { to, parcel });
         }
     }
 
@@ -193,9 +243,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let commands = if batch.is_noop() { 0 } else { batch.len() };
         // The log may commit the batch in this step.
         self.time.reads.on_proposed(now, time, commands);
+        let weight = batch.weight();
         let rejected = self.feed(now, Input::Propose { ticket, batch }, out);
         if rejected.is_some() {
             self.time.reads.on_rejected(now, commands);
+        } else {
+            self.disks.on_proposed(weight);
         }
         rejected
     }

@@ -39,6 +39,16 @@ impl Health {
                 "state differs",
                 "it rebuilds its state: check the memory of its host",
             )
+        } else if space.is_exhausted {
+            (
+                "disk full",
+                "add space: it takes no entries, not even deletes",
+            )
+        } else if space.is_full && log.leader.is_none() {
+            (
+                "disk full",
+                "add space: deletes need a leader, and it knows none",
+            )
         } else if space.is_full {
             ("disk full", "add space, or delete keys")
         } else if !status.files.damaged.is_empty() {

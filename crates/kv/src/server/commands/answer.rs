@@ -245,7 +245,7 @@ pub(crate) fn failure(failure: RequestError) -> Answer {
             )
         }
         RequestError::NoRoom => {
-            "ERR no room on disk: nothing was written. Delete keys or add space, and retry".into()
+            "ERR no room on disk: nothing was written. Add space, or delete keys if deletes are still taken".into()
         }
         RequestError::TooLarge { .. } | RequestError::Session(SessionError::TooMany) => {
             format!("ERR {failure}")

@@ -238,9 +238,21 @@ impl<M: Member> Connection<M> {
     }
 
     /// Queues an answer.
-    pub(crate) fn say(&mut self, answer: Answer) -> io::Result<()> {
-        if let Answer::Error(text) = &answer {
+    pub(crate) fn say(&mut self, mut answer: Answer) -> io::Result<()> {
+        if let Answer::Error(text) = &mut answer {
             self.shared.metrics.on_error(text);
+            // A member that takes no entries falls behind and cannot lead.
+            let stalls = [
+                "CLUSTERDOWN ",
+                "LOADING ",
+                "NOTLEADER ",
+                "NOTAPPLIED ",
+                "STALE ",
+                "UNKNOWN ",
+            ];
+            if stalls.iter().any(|word| text.starts_with(word)) && self.member.is_disk_full() {
+                text.push_str(". This member has no room on disk");
+            }
         }
         answer.encode(self.caller.protocol, &mut self.output.gathering);
         self.output.on_answer(&mut self.stream)

@@ -141,7 +141,7 @@ impl<M: Member> Connection<M> {
                 Step::Answer(answer) => Slot::Ready(answer),
                 Step::Leaderless => {
                     sent_away = true;
-                    Slot::Ready(no_leader(self.member.is_disk_full()))
+                    Slot::Ready(Answer::Error(NO_LEADER.into()))
                 }
                 Step::Attend(alone) => match self.attend(alone).await? {
                     Some(end) => return Ok(Some(end)),
@@ -397,15 +397,6 @@ impl<M: Member> Connection<M> {
     }
 }
 
-/// Returns the answer of a member that has heard no leader for long. Clients that know `LOADING` connect again and
-/// repeat the command.
-fn no_leader(is_disk_full: bool) -> Answer {
-    let disk = if is_disk_full {
-        ", and has no room on disk"
-    } else {
-        ""
-    };
-    Answer::Error(format!(
-        "LOADING NOTLEADER this member has heard no leader for 2 s{disk}: nothing was done. Connect to another member"
-    ))
-}
+/// Answer of a member that has heard no leader for long. Clients that know `LOADING` connect again and repeat the command.
+const NO_LEADER: &str = "LOADING NOTLEADER this member has heard no leader for 2 s: nothing was done. \
+    Connect to another member";

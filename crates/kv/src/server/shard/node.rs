@@ -22,7 +22,7 @@ use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::overview::client_address;
 use crate::server::admin::status::Status;
 use crate::server::config::ServerConfig;
-use crate::store::{KvSnapshot, Observer, Reply, adds_data};
+use crate::store::{KvSnapshot, Observer, Reply};
 
 /// A [`Node`] with the settings that its status shows.
 #[derive(Clone, Debug)]
@@ -50,16 +50,13 @@ impl Shard for Backing {
         place: Option<(SessionId, u64)>,
         command: Bytes,
     ) -> impl Future<Output = Result<Applied<Reply>, RequestError>> + Send + use<> {
-        // The rest of a full disk is for the commands that free space.
-        let space = self.node.disk_space();
-        let fits = !((space.is_full || space.is_quorum_full) && adds_data(&command));
         // Clients of this protocol do not say which replies they have received. Old replies are removed by their
         // limits.
         let place = place.map(|(id, sequence)| (id, sequence, 0));
-        let outcome = fits.then(|| self.node.propose_at(place, command));
+        let outcome = self.node.propose_at(place, command);
         let node = self.node.clone();
         async move {
-            match outcome.ok_or(RequestError::NoRoom)?.await {
+            match outcome.await {
                 // A full disk may be the reason that there is no leader, and the operator can change that.
                 Err(RequestError::NotLeader { leader: None, .. }) if node.disk_space().is_full => {
                     Err(RequestError::NoRoom)

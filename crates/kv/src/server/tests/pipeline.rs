@@ -105,7 +105,7 @@ async fn every_failure_reaches_its_own_client_under_its_own_name() {
         .expect(
             "-CLUSTERDOWN NOTLEADER no leader took the request in time (leader: 2, epoch: 7)\r\n\
              -TRYAGAIN OVERLOADED retry after 20 ms\r\n\
-             -ERR no room on disk: nothing was written. Delete keys or add space, and retry\r\n\
+             -ERR no room on disk: nothing was written. Add space, or delete keys if deletes are still taken\r\n\
              -UNKNOWN the outcome is not known: it may have been applied, or may be later\r\n\
              -STOPPED the member has stopped before it took the request\r\n\
              +OK\r\n",
