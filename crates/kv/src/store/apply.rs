@@ -23,14 +23,20 @@ impl KvStore {
                 get,
             } => self.set(key.0, value.0, only, expiry, get),
             Command::SetMany { pairs } => {
-                for (key, value) in pairs {
+                for (at, (key, value)) in pairs.iter().enumerate() {
+                    self.table
+                        .prefetch_rest(&pairs[at..], |(key, _)| Some(key.0));
                     self.put(key.0, value.0, NEVER);
                 }
                 Reply::Ok
             }
             Command::Delete { keys } => {
-                let there = |key: &[u8]| i64::from(self.remove(key).is_some());
-                Reply::Integer(keys.iter().map(|key| key.0).map(there).sum())
+                let mut removed = 0;
+                for (at, key) in keys.iter().enumerate() {
+                    self.table.prefetch_rest(&keys[at..], |key| Some(key.0));
+                    removed += i64::from(self.remove(key.0).is_some());
+                }
+                Reply::Integer(removed)
             }
             Command::Take { key } => match self.remove(key.0) {
                 Some(entry) => Reply::Bulk(entry.shared_value()),

@@ -211,6 +211,17 @@ impl Table {
         }
     }
 
+    /// Reads ahead for a loop over many keys. The loop calls it at each item, with the `rest` from there on.
+    pub(super) fn prefetch_rest<'a, T>(
+        &self,
+        rest: &'a [T],
+        key: impl Fn(&'a T) -> Option<&'a [u8]>,
+    ) {
+        if rest.len().is_multiple_of(Self::PREFETCHED) {
+            self.prefetch(rest.iter().take(Self::PREFETCHED).filter_map(key));
+        }
+    }
+
     /// Sets a key, and returns the expiry of the entry that it replaces.
     pub(super) fn put(&mut self, new: HashedEntry) -> Option<Timestamp> {
         let HashedEntry {

@@ -35,6 +35,16 @@ pub enum Step<'a> {
     Count,
 }
 
+impl Step<'_> {
+    /// Returns the key of a write that has only one.
+    fn only_key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Write(command) => command.only_key(),
+            Self::Read(_) | Self::Count => None,
+        }
+    }
+}
+
 /// Outcome of a [`Step`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -136,8 +146,25 @@ impl KvStore {
     ) -> Vec<Outcome> {
         // Lengths are checked first, because a paged value may have to be copied.
         let mut fits = |bytes: u64| left.checked_sub(bytes).map(|rest| left = rest).is_some();
-        let step = |step| match (step, reader) {
-            (Step::Write(command), _) => self.write(command, &mut fits),
+        let mut outcomes = Vec::with_capacity(steps.len());
+        let mut steps = steps.into_iter();
+        loop {
+            self.table.prefetch_rest(steps.as_slice(), Step::only_key);
+            let Some(step) = steps.next() else {
+                return outcomes;
+            };
+            outcomes.push(self.step(step, &mut fits, reader));
+        }
+    }
+
+    fn step(
+        &mut self,
+        step: Step<'_>,
+        fits: impl FnOnce(u64) -> bool,
+        reader: Option<u64>,
+    ) -> Outcome {
+        match (step, reader) {
+            (Step::Write(command), _) => self.write(command, fits),
             (Step::Read(keys), Some(tag)) => {
                 let (table, time) = (&self.table, self.time);
                 let live =
@@ -161,8 +188,7 @@ impl KvStore {
                 let count = i64::try_from(self.dbsize()).unwrap_or(i64::MAX);
                 Outcome::Reply(Reply::Integer(count))
             }
-        };
-        steps.into_iter().map(step).collect()
+        }
     }
 
     /// Executes a command. A former value that it returns is omitted unless its length `fits`.
