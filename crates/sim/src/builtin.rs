@@ -203,6 +203,10 @@ impl<L: StateMachine, S: StateMachine> StateMachine for Builtin<L, S> {
         }
     }
 
+    fn adds_data(&self, command: &[u8]) -> bool {
+        matches!(self, InLedger(machine) if machine.adds_data(command))
+    }
+
     fn advance(&mut self, time: Timestamp) {
         match self {
             InLedger(machine) => machine.advance(time),

@@ -185,6 +185,10 @@ impl<S: StateMachine> StateMachine for TappedMachine<S> {
         self.machine.check_command(command)
     }
 
+    fn adds_data(&self, command: &[u8]) -> bool {
+        self.machine.adds_data(command)
+    }
+
     fn switch_in(&self, command: &[u8]) -> Option<u16> {
         self.machine.switch_in(command)
     }

@@ -180,7 +180,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
             }
             Own::Sync => {
                 process.busy = false;
-                let synced = process.write().and_then(|()| process.sync());
+                let synced = process.write().and_then(|()| process.sync(false));
                 let durable = |upto| Event::Durable { upto };
                 synced.map(|written| written.synced.map(durable).into_iter().collect())
             }

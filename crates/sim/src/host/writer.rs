@@ -9,7 +9,7 @@ use super::{Exit, Process};
 pub(crate) struct Written {
     /// Last durable record, if a sync was done.
     pub(crate) synced: Option<Mark>,
-    /// `true` if the journal has room. `None` if this has not changed.
+    /// `true` if the journal takes entries. `None` if this has not changed.
     pub(crate) room: Option<bool>,
 }
 
@@ -29,7 +29,9 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
     }
 
     /// Syncs the journal, deletes old records and prepares the next segment.
-    pub(crate) fn sync(&mut self) -> Result<Written, Exit> {
+    ///
+    /// With `uses_reserve`, a full disk takes entries for a while longer, as that of a node does.
+    pub(crate) fn sync(&mut self, uses_reserve: bool) -> Result<Written, Exit> {
         let dirty = self.journal.is_dirty();
         let synced = if dirty {
             when_room(self.journal.sync())?
@@ -50,7 +52,10 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
             }
             SpareSegment::Making | SpareSegment::Ready => {}
         }
-        let room = self.journal.room() != SpareSegment::Full;
+        let is_full = self.journal.room() == SpareSegment::Full;
+        self.replica.set_disk_full(uses_reserve && is_full);
+        let room =
+            !is_full || (uses_reserve && self.queue.is_empty() && self.journal.has_reserve());
         let changed = room != self.room;
         self.room = room;
         Ok(Written {

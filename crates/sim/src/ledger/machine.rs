@@ -94,6 +94,11 @@ impl StateMachine for LedgerMachine {
         LedgerReply::Done
     }
 
+    fn adds_data(&self, command: &[u8]) -> bool {
+        // Counters stand for the commands that a full disk still takes.
+        command.first() != Some(&1)
+    }
+
     fn advance(&mut self, time: Timestamp) {
         while let Some(first) = self.alarms.first_entry() {
             let (due, number) = *first.key();

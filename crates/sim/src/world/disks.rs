@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_core::{Event, NodeId, Position, SnapshotMeta};
+use quorate_core::{
+    Batch, BatchKind, Event, NodeId, Position, ReplicatedLog, RoleKind, SnapshotMeta, StateMachine,
+};
 
 use super::{Happening, Message, Own, World};
 use crate::checker::{Verdict, Violation};
@@ -11,6 +13,45 @@ use crate::protocol::Member;
 use crate::{Cluster, Protocol, Workload};
 
 impl<P: Protocol, W: Workload> World<'_, P, W> {
+    /// Returns the reserve of full disks in bytes, or `None` in the runs whose members stop at once.
+    ///
+    /// It is far below half a segment, so that the few clients of a run exceed it.
+    pub(super) fn disk_reserve(&self) -> Option<u64> {
+        (self.plan.seed % 5 == 4).then_some(1024)
+    }
+
+    /// Checks that a leader has no more data under way than a full disk would take.
+    pub(super) fn judge_reserve(&self, host: usize) -> Verdict {
+        let (Some(process), Some(reserve)) = (&self.hosts[host].process, self.disk_reserve())
+        else {
+            return Ok(());
+        };
+        let (replica, status) = (&process.replica, process.replica.status());
+        // In a sparse log, the entries that a leader has taken over look like its own.
+        if status.role != RoleKind::Leader || !self.rules.chained {
+            return Ok(());
+        }
+        let (mut next, mut batches) = (status.committed.next(), Vec::new());
+        while let Some((epoch, batch)) = replica.log().held(next, u64::MAX) {
+            next = next.plus(batch.len());
+            if epoch == status.epoch && batch.kind() == BatchKind::Commands {
+                batches.push(batch);
+            }
+        }
+        // The first batch may have any size.
+        let commands = batches.iter().skip(1).flat_map(Batch::commands);
+        let data = commands.filter(|(_, command)| replica.machine().adds_data(command));
+        let bytes: u64 = data.map(|(_, command)| command.len() as u64).sum();
+        if bytes <= reserve {
+            return Ok(());
+        }
+        let what = format!("member {}: {bytes} bytes, {status:?}", host + 1);
+        Err(Violation::new(
+            "writes under way fit into the reserve of a disk",
+            what,
+        ))
+    }
+
     pub(super) fn on_write(&mut self, host: usize) -> Verdict {
         let Some(process) = &mut self.hosts[host].process else {
             return Ok(());
@@ -28,10 +69,11 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     }
 
     pub(super) fn on_sync(&mut self, host: usize) -> Verdict {
+        let uses_reserve = self.disk_reserve().is_some();
         let Some(process) = &mut self.hosts[host].process else {
             return Ok(());
         };
-        let written = process.sync();
+        let written = process.sync(uses_reserve);
         let Written { synced, room } = match self.hosts[host].unless_dead(written) {
             Ok(written) => written,
             Err(exit) => return self.on_exit(host, &exit),
@@ -274,7 +316,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     fn on_started(
         &mut self,
         host: usize,
-        started: &crate::host::Started<<P::Log as quorate_core::ReplicatedLog>::Record>,
+        started: &crate::host::Started<<P::Log as ReplicatedLog>::Record>,
     ) -> Verdict {
         if started.cut {
             self.trace.mark("a torn tail was cut");

@@ -18,10 +18,14 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let clock = self.hosts[host].clock.read(self.now);
         let mut out = std::mem::take(&mut self.effects);
         self.enter_program(host);
+        let reserve = self.disk_reserve();
         let Some(process) = &mut self.hosts[host].process else {
             self.effects = out;
             return Ok(());
         };
+        if let Some(bytes) = reserve {
+            process.replica.set_disk_reserve(bytes);
+        }
         feed(process, clock, &mut out);
         self.settle(host, &mut out)?;
         if let Some(process) = &mut self.hosts[host].process {
@@ -51,6 +55,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.judge_commits(host)?;
         self.follow_participation(host)?;
         self.judge_budgets(host)?;
+        self.judge_reserve(host)?;
         self.follow_repair(host);
         self.follow_switch(host);
         let committed = std::mem::take(&mut self.committed);
