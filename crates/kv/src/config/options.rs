@@ -146,7 +146,7 @@ pub struct Options {
     /// Serve metrics and health checks here, or `off` [default: 127.0.0.1, port 19000 + id, if that is free]
     #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "HOST:PORT")]
     pub metrics_addr: Option<String>,
-    /// Threads that serve clients and the log; 1 is best up to a few cores [default: 1]
+    /// Threads that serve clients and the log [default: half of the cores, at least 1 and at most 8]
     #[arg(long, env = "QUORATE_THREADS", value_name = "N")]
     pub threads: Option<u64>,
     /// Log level for stderr: error, warn, info, debug, trace, or by module (`quorate_raft=debug`) [default: info]

@@ -55,6 +55,14 @@ pub struct Settings {
     pub threads: usize,
 }
 
+/// Returns the number of threads for a host with this number of `cores`.
+///
+/// Threads that compete for a core cost more than they give, and the journal, snapshots and the kernel need cores as well. With
+/// more than eight, the member's one task is the limit.
+fn default_threads(cores: usize) -> u64 {
+    (cores as u64 / 2).clamp(1, 8)
+}
+
 impl Settings {
     /// Interprets these options.
     ///
@@ -85,7 +93,9 @@ impl Settings {
             limits,
             allow_faults: options.allow_faults.unwrap_or(false),
         };
-        let threads = options.threads.unwrap_or(1);
+        let threads = options.threads.unwrap_or_else(|| {
+            default_threads(std::thread::available_parallelism().map_or(1, usize::from))
+        });
         within("threads", threads, 1, 256)?;
         Ok(Self {
             node,

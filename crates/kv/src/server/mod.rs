@@ -214,7 +214,6 @@ impl Server {
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,
-            closing: closing.clone(),
         });
         tokio::select! {
             never = shared.admission.attend() => match never {},
@@ -269,6 +268,7 @@ async fn take_all<M: Member>(
             },
         }
     }
+    shared.clients.close();
     let finished = async { while connections.join_next().await.is_some() {} };
     // Dropping the set ends those that have not finished.
     let _ = tokio::time::timeout(CLOSE_GRACE, finished).await;

@@ -27,7 +27,6 @@ pub(crate) struct Shared {
     pub(crate) users: Option<Users>,
     pub(crate) unread_max: Duration,
     pub(crate) answer_max: Duration,
-    pub(crate) closing: watch::Receiver<bool>,
 }
 
 /// Waits until the server closes.

@@ -213,3 +213,8 @@ fn refuse(refused: &[(&str, &str)]) {
         assert!(error.contains(reason), "{flags}: {error}");
     }
 }
+
+#[test]
+fn threads_follow_the_cores() {
+    assert_eq!([1, 2, 3, 4, 8, 64].map(default_threads), [1, 1, 1, 2, 4, 8]);
+}

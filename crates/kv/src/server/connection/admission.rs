@@ -2,7 +2,8 @@
 //!
 //! In a thread that clients share with the member's own task, all ready tasks run in turn. With thousands of readable
 //! connections, heartbeats and commits would wait until all of them were read, parsed and answered. So only a few connections
-//! are served in a *round*, and the next few after all other tasks have run.
+//! are served in a *round*, and the next few after all other tasks have run. The writes of a round share one record and one
+//! message, and its reads one round of heartbeats. So a round has more connections if their requests are small.
 //!
 //! The others wait in a queue. While it is short, it is served in order of arrival. If a connection has waited for
 //! [`PATIENCE`], there are more requests than can be served. Then some are rejected, because it is better to serve a few at
@@ -21,8 +22,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 
-/// Number of connections served in a round. Their requests take less than a millisecond.
-const SERVED: usize = 32;
+/// Work of a round, which takes about a millisecond. The unit is a connection with one small request.
+const ROUND_WORK: usize = 256;
+/// Most work that a connection counts for, so that a round has at least 32.
+const WORK_MAX: usize = 8;
+/// Size of requests and answers that counts as one unit of work, in bytes.
+const WORK_BYTES: usize = 1 << 10;
 /// Number of connections rejected in a round. A rejection costs a fraction of serving a connection.
 const REFUSED: usize = 128;
 /// Longest wait of a connection that is still served. It equals the time in which a member completes accepted commands.
@@ -52,7 +57,7 @@ pub(crate) enum AdmissionResult {
 
 #[derive(Debug)]
 struct Line {
-    /// Connections that can still be admitted in this round without waiting.
+    /// Work that can still be admitted in this round without waiting.
     left: usize,
     waiting: VecDeque<Waiting>,
     crowd: Option<Crowd>,
@@ -61,6 +66,7 @@ struct Line {
 #[derive(Debug)]
 struct Waiting {
     since: Instant,
+    work: usize,
     turn: oneshot::Sender<AdmissionResult>,
 }
 
@@ -87,11 +93,14 @@ impl AdmissionQueue {
     }
 
     /// Returns when this connection may read: at once, unless it `asks_for_data`.
-    pub(crate) async fn pass(&self, asks_for_data: bool) -> AdmissionResult {
+    ///
+    /// Its requests are not known yet, so `recent_bytes`, the size of its previous requests and answers, stands in for them.
+    pub(crate) async fn pass(&self, asks_for_data: bool, recent_bytes: usize) -> AdmissionResult {
         if !asks_for_data {
             return AdmissionResult::Served;
         }
-        let Some(turn) = self.line().enter(Instant::now) else {
+        let work = recent_bytes.div_ceil(WORK_BYTES).clamp(1, WORK_MAX);
+        let Some(turn) = self.line().enter(work, Instant::now) else {
             return AdmissionResult::Served;
         };
         self.called.notify_one();
@@ -119,7 +128,7 @@ impl AdmissionQueue {
 impl Default for Line {
     fn default() -> Self {
         Self {
-            left: SERVED,
+            left: ROUND_WORK,
             waiting: VecDeque::new(),
             crowd: None,
         }
@@ -130,15 +139,16 @@ impl Line {
     /// Adds a connection to the queue. Returns `None` if it can be served at once.
     fn enter(
         &mut self,
+        work: usize,
         now: impl FnOnce() -> Instant,
     ) -> Option<oneshot::Receiver<AdmissionResult>> {
-        if let Some(left) = self.left.checked_sub(1) {
-            self.left = left;
+        if self.left > 0 {
+            self.left = self.left.saturating_sub(work);
             return None;
         }
         let (turn, turned) = oneshot::channel();
         let since = now();
-        self.waiting.push_back(Waiting { since, turn });
+        self.waiting.push_back(Waiting { since, work, turn });
         Some(turned)
     }
 
@@ -162,7 +172,7 @@ impl Line {
         self.crowd = self
             .crowd
             .filter(|crowd| now.duration_since(crowd.last) <= PATIENCE);
-        self.left = SERVED;
+        self.left = ROUND_WORK;
         while self.left > 0 {
             let next = match self.crowd {
                 Some(_) => self.waiting.pop_back(),
@@ -170,11 +180,11 @@ impl Line {
             };
             let Some(next) = next else { break };
             if next.turn.send(AdmissionResult::Served).is_ok() {
-                self.left -= 1;
+                self.left = self.left.saturating_sub(next.work);
+                if let Some(crowd) = &mut self.crowd {
+                    crowd.served += 1;
+                }
             }
-        }
-        if let Some(crowd) = &mut self.crowd {
-            crowd.served += (SERVED - self.left) as u64;
         }
     }
 }
@@ -204,12 +214,19 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use tokio::time::timeout;
+
     use super::*;
+
+    /// Number of connections with large requests in a round.
+    const SERVED: usize = ROUND_WORK / WORK_MAX;
 
     type Turns = Vec<oneshot::Receiver<AdmissionResult>>;
 
     fn crowd(line: &mut Line, count: usize, now: Instant) -> Turns {
-        (0..count).filter_map(|_| line.enter(|| now)).collect()
+        (0..count)
+            .filter_map(|_| line.enter(WORK_MAX, || now))
+            .collect()
     }
 
     /// Returns the state of the clients: `s` served, `r` rejected, `.` waiting.
@@ -233,7 +250,7 @@ mod tests {
         for _ in 0..1000 {
             let (admission, read) = (Arc::clone(&admission), Arc::clone(&read));
             tokio::spawn(async move {
-                admission.pass(true).await;
+                admission.pass(true, usize::MAX).await;
                 read.fetch_add(1, Ordering::Relaxed);
             });
         }
@@ -247,16 +264,17 @@ mod tests {
         usher.abort();
     }
 
-    #[tokio::test]
-    async fn an_operator_does_not_stand_in_line() {
-        let admission = AdmissionQueue::new();
-        for _ in 0..SERVED {
-            admission.pass(true).await;
+    #[tokio::test(start_paused = true)]
+    async fn a_round_has_more_small_requests_than_large_ones_and_always_an_operator() {
+        for (bytes, expected) in [(600, 256), (4000, 64), (1 << 20, 32)] {
+            let (admission, mut served) = (AdmissionQueue::new(), 0);
+            // Nobody begins another round here.
+            while timeout(PATIENCE, admission.pass(true, bytes)).await.is_ok() {
+                served += 1;
+            }
+            assert_eq!(served, expected);
+            assert_eq!(admission.pass(false, bytes).await, AdmissionResult::Served);
         }
-        // Nobody begins another round here.
-        let waits = tokio::time::timeout(Duration::from_millis(1), admission.pass(true));
-        assert!(waits.await.is_err());
-        assert_eq!(admission.pass(false).await, AdmissionResult::Served);
     }
 
     #[test]

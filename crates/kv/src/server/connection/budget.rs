@@ -37,6 +37,9 @@ impl Budget {
 
     /// Returns bytes to the limit.
     pub(crate) fn give(&self, bytes: usize) {
-        self.left.fetch_add(bytes, Ordering::Relaxed);
+        // Most requests hold nothing, and threads would take the counter from each other's caches.
+        if bytes > 0 {
+            self.left.fetch_add(bytes, Ordering::Relaxed);
+        }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::oneshot;
 
 use crate::server::commands::answer::{Answer, Protocol};
 use crate::server::commands::arguments::{integer, syntax_error};
@@ -15,6 +16,7 @@ use crate::server::commands::arguments::{integer, syntax_error};
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     entries: Mutex<BTreeMap<u64, Entry>>,
+    is_closed: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -23,7 +25,8 @@ struct Entry {
     name: Bytes,
     protocol: Protocol,
     since: Instant,
-    killed: Arc<Notify>,
+    /// Dropping it ends the connection. Unlike a signal that all share, it costs a request no lock.
+    alive: Option<oneshot::Sender<()>>,
 }
 
 impl Clients {
@@ -31,18 +34,26 @@ impl Clients {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a client. Its connection must end when the returned handle is notified.
-    pub(crate) fn join(&self, id: u64, address: &str) -> Arc<Notify> {
-        let killed = Arc::new(Notify::new());
+    /// Adds a client. Its connection must end when the returned future resolves.
+    pub(crate) fn join(&self, id: u64, address: &str) -> oneshot::Receiver<()> {
+        let (alive, ended) = oneshot::channel();
+        let mut entries = self.entries();
         let entry = Entry {
             address: address.to_owned(),
             name: Bytes::new(),
             protocol: Protocol::default(),
             since: Instant::now(),
-            killed: Arc::clone(&killed),
+            alive: (!self.is_closed.load(Ordering::Relaxed)).then_some(alive),
         };
-        self.entries().insert(id, entry);
-        killed
+        entries.insert(id, entry);
+        ended
+    }
+
+    /// Ends all connections once their requests are answered, also those that join later.
+    pub(crate) fn close(&self) {
+        // A client that joins takes the lock of the entries, so it either sees this or is found below.
+        self.is_closed.store(true, Ordering::Relaxed);
+        self.kill_if(|_, _| true);
     }
 
     /// Removes a client after the end of its connection.
@@ -123,9 +134,25 @@ impl Clients {
     }
 
     fn kill_if(&self, chosen: impl Fn(u64, &Entry) -> bool) -> u64 {
-        let entries = self.entries();
-        let chosen = entries.iter().filter(|(id, entry)| chosen(**id, entry));
-        // A permit is kept for a connection that is busy.
-        chosen.map(|(_, entry)| entry.killed.notify_one()).count() as u64
+        let mut entries = self.entries();
+        let chosen = entries.iter_mut().filter(|(id, entry)| chosen(**id, entry));
+        chosen.map(|(_, entry)| entry.alive.take()).count() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+
+    #[test]
+    fn closing_ends_present_and_later_clients() {
+        let clients = Clients::default();
+        let mut present = clients.join(1, "a");
+        assert_eq!(present.try_recv(), Err(TryRecvError::Empty));
+        clients.close();
+        assert_eq!(present.try_recv(), Err(TryRecvError::Closed));
+        assert_eq!(clients.join(2, "b").try_recv(), Err(TryRecvError::Closed));
     }
 }

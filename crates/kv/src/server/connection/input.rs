@@ -24,7 +24,7 @@ pub(crate) const ROUND_WEIGHT_MAX: usize = 8 << 20;
 /// before.
 const ANSWER_WEIGHT_MAX: usize = 1 << 20;
 /// Smallest read from the socket, in bytes.
-const READ_BYTES: usize = 16 << 10;
+pub(crate) const READ_BYTES: usize = 16 << 10;
 /// Time limit for a large request to wait until others are completed.
 const BUDGET_WAIT: Duration = Duration::from_secs(1);
 /// Size of the input that a connection may hold without taking it from the budget, in bytes.
@@ -126,6 +126,10 @@ impl Input {
     /// it.
     pub(crate) fn reserve(&mut self) {
         let had = self.buffer.len();
+        if had == 0 {
+            // The stream allocates what arrives.
+            return;
+        }
         let missing = match self.scanner.announced.checked_sub(had) {
             // A length alone costs its client nothing, so it has to send a part first.
             Some(missing) if had >= FREE_INPUT_BYTES => missing,
@@ -136,9 +140,10 @@ impl Input {
 
     /// Waits until the budget for large requests covers the buffer. Returns `false` if that takes too long.
     pub(crate) async fn charge(&mut self, shared: &Shared) -> bool {
-        let until = Instant::now() + BUDGET_WAIT;
+        let mut until = None;
         while !self.try_charge(shared) {
-            if Instant::now() >= until {
+            let now = Instant::now();
+            if now >= *until.get_or_insert(now + BUDGET_WAIT) {
                 return false;
             }
             sleep(BUDGET_WAIT / 100).await;

@@ -14,6 +14,7 @@ pub(crate) mod pipeline;
 mod reads;
 pub(crate) mod stream;
 pub(crate) mod subscribe;
+mod timer;
 mod transactions;
 pub(crate) mod wire;
 
@@ -25,7 +26,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use quorate_core::Position;
 use quorate_node::Backup;
-use tokio::sync::{Notify, watch};
+use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
@@ -34,6 +35,7 @@ use self::input::Input;
 use self::output::Output;
 use self::stream::Stream;
 use self::subscribe::woken;
+use self::timer::Timer;
 use self::wire::ProtocolError;
 use crate::server::admin::Caller;
 use crate::server::commands::answer::Answer;
@@ -42,7 +44,7 @@ use crate::server::events::Subscriber;
 use crate::server::shard::evaluator::Evaluator;
 use crate::server::shard::router::Route;
 use crate::server::shard::{Member, ShardState};
-use crate::server::shared::{Shared, closed};
+use crate::server::shared::Shared;
 use crate::store::KvSnapshot;
 
 /// Bytes of discarded input that are read at once.
@@ -51,6 +53,8 @@ const READ_BYTES: usize = 16 << 10;
 const DISCARDED_BYTES_MAX: usize = 1 << 30;
 /// Size of answers after which other tasks run, in bytes. Each counts as at least a 4096th of it.
 const WORK_BYTES: usize = 1 << 20;
+/// Bytes that count for each answer beside its own, so that a pipeline of tiny requests does not pass for a small one.
+const ANSWER_BYTES: usize = 128;
 /// Answer to a client that keeps sending and reads no answers.
 const UNREAD: &str = "OVERLOADED answers are not read: this request and all behind it were not carried out. \
                       Read answers while sending, or send less at once";
@@ -62,9 +66,8 @@ pub(crate) struct Connection<M> {
     shard: Arc<ShardState>,
     evaluator: Arc<Evaluator>,
     pub(crate) shared: Arc<Shared>,
-    closing: watch::Receiver<bool>,
-    /// Notified when another client ends this connection.
-    killed: Arc<Notify>,
+    /// Resolves when the server closes, or another client ends this connection.
+    ended: oneshot::Receiver<()>,
     pub(crate) caller: Caller,
     /// Last log index that this connection's writes and reads have included.
     pub(crate) seen: Position,
@@ -75,8 +78,11 @@ pub(crate) struct Connection<M> {
     pub(crate) backup: Option<Backup<KvSnapshot>>,
     /// Latest time for the answers of this round.
     pub(crate) deadline: Instant,
+    timer: Timer,
     /// Size of the answers since other tasks could last run, in bytes.
     worked: usize,
+    /// Size of the last read from the socket and of the answers since, in bytes.
+    recent_bytes: usize,
     input: Input,
     pub(crate) output: Output,
 }
@@ -102,23 +108,24 @@ impl<M: Member> Connection<M> {
     ) -> Self {
         let input = Input::new(&shared.config.limits, shared.metrics.clone());
         let address = address.to_string();
-        let killed = shared.clients.join(id, &address);
+        let ended = shared.clients.join(id, &address);
         shared.metrics.on_connected();
         Self {
             stream,
             member: route.member,
             shard: route.state,
             evaluator: route.evaluator,
-            closing: shared.closing.clone(),
             caller: Caller::new(id, address),
             shared,
-            killed,
+            ended,
             seen: Position::ZERO,
             multi: Multi::default(),
             subscriber: None,
             worked: 0,
+            recent_bytes: 0,
             backup: None,
             deadline: Instant::now(),
+            timer: Timer::new(),
             input,
             output: Output::default(),
         }
@@ -210,8 +217,7 @@ impl<M: Member> Connection<M> {
             }
             tokio::select! {
                 biased;
-                () = closed(&mut self.closing) => return Ok(false),
-                () = self.killed.notified() => return Ok(false),
+                _ = &mut self.ended => return Ok(false),
                 ready = self.stream.readable() => ready?,
                 writable = self.output.writable(&self.stream), if !self.output.is_empty() => {
                     writable?;
@@ -220,7 +226,12 @@ impl<M: Member> Connection<M> {
                 }
                 () = woken(self.subscriber.as_ref()) => continue,
             }
-            self.input.admitted = self.shared.admission.pass(self.input.asks_for_data).await;
+            let (asks_for_data, recent_bytes) = (self.input.asks_for_data, self.recent_bytes);
+            self.input.admitted = self
+                .shared
+                .admission
+                .pass(asks_for_data, recent_bytes)
+                .await;
             self.input.reserve();
             if !self.input.charge(&self.shared).await {
                 self.say(Answer::Error(
@@ -232,7 +243,8 @@ impl<M: Member> Connection<M> {
             }
             if let Some(read) = self.stream.read_now(&mut self.input.buffer).await {
                 self.output.excuse();
-                return Ok(read? > 0);
+                self.recent_bytes = read?;
+                return Ok(self.recent_bytes > 0);
             }
         }
     }
@@ -261,6 +273,7 @@ impl<M: Member> Connection<M> {
     /// Queues an answer, and lets other tasks run after much work. Another thread encodes a large one.
     pub(crate) async fn reply(&mut self, answer: Answer) -> io::Result<()> {
         let (weight, protocol) = (answer.weight(), self.caller.protocol);
+        self.recent_bytes += weight + ANSWER_BYTES;
         if weight > 2 * WORK_BYTES {
             let encoded = spawn_blocking(move || {
                 let mut encoded = BytesMut::new();

@@ -18,6 +18,8 @@ use super::stream::Stream;
 const FLUSH_BYTES: usize = 256 << 10;
 /// Size of the answers that a connection may hold without using the budget, in bytes.
 const FREE_BYTES: usize = 512 << 10;
+/// Largest buffer that is kept for the next answers, in bytes.
+const KEPT_BYTES: usize = 1 << 10;
 /// Time for which a client may take no byte of its answers.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
 
@@ -66,21 +68,26 @@ impl Output {
     /// Writes as much as the socket accepts without waiting.
     pub(crate) fn send(&mut self, stream: &mut Stream) -> io::Result<()> {
         loop {
-            let due = self.waiting.is_empty() || self.gathering.len() >= FLUSH_BYTES;
-            if due && !self.gathering.is_empty() {
-                let gathered = std::mem::take(&mut self.gathering);
-                self.waiting_bytes += gathered.len();
-                self.waiting.push_back(gathered);
+            // Answers that the socket takes at once never enter the queue.
+            let is_direct = self.waiting.is_empty() && self.gathering.capacity() <= KEPT_BYTES;
+            if !is_direct && (self.waiting.is_empty() || self.gathering.len() >= FLUSH_BYTES) {
+                self.push(BytesMut::new());
             }
-            let Some(first) = self.waiting.front_mut() else {
+            let first = self.waiting.front_mut().unwrap_or(&mut self.gathering);
+            if first.is_empty() {
                 self.unflushed = !stream.flush()?;
                 if self.unflushed {
                     self.stalled.get_or_insert_with(Instant::now);
                 }
                 return Ok(());
-            };
+            }
             match stream.try_write(first) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) if is_direct => {
+                    first.copy_within(count.., 0);
+                    first.truncate(first.len() - count);
+                    self.stalled = None;
+                }
                 Ok(count) => {
                     first.advance(count);
                     self.waiting_bytes -= count;
@@ -90,6 +97,9 @@ impl Output {
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if is_direct {
+                        self.push(BytesMut::new());
+                    }
                     self.stalled.get_or_insert_with(Instant::now);
                     return Ok(());
                 }

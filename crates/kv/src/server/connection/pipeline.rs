@@ -6,14 +6,12 @@
 //! proposed, too, and small reads and writes behind a script join its job.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
-use std::pin::pin;
-use std::task::Poll;
 
 use quorate_core::{ReadLevel, RequestError};
 use quorate_node::Applied;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::reads::Asking;
 use super::transactions::Proposed;
@@ -370,13 +368,8 @@ impl<M: Member> Connection<M> {
         &mut self,
         outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
     ) -> Result<Reply, RequestError> {
-        let mut outcome = pin!(outcome);
-        let outcome = match poll_fn(|context| Poll::Ready(outcome.as_mut().poll(context))).await {
-            // Most commands of a round are applied together with the first, and need no timer.
-            Poll::Ready(outcome) => Ok(outcome),
-            // The member answers in time unless it is blocked. Then the outcome is unknown.
-            Poll::Pending => timeout_at(self.deadline, outcome).await,
-        };
+        // The member answers in time unless it is blocked. Then the outcome is unknown.
+        let outcome = self.timer.limit(self.deadline, outcome).await;
         let applied = outcome.unwrap_or(Err(RequestError::Unknown))?;
         self.seen = self.seen.max(applied.position);
         Ok(applied.reply)

@@ -64,7 +64,10 @@ impl<M: Member> Connection<M> {
         call: ReadOptions,
         query: impl FnOnce(&KvStore, Timestamp) -> R + Send + 'static,
     ) -> Result<(R, ReadStamp), RequestError> {
-        let answer = timeout_at(self.deadline, self.member.read(call, query)).await;
+        let answer = self
+            .timer
+            .limit(self.deadline, self.member.read(call, query))
+            .await;
         let (found, stamp) = answer.unwrap_or(Err(NO_ANSWER))?;
         self.seen = self.seen.max(stamp.applied);
         Ok((found, stamp))
@@ -120,6 +123,9 @@ impl<M: Member> Connection<M> {
                 [self.on_thread(answer).await].into()
             }
         };
+        if terms.is_plain() {
+            return answers;
+        }
         answers
             .into_iter()
             .map(|answer| terms.say(answer, stamp))

@@ -2,14 +2,17 @@
 
 use std::future::{Future, poll_fn};
 use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::task::Poll;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::coop::consume_budget;
+
+use super::input::READ_BYTES;
 
 /// Socket of a client.
 pub(crate) struct Stream {
@@ -57,7 +60,7 @@ impl Stream {
     pub(crate) async fn readable(&self) -> io::Result<()> {
         match &self.encryption {
             Some(encryption) if !encryption.wants_read() => Ok(()),
-            _ => self.socket.readable().await,
+            _ => poll_fn(|context| self.socket.poll_read_ready(context)).await,
         }
     }
 
@@ -66,24 +69,42 @@ impl Stream {
         self.socket.writable().await
     }
 
-    /// Appends received data to `buffer`, up to its capacity. Returns `None` if there is none.
+    /// Appends received data to `buffer`, up to its capacity, or [`READ_BYTES`] if it is empty. Returns `None` if there is none.
     pub(crate) async fn read_now(&mut self, buffer: &mut BytesMut) -> Option<io::Result<usize>> {
         if let Some(encryption) = &mut self.encryption {
             // Reads without waiting never yield, so a client that keeps sending would delay all others.
             consume_budget().await;
-            let most = buffer.capacity() - buffer.len();
+            let most = match buffer.len() {
+                0 => READ_BYTES,
+                had => buffer.capacity() - had,
+            };
             let take = &mut |data: &[u8]| buffer.extend_from_slice(data);
             let read = encryption.read(&self.socket, most, take);
             let waits = |error: &io::Error| error.kind() == ErrorKind::WouldBlock;
             return Some(read).filter(|read| !read.as_ref().is_err_and(waits));
         }
-        // With this call, tokio notices that the buffer was larger than the received data. It then waits for more at
-        // once, without another system call.
-        let mut read = pin!(self.socket.read_buf(buffer));
-        match poll_fn(|context| Poll::Ready(read.as_mut().poll(context))).await {
+        match poll_fn(|context| Poll::Ready(self.poll_read(context, buffer))).await {
             Poll::Ready(read) => Some(read),
             Poll::Pending => None,
         }
+    }
+
+    /// Reads from the socket. With these calls, tokio notices that there was more room than data. It then waits for more at
+    /// once, without another system call.
+    fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut BytesMut,
+    ) -> Poll<io::Result<usize>> {
+        if !buffer.is_empty() {
+            return pin!(self.socket.read_buf(buffer)).poll(context);
+        }
+        // Most requests are small. A large buffer for each waiting client would not fit into the processor's caches.
+        let mut stack = [MaybeUninit::uninit(); READ_BYTES];
+        let mut received = ReadBuf::uninit(&mut stack);
+        ready!(Pin::new(&mut self.socket).poll_read(context, &mut received))?;
+        *buffer = received.filled().into();
+        Poll::Ready(Ok(buffer.len()))
     }
 
     /// Reads without waiting.
