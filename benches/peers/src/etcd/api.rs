@@ -25,11 +25,14 @@ pub(crate) struct PutRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct PutResponse {}
 
-/// Reads one key, linearizably.
+/// Reads one key.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) key: Bytes,
+    /// `true` to read the member's own state. Otherwise the read is linearizable.
+    #[prost(bool, tag = "7")]
+    pub(crate) serializable: bool,
 }
 
 /// Result of a read.
@@ -50,12 +53,14 @@ pub(crate) struct Pair {
 #[derive(Debug)]
 pub(crate) struct Client {
     grpc: Grpc<Channel>,
+    /// See [`RangeRequest::serializable`].
+    pub(crate) serializable: bool,
 }
 
 impl Client {
-    pub(crate) fn new(channel: Channel) -> Self {
+    pub(crate) fn new(channel: Channel, serializable: bool) -> Self {
         let grpc = Grpc::new(channel);
-        Self { grpc }
+        Self { grpc, serializable }
     }
 
     pub(crate) async fn put(&mut self, request: PutRequest) -> Result<PutResponse, Status> {

@@ -57,6 +57,9 @@ pub(crate) struct Plan {
     /// Share of reads in percent.
     #[arg(long, default_value_t = 0)]
     reads: u8,
+    /// Read the state of the member that is asked. Default: linearizable reads.
+    #[arg(long)]
+    serializable: bool,
 }
 
 /// Runs the load.
@@ -104,6 +107,7 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
 struct Etcd {
     channels: Vec<Vec<Channel>>,
     next: Cell<usize>,
+    serializable: bool,
 }
 
 impl Etcd {
@@ -123,8 +127,11 @@ impl Etcd {
             }
             channels.push(some);
         }
-        let next = Cell::new(0);
-        Ok(Self { channels, next })
+        Ok(Self {
+            channels,
+            next: Cell::new(0),
+            serializable: plan.serializable,
+        })
     }
 }
 
@@ -141,7 +148,7 @@ impl Target for Etcd {
         let channel = channels
             .get(turn.checked_rem(channels.len()).unwrap_or(0))
             .ok_or(io::ErrorKind::NotConnected)?;
-        Ok(Client::new(channel.clone()))
+        Ok(Client::new(channel.clone(), self.serializable))
     }
 }
 
@@ -157,6 +164,7 @@ impl Session for Client {
     async fn get(&mut self, key: &[u8]) -> RequestOutcome<Option<Bytes>> {
         let request = RangeRequest {
             key: Bytes::copy_from_slice(key),
+            serializable: self.serializable,
         };
         let answer = tokio::time::timeout(PATIENCE, self.range(request)).await;
         outcome(answer).map(|found| found.pairs.into_iter().next().map(|pair| pair.value))

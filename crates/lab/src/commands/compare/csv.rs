@@ -44,6 +44,9 @@ fn steady(results: &Results) -> String {
     let kind = |load| match load {
         Load::Closed(clients) => ("closed", Some(clients), None),
         Load::Open(rate) => ("open", None, Some(rate)),
+        Load::Shared(clients) => ("shared", Some(clients), None),
+        Load::Reads(clients) => ("reads", Some(clients), None),
+        Load::LocalReads(clients) => ("local-reads", Some(clients), None),
     };
     let columns = named(results, |one: &&Steady| one.contender)
         .add("round", |one| one.round)
@@ -131,7 +134,7 @@ mod tests {
             .iter()
             .map(|(name, text)| (*name, text.lines().count() - 1));
         let expected = [
-            ("steady.csv", 60),
+            ("steady.csv", 84),
             ("faults.csv", 8),
             ("timeline.csv", 160),
             ("limits.csv", 2),

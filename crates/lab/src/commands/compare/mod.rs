@@ -151,11 +151,10 @@ async fn measure(
     let mut progress = console.progress(plan.takes());
     let (limits, steady) = steady::run(plan, &contenders, programs, dir, &mut progress).await?;
     let trials = trial::run(plan, &contenders, programs, dir, &mut progress).await?;
-    let (mut parts, mut servers) = (Vec::new(), vec![&*programs.server]);
-    servers.extend(programs.has_redis.then_some(&*programs.redis));
+    let mut parts = Vec::new();
     for part in &plan.parts {
         progress.update(part.title());
-        parts.push(part.measure(&servers, dir).await?);
+        parts.push(part.measure(plan, programs, dir).await?);
     }
     drop(progress);
     machine.load.1 = raw::load_average();
@@ -169,6 +168,7 @@ async fn measure(
         seconds: plan.measure.as_secs_f64(),
         members: plan.members[0],
         payload: plan.payloads[0],
+        share: plan.share,
         machine,
     };
     Ok(Results {

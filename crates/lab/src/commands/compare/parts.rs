@@ -7,6 +7,8 @@ use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use super::plan::Plan;
+use super::servers::{Programs, leader_time};
 use crate::cluster::process::Process;
 use crate::workspace;
 
@@ -14,6 +16,8 @@ use crate::workspace;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Part {
+    /// The leader's processor time for a request, and that of one Redis that stores nothing.
+    Leader,
     /// One server with 0.2, 2 and 20 million keys, and Redis.
     Keys,
     /// The protocols alone, raft-rs and `OmniPaxos`.
@@ -45,6 +49,7 @@ impl Part {
     /// Returns the heading of its table.
     pub(crate) const fn title(self) -> &'static str {
         match self {
+            Self::Leader => "Processor time of the leader",
             Self::Keys => "One server with many keys",
             Self::Cores => "Protocols alone, thousands of commands a second",
             Self::Cluster => "Cluster in one process, thousands of commits a second",
@@ -69,12 +74,21 @@ impl Part {
             Self::Transport => "bench -p quorate-benches --bench transport -- ratios-only",
             Self::Recovery => "run --release -p quorate-benches --example recovery",
             Self::Growth => "run --release -p quorate-benches --example growth",
-            Self::None => "",
+            Self::Leader | Self::None => "",
         }
     }
 
-    /// Builds and runs the program, with its data below `dir`. Some compare these `servers`, which speak the Redis protocol.
-    pub(crate) async fn measure(self, servers: &[&Path], dir: &Path) -> Result<Printed> {
+    /// Builds and runs the program, with its data below `dir`.
+    pub(crate) async fn measure(
+        self,
+        plan: &Plan,
+        programs: &Programs,
+        dir: &Path,
+    ) -> Result<Printed> {
+        if self == Self::Leader {
+            let text = leader_time::measure(plan, programs, dir).await?;
+            return Ok(Printed { part: self, text });
+        }
         let output = dir.join("printed");
         let mut command = workspace::cargo()?;
         command
@@ -82,7 +96,8 @@ impl Part {
             .env("QUORATE_BENCH_DIR", dir)
             .stdout(File::create(&output).context("cannot write what a program prints")?);
         if self == Self::Keys {
-            command.args(servers);
+            command.arg(&programs.server);
+            command.args(programs.has_redis.then_some(&programs.redis));
         }
         let mut process = Process::spawn(command).context("cannot start cargo")?;
         let status = process.wait().await?;

@@ -13,11 +13,14 @@ use quorate_load::raw::LIMITS_TAKE;
 use super::contender::usual_policies;
 use super::faults::{FAULTS, Script};
 use super::parts::Part;
+use super::results::Load;
 use crate::cluster::layout::{MAX_NODES, typed};
 use crate::fault::{Fault, offered};
 
 /// Number of clients at which costs are compared.
 pub(crate) const COST_CLIENTS: usize = 64;
+/// Number of clients on a connection in the loads that show what sharing gains.
+pub(crate) const SHARE: usize = 16;
 /// Number of keys that are written.
 pub(crate) const KEYS: u64 = 10_000;
 /// Estimated time to start a cluster.
@@ -42,8 +45,8 @@ pub(crate) struct Args {
     /// Numbers of clients that each wait for an answer, a list [default: 1,4,16,64,256; quick: 1,16,64,256].
     #[arg(long, value_delimiter = ',')]
     clients: Vec<usize>,
-    /// Maximum number of clients that share a connection.
-    #[arg(long = "clients-per-connection", alias = "share", default_value_t = 16)]
+    /// Maximum number of clients that share a connection. With 1, the first policy and the peers are also measured with 16.
+    #[arg(long = "clients-per-connection", alias = "share", default_value_t = 1)]
     share: usize,
     /// Requests a second that are sent without waiting for answers, a list; 0 for none [default: 1000,4000,16000; quick: 2000].
     #[arg(long, value_delimiter = ',')]
@@ -192,11 +195,21 @@ impl Plan {
         let usual = (START + load * loads as u32) * contenders;
         let sizes = (self.members.len() - 1) as u32;
         let costs = (START + load) * sizes * self.scaled().count() as u32;
-        let steady = (usual + costs + 2 * LIMITS_TAKE) * self.rounds;
+        let beside = load * self.beside().count() as u32 * (1 + self.peers.len() as u32);
+        let steady = (usual + costs + beside + 2 * LIMITS_TAKE) * self.rounds;
         let faults = self.script.as_ref().map_or(Duration::ZERO, |script| {
             (START * 2 + script.length) * self.policies.len() as u32 * self.trials
         });
         steady + faults
+    }
+
+    /// Returns the loads with shared connections and with reads, for the first policy and the peers.
+    pub(crate) fn beside(&self) -> impl Iterator<Item = Load> + '_ {
+        let many = self.clients.iter().filter(|&&count| count >= COST_CLIENTS);
+        let shared = many.clone().filter(|_| self.share == 1);
+        (shared.copied().map(Load::Shared))
+            .chain(many.clone().copied().map(Load::Reads))
+            .chain(many.copied().map(Load::LocalReads))
     }
 
     /// Returns the policies whose costs are compared by members: in a first look, one for each protocol.

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::contender::Contender;
 use super::parts::Printed;
+use super::plan::SHARE;
+use super::servers::OPEN_CLIENTS;
 use crate::fault::Fault;
 
 /// The file that holds them.
@@ -52,7 +54,15 @@ pub(crate) struct About {
     pub(crate) members: u16,
     /// The usual bytes of a value.
     pub(crate) payload: usize,
+    /// The usual number of clients on a connection.
+    #[serde(default = "former_share")]
+    pub(crate) share: usize,
     pub(crate) machine: Machine,
+}
+
+/// Returns the default of runs whose results do not name it.
+const fn former_share() -> usize {
+    16
 }
 
 /// A measurement without faults.
@@ -77,6 +87,12 @@ pub(crate) enum Load {
     Closed(usize),
     /// This number of requests a second, whatever the answers.
     Open(u32),
+    /// As [`Self::Closed`], with [`SHARE`] clients on each connection.
+    Shared(usize),
+    /// As [`Self::Closed`], with linearizable reads in place of writes.
+    Reads(usize),
+    /// The same with reads of the leader's own state, which may be stale.
+    LocalReads(usize),
 }
 
 impl Load {
@@ -86,7 +102,33 @@ impl Load {
             Self::Closed(1) => "1 client".to_owned(),
             Self::Closed(clients) => format!("{clients} clients"),
             Self::Open(rate) => format!("{rate}/s open"),
+            Self::Shared(clients) => format!("{clients} clients, {SHARE} a connection"),
+            Self::Reads(clients) => format!("{clients} clients, linearizable reads"),
+            Self::LocalReads(clients) => format!("{clients} clients, local reads"),
         }
+    }
+
+    /// Returns the largest number of requests in flight.
+    pub(crate) const fn clients(self) -> usize {
+        match self {
+            Self::Closed(clients)
+            | Self::Shared(clients)
+            | Self::Reads(clients)
+            | Self::LocalReads(clients) => clients,
+            Self::Open(_) => OPEN_CLIENTS,
+        }
+    }
+
+    /// Returns the requests a second of an open loop.
+    pub(crate) const fn rate(self) -> Option<u32> {
+        match self {
+            Self::Open(rate) => Some(rate),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn reads(self) -> bool {
+        matches!(self, Self::Reads(_) | Self::LocalReads(_))
     }
 }
 

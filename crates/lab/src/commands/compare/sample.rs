@@ -36,6 +36,8 @@ pub(crate) fn results() -> Results {
                 (3, 256, Load::Open(2000)),
                 (3, 16, Load::Closed(64)),
                 (5, 256, Load::Closed(64)),
+                (3, 256, Load::Shared(64)),
+                (3, 256, Load::Reads(64)),
             ] {
                 steady.push(one(round, contender, (members, payload, load)));
             }
@@ -80,6 +82,7 @@ fn about() -> About {
         seconds: 1.0,
         members: 3,
         payload: 256,
+        share: 1,
         machine: Machine {
             processor: "Some, \"fast\" <one>".to_owned(),
             cores: 2,

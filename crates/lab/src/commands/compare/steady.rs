@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use quorate_core::{Policy, ReadLevel};
 use quorate_load::raw::{Cost, Limits};
 use quorate_load::{Keys, Workload};
 
 use super::contender::Contender;
-use super::plan::{COST_CLIENTS, KEYS, Plan};
+use super::plan::{COST_CLIENTS, KEYS, Plan, SHARE};
 use super::results::{Load, Steady};
 use super::servers::{LoadSpec, Programs, Servers};
 use crate::report::console::Progress;
@@ -18,6 +19,8 @@ use crate::report::console::Progress;
 struct Visit {
     contender: usize,
     members: u16,
+    /// Level of reads, if the members run with another one than that of their policy.
+    read_level: Option<ReadLevel>,
     /// Bytes of a value, and the kind of load.
     loads: Vec<(usize, Load)>,
 }
@@ -47,7 +50,7 @@ pub(crate) async fn run(
             fs::create_dir_all(&home)
                 .with_context(|| format!("cannot create {}", home.display()))?;
             progress.update(&said(plan, round, contender, &visit));
-            let mut servers = Servers::start(contender, visit.members, &home, programs).await?;
+            let mut servers = start(plan, contender, &visit, &home, programs).await?;
             for &(payload, load) in &visit.loads {
                 let what = format!(
                     "{}, {payload} B, {}",
@@ -73,6 +76,28 @@ pub(crate) async fn run(
         }
     }
     Ok((limits, steady))
+}
+
+/// Starts the cluster of a visit. If that begins with reads, writes the keys first.
+async fn start(
+    plan: &Plan,
+    contender: &Contender,
+    visit: &Visit,
+    home: &Path,
+    programs: &Programs,
+) -> Result<Servers> {
+    let contender = match (contender.policy(), visit.read_level) {
+        (Some(policy), Some(read_level)) => &Contender::Quorate(Policy {
+            read_level,
+            ..policy
+        }),
+        _ => contender,
+    };
+    let mut servers = Servers::start(contender, visit.members, home, programs).await?;
+    if let Some(&(payload, load)) = visit.loads.first().filter(|(_, load)| load.reads()) {
+        measure(plan, &mut servers, payload, Load::Shared(load.clients())).await?;
+    }
+    Ok(servers)
 }
 
 fn said(plan: &Plan, round: u32, contender: &Contender, visit: &Visit) -> String {
@@ -104,18 +129,33 @@ fn visits(plan: &Plan, contenders: &[Contender], round: u32) -> Vec<Visit> {
         if compared && !loads.contains(&usual) {
             loads.push(usual);
         }
-        visits.push(Visit {
+        let visit = |members, read_level, loads| Visit {
             contender: place,
             members,
+            read_level,
             loads,
-        });
+        };
         let policy = contenders[place].policy();
+        let beside = plan
+            .beside()
+            .filter(|load| match (load, &contenders[place]) {
+                (_, Contender::Quorate(_)) if place > 0 => false,
+                (Load::Reads(_), Contender::Quorate(policy)) => policy.read_level.is_linearizable(),
+                (Load::Reads(_), Contender::Redis(_)) => false,
+                _ => true,
+            });
+        // A plain `GET` has the level of the policy, so local reads need members of their own.
+        let (local, beside): (Vec<_>, Vec<_>) = beside
+            .map(|load| (payload, load))
+            .partition(|(_, load)| policy.is_some() && matches!(load, Load::LocalReads(_)));
+        loads.extend(beside);
+        visits.push(visit(members, None, loads));
+        if !local.is_empty() {
+            visits.push(visit(members, Some(ReadLevel::Local), local));
+        }
         if policy.is_some_and(|policy| scaled.contains(&policy)) {
-            visits.extend(plan.members[1..].iter().map(|&members| Visit {
-                contender: place,
-                members,
-                loads: vec![usual],
-            }));
+            let others = plan.members[1..].iter();
+            visits.extend(others.map(|&members| visit(members, None, vec![usual])));
         }
     }
     visits
@@ -130,12 +170,16 @@ async fn measure(
     let before = servers.usage().await?;
     let spec = LoadSpec {
         load,
-        share: plan.share,
+        share: if matches!(load, Load::Shared(_)) {
+            SHARE
+        } else {
+            plan.share
+        },
         workload: Workload {
             seed: plan.seed,
             keys: Keys::Spread(KEYS),
             payload,
-            reads: 0,
+            reads: if load.reads() { 100 } else { 0 },
         },
         warm: plan.warm,
         measure: plan.measure,
@@ -188,5 +232,25 @@ mod tests {
             (8, Load::Closed(COST_CLIENTS)),
         ];
         assert_eq!(loads, &expected);
+    }
+
+    #[test]
+    fn reads_are_measured_only_at_the_levels_that_a_contender_has() {
+        let line = "compare --clients 64 --rate 0 --payload 8 --members 3";
+        let plan = Plan::new(&Line::try_parse_from(line.split(' ')).unwrap().args).unwrap();
+        let quorate = Contender::Quorate(Policy::default());
+        let contenders = [quorate.clone(), quorate, Contender::Redis(String::new())];
+        let visits = visits(&plan, &contenders, 0).into_iter().map(|visit| {
+            let loads: Vec<_> = visit.loads.iter().map(|(_, load)| *load).collect();
+            (visit.contender, visit.read_level, loads)
+        });
+        let (closed, shared, local) = (Load::Closed(64), Load::Shared(64), Load::LocalReads(64));
+        let expected = [
+            (0, None, vec![closed, shared, Load::Reads(64)]),
+            (0, Some(ReadLevel::Local), vec![local]),
+            (1, None, vec![closed]),
+            (2, None, vec![closed, shared, local]),
+        ];
+        assert_eq!(visits.collect::<Vec<_>>(), expected);
     }
 }

@@ -30,6 +30,8 @@ pub(crate) fn print(results: &Results, console: Console) {
     println!(
         "latency in open loop counts from the planned start of a request, and is one minute if it failed; costs are the sum of all members"
     );
+    heading("writes, unless reads are named");
+    println!("{}", rates(results, &cells(results)));
     if let Some(limits) = limits(results) {
         println!(
             "limits of the host, shortest (median): write and fdatasync {:.0} ({:.0}, p99 {:.0}) µs, a round trip over \
@@ -175,7 +177,7 @@ pub(crate) fn alone(results: &Results, cells: &[Cell], limit: f64) -> Table {
 pub(crate) fn better_peers(results: &Results, cells: &[Cell]) -> Table {
     // Less is better in all but the rate, which an open loop prescribes.
     let figures = |cell: &Cell| [
-        ("writes a second", matches!(cell.load, Load::Closed(_)).then_some(-cell.rate.median)),
+        (if cell.load.reads() { "reads a second" } else { "writes a second" }, cell.load.rate().is_none().then_some(-cell.rate.median)),
         ("p50, µs", cell.latency.at(0.5).map(|us| us as f64)),
         ("p99, µs", cell.latency.at(0.99).map(|us| us as f64)),
         ("CPU, µs", Some(cell.cost.cpu_us)),
@@ -193,6 +195,36 @@ pub(crate) fn better_peers(results: &Results, cells: &[Cell]) -> Table {
                 table.row([who[peer.contender].name(), load, what.to_owned(), theirs, ours]);
             }
         }
+    }
+    table
+}
+
+/// Returns the rates of all contenders in closed loops, and how many times as many requests the first one answers as each peer.
+pub(crate) fn rates(results: &Results, cells: &[Cell]) -> Table {
+    let who = || results.contenders.iter().enumerate();
+    let peers = || who().filter(|(_, one)| one.policy().is_none());
+    let names = who().map(|(_, one)| one.name());
+    let ratios = peers().map(|(_, one)| format!("first / {}", one.name()));
+    let mut table = Table::new(
+        ["a second".to_owned()]
+            .into_iter()
+            .chain(names)
+            .chain(ratios),
+    );
+    let usual = || {
+        cells
+            .iter()
+            .filter(|cell| is_usual(results, cell) && cell.load.rate().is_none())
+    };
+    for first in usual().filter(|cell| cell.contender == 0) {
+        let text = |place, show: &dyn Fn(f64) -> String| {
+            let cell = usual().find(|cell| (cell.contender, cell.load) == (place, first.load));
+            cell.map(|cell| show(cell.rate.median)).unwrap_or_default()
+        };
+        let rates = who().map(|(place, _)| text(place, &|rate| format!("{rate:.0}")));
+        let ratios = peers()
+            .map(|(place, _)| text(place, &|rate| format!("{:.2}", first.rate.median / rate)));
+        table.row([first.load.words()].into_iter().chain(rates).chain(ratios));
     }
     table
 }

@@ -35,7 +35,7 @@ impl Source<'_> {
         let mut ladder: Vec<_> = cells
             .filter_map(|cell| match cell.load {
                 Load::Closed(clients) => Some((clients, cell)),
-                Load::Open(_) => None,
+                _ => None,
             })
             .collect();
         ladder.sort_by_key(|(clients, _)| *clients);

@@ -33,9 +33,10 @@ pub(crate) fn draw(results: &Results) -> String {
     let body = html! {
         (head(results))
         (throughput(&source))
+        (beside(&source))
         @if results.contenders.iter().any(|one| one.policy().is_none()) {
             h2 { "Where a peer is better" }
-            p { "Every such figure is listed, however small the difference. Costs are those of one write. Parts name theirs below their tables." }
+            p { "Every such figure is listed, however small the difference. Costs are those of one request. Parts name theirs below their tables." }
             (tables::better_peers(results, &cells))
         }
         (percentiles(&source))
@@ -68,7 +69,9 @@ fn head(results: &Results) -> Markup {
         p {
             (about.members) " server processes on one host, clients in one thread, values of " (about.payload)
             " bytes, all over TCP on loopback. Every contender gets the same requests, drawn from seed " (about.seed)
-            ", which go to its leader. They take turns, " (about.rounds) " rounds of " (digits(about.seconds))
+            ", which go to its leader. "
+            @if about.share == 1 { "Each client has its own connection. " } @else { "Up to " (about.share) " clients share a connection. " }
+            "The contenders take turns, " (about.rounds) " rounds of " (digits(about.seconds))
             " s for each measurement, so that a host that changes its speed affects all alike. Figures are medians of the rounds."
         }
         p class="faint" {
@@ -92,6 +95,7 @@ fn throughput(source: &Source) -> Markup {
             @for load in &closed { (source.rates(*load)) }
         }
         p class="faint" { "Bars are medians, whiskers reach from the slowest round to the fastest." }
+        (tables::rates(source.results, source.cells))
         h3 { "Throughput against latency" }
         (figure(&source.throughput(0.5, "p50"), &html! {
             "Each line goes through the numbers of clients, fewest at the left. Lower and further right is better. "
@@ -99,6 +103,27 @@ fn throughput(source: &Source) -> Markup {
         }))
         (figure(&source.throughput(0.99, "p99"), &html! { "The same with the latency that 1 % of the requests exceeded." }))
         (limits(source))
+    }
+}
+
+/// Returns the rates with shared connections and with reads.
+fn beside(source: &Source) -> Markup {
+    let shared = source.loads(|load| matches!(load, Load::Shared(_)));
+    let reads = source.loads(|load| load.reads());
+    html! {
+        @if !shared.is_empty() {
+            h2 { "Shared connections" }
+            p { "Writes of clients that share connections, as with a library that multiplexes. Requests made at the same time are sent together." }
+            div class="panels" { @for load in shared { (source.rates(load)) } }
+        }
+        @if !reads.is_empty() {
+            h2 { "Reads" }
+            p {
+                "A linearizable read includes every acknowledged write, so the leader first hears from a majority. Redis has no such read. "
+                "A local read is answered from the leader's own state, which is stale if another member has taken over. etcd calls it serializable."
+            }
+            div class="panels" { @for load in reads { (source.rates(load)) } }
+        }
     }
 }
 
@@ -129,14 +154,14 @@ fn percentiles(source: &Source) -> Markup {
         }
         @for load in closed.iter().chain(&open) {
             h3 {
-                @match load {
-                    Load::Closed(clients) => { "Closed loop, " (clients) " clients" }
-                    Load::Open(rate) => { "Open loop, " (rate) " requests a second" }
+                @match load.rate() {
+                    None => { "Closed loop, " (load.words()) }
+                    Some(rate) => { "Open loop, " (rate) " requests a second" }
                 }
             }
-            (figure(&source.percentiles(*load), &match load {
-                Load::Closed(_) => html! { "Counted from the time at which a request was sent. A server that stalls gets fewer requests meanwhile." },
-                Load::Open(_) => html! {
+            (figure(&source.percentiles(*load), &match load.rate() {
+                None => html! { "Counted from the time at which a request was sent. A server that stalls gets fewer requests meanwhile." },
+                Some(_) => html! {
                     "Counted from the planned start of a request, whether or not earlier ones were answered, so waiting in a queue counts. "
                     "A contender that cannot keep up has latencies as long as its queue. A request that was refused or timed out counts with one minute."
                 },
@@ -272,7 +297,7 @@ mod tests {
     fn a_peer_is_listed_only_with_the_figures_in_which_it_is_better() {
         let results = sample::results();
         let mut cells = cells(&results);
-        cells.retain(|cell| cell.contender < 5 && cell.load != Load::Closed(64));
+        cells.retain(|cell| cell.contender < 5 && cell.load.clients() != 64);
         cells[0].cost.cpu_us = 130.0;
         let table = tables::better_peers(&results, &cells).csv();
         let expected = [
@@ -287,8 +312,8 @@ mod tests {
     fn every_drawing_is_sound_and_no_figure_lies_outside() {
         let page = draw(&sample::results());
         let drawings = drawings(&page);
-        // Two rates, two throughputs, two percentiles, four timelines, four costs, two growths, one part.
-        assert_eq!(drawings.len(), 17);
+        // Four rates, two throughputs, two percentiles, four timelines, four costs, two growths, one part.
+        assert_eq!(drawings.len(), 19);
         for drawing in &drawings {
             let view = drawing.root_element().attribute("viewBox").unwrap();
             let view: Vec<f64> = view.split(' ').map(|side| side.parse().unwrap()).collect();

@@ -12,7 +12,7 @@ use crate::report::numbers::count;
 pub(super) fn draw(parts: &[Printed]) -> Markup {
     html! {
         h2 { "Parts and amounts of data" }
-        p { "Each table comes from a program in " code { "benches" } ", whose source describes the method." }
+        p { "Each table comes from a program in " code { "benches" } " or " code { "crates/lab" } ", whose source describes the method." }
         @for Printed { part, text } in parts {
             h3 { (part.title()) }
             @if *part == Part::Keys { (panels(text)) }

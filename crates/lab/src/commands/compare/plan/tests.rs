@@ -31,6 +31,7 @@ fn a_first_look_takes_less_than_ten_minutes() {
 #[test]
 fn a_former_flag_still_works() {
     assert_eq!(plan("--share 4").unwrap().share, 4);
+    assert_eq!(plan("").unwrap().share, 1);
 }
 
 #[test]

@@ -134,10 +134,7 @@ impl Etcd {
         let Keys::Spread(keys) = workload.keys else {
             unreachable!("a cluster that nothing happens to is asked for keys that repeat")
         };
-        let clients = match load {
-            Load::Closed(clients) => *clients,
-            Load::Open(_) => super::OPEN_CLIENTS,
-        };
+        let clients = load.clients();
         let mut command = Command::new(&self.load);
         command
             .arg("etcd")
@@ -155,8 +152,11 @@ impl Etcd {
         set("--keys", keys.into());
         set("--payload", workload.payload as u128);
         set("--reads", workload.reads.into());
-        if let Load::Open(rate) = load {
-            set("--rate", (*rate).into());
+        if let Some(rate) = load.rate() {
+            set("--rate", rate.into());
+        }
+        if let Load::LocalReads(_) = load {
+            command.arg("--serializable");
         }
         command
     }

@@ -1,6 +1,7 @@
 //! Clusters of the servers that are compared.
 
 mod etcd;
+pub(crate) mod leader_time;
 mod redis;
 
 use std::path::{Path, PathBuf};
@@ -209,8 +210,9 @@ async fn carry_resp(target: Resp, through: usize, spec: LoadSpec) -> Result<Meas
         } = spec;
         let target = Shared::new(target, share);
         in_this_thread(async {
-            match load {
-                Load::Closed(clients) => {
+            let clients = load.clients();
+            match load.rate() {
+                None => {
                     let plan = Closed {
                         clients,
                         through: Some(through),
@@ -219,10 +221,10 @@ async fn carry_resp(target: Resp, through: usize, spec: LoadSpec) -> Result<Meas
                     };
                     closed(target, &plan, &workload).await
                 }
-                Load::Open(rate) => {
+                Some(rate) => {
                     let length = warm + measure;
                     let plan = Open {
-                        clients: OPEN_CLIENTS,
+                        clients,
                         through: Some(through),
                         rate,
                         rate_phase: None,
