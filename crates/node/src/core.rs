@@ -112,11 +112,19 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             }
             let ready_at_once =
                 self.state.busy || self.inputs.ready(self.accepting(), self.deadline()).await;
-            if ready_at_once {
+            if ready_at_once || self.gathers() {
                 // Yield, so that a busy replica does not starve the socket tasks on this thread.
                 tokio::task::yield_now().await;
             }
         }
+    }
+
+    /// Returns `true` if the tasks that are ready should add their requests first.
+    ///
+    /// With several threads, tokio runs a woken task next. So each request would get a record and messages of its own.
+    fn gathers(&self) -> bool {
+        let (commands, _, reads) = self.replica.open();
+        commands + reads > 8 && has_other_threads()
     }
 
     fn turn(&mut self) -> Result<(), StopReason> {

@@ -7,6 +7,7 @@ use quorate_journal::Durability;
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_transport::{MemoryNetwork, Network};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{Cluster, Counters, count, increment, status, until};
@@ -62,6 +63,24 @@ async fn the_order_of_calls_is_the_order_of_proposals() {
             assert_eq!(applied.reply, expected);
         }
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn commands_of_tasks_that_are_ready_together_share_records() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.member(cluster.leader().await).clone();
+    let before = status(&leader).journal.written;
+    let member = leader.clone();
+    // Started by a task, so that all are ready before the first runs.
+    let clients = tokio::spawn(async move {
+        let client = |member| async move { increment(&member, "a").await.unwrap() };
+        let clients: JoinSet<_> = (0..200).map(|_| client(member.clone())).collect();
+        clients.join_all().await
+    });
+    clients.await.unwrap();
+    let records = status(&leader).journal.written.0 - before.0;
+    assert!(records < 50, "{records} records");
     cluster.stop().await;
 }
 
