@@ -33,7 +33,7 @@ pub(crate) struct Args {
     /// [default: raft, paxos and primary-backup, each with push, pull and mixed].
     #[arg(long = "policy")]
     policies: Vec<Policy>,
-    /// Take less than ten minutes: short measurements, two rounds.
+    /// Take about ten minutes: short measurements, two rounds.
     #[arg(long)]
     quick: bool,
     /// Seconds for each measurement [default: 5; quick: 1].

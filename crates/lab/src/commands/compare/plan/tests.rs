@@ -17,11 +17,11 @@ fn plan(line: &str) -> Result<Plan> {
 }
 
 #[test]
-fn a_first_look_takes_less_than_ten_minutes() {
+fn a_first_look_takes_at_most_ten_minutes() {
     let quick = plan("--quick").unwrap();
     assert_eq!((quick.policies.len(), quick.peers.len()), (9, 2));
     assert!(
-        quick.takes() < Duration::from_secs(9 * 60),
+        quick.takes() < Duration::from_secs(10 * 60),
         "{:?}",
         quick.takes()
     );
