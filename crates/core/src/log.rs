@@ -208,6 +208,15 @@ pub trait ReplicatedLog: Sized {
         None
     }
 
+    /// Returns the log index up to which this leader has its entries on disk, if it and `peer` are a quorum.
+    ///
+    /// `None` before this leader knows all commits of earlier epochs, while members change, and if the answers of `peer` do not
+    /// count. A driver that sends the index as [`SenderInfo::stored`] must include it in every later read index.
+    fn stored_with(&self, peer: NodeId) -> Option<Position> {
+        let _ = peer;
+        None
+    }
+
     /// Returns committed entries from `at` on that are still in memory: one run of about `bytes_max` bytes of
     /// [`Batch::weight`], with at least one command.
     ///

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::{Life, Position, StateDigest, Timestamp, fields};
+use crate::{Epoch, Life, NodeId, Position, StateDigest, Timestamp, fields};
 
 /// Facts about a member at the moment it sends a message.
 ///
@@ -58,6 +58,15 @@ pub struct SenderInfo {
     pub quorum_full: bool,
     /// Bytes of commands that add data which still fit once its disk is full, unless it leads.
     pub disk_reserve: Option<u64>,
+    /// Epoch in which it leads, and a result of [`stored_with`](crate::ReplicatedLog::stored_with)
+    /// for the receiver. Entries of that epoch's log up to there are committed once the receiver
+    /// has them on disk.
+    pub stored: Option<(Epoch, Position)>,
+    /// `true` if it understands `stored`, and read indexes that are not committed yet. Sent with
+    /// heartbeats.
+    pub commits_early: bool,
+    /// Its epoch, if its votes count. Sent with questions about the read index.
+    pub follows: Option<Epoch>,
 }
 
 const WALL: u8 = 1;
@@ -81,6 +90,10 @@ const OVERRULED: u8 = 23;
 const DISK_FULL: u8 = 24;
 const QUORUM_FULL: u8 = 25;
 const DISK_RESERVE: u8 = 26;
+const STORED: u8 = 27;
+const STORED_IN: [u8; 2] = [28, 29];
+const FOLLOWS: [u8; 2] = [30, 31];
+const COMMITS_EARLY: u8 = 32;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -106,6 +119,12 @@ impl SenderInfo {
             (DISK_FULL, self.disk_full.then_some(1)),
             (QUORUM_FULL, self.quorum_full.then_some(1)),
             (DISK_RESERVE, self.disk_reserve),
+            (STORED, self.stored.map(|(_, upto)| upto.get())),
+            (STORED_IN[0], self.stored.map(|(epoch, _)| epoch.round)),
+            (STORED_IN[1], self.stored.map(|(epoch, _)| epoch.node.get())),
+            (FOLLOWS[0], self.follows.map(|epoch| epoch.round)),
+            (FOLLOWS[1], self.follows.map(|epoch| epoch.node.get())),
+            (COMMITS_EARLY, self.commits_early.then_some(1)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -129,7 +148,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; DISK_RESERVE as usize + 1];
+        let mut facts = [None; COMMITS_EARLY as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -144,6 +163,10 @@ impl SenderInfo {
                 version: fact(tags[1])?,
                 digest: fact(tags[2])?,
             })
+        };
+        let epoch = |tags: [u8; 2]| {
+            let (round, node) = (fact(tags[0])?, NodeId(fact(tags[1])?));
+            Some(Epoch { round, node })
         };
         let holds = |tag| fact(tag).is_some_and(|fact| fact != 0);
         // A version beyond the range is later than any that this program knows.
@@ -170,6 +193,9 @@ impl SenderInfo {
             disk_full: holds(DISK_FULL),
             quorum_full: holds(QUORUM_FULL),
             disk_reserve: fact(DISK_RESERVE),
+            stored: epoch(STORED_IN).zip(fact(STORED).map(Position)),
+            commits_early: holds(COMMITS_EARLY),
+            follows: epoch(FOLLOWS),
         })
     }
 }
@@ -179,6 +205,10 @@ mod tests {
     use super::*;
 
     fn all() -> SenderInfo {
+        let epoch = |round, node| Epoch {
+            round,
+            node: NodeId(node),
+        };
         SenderInfo {
             wall: Some(Timestamp(1_700_000_000_000)),
             log_time: Some(Timestamp::ZERO),
@@ -209,6 +239,9 @@ mod tests {
             disk_full: true,
             quorum_full: true,
             disk_reserve: Some(4096),
+            stored: Some((epoch(3, 2), Position(5))),
+            commits_early: true,
+            follows: Some(epoch(4, 0)),
         }
     }
 
@@ -240,6 +273,9 @@ mod tests {
             &[23, 1, 1],
             &[24, 1, 1, 25, 1, 1],
             &[26, 2, 0, 16],
+            &[27, 1, 5, 28, 1, 3, 29, 1, 2],
+            &[30, 1, 4, 31, 0],
+            &[32, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -81,6 +81,11 @@ impl Acceptor {
         &self.taken
     }
 
+    /// Returns the last slot up to which all are delivered, or durable in the promised ballot.
+    pub(crate) fn taken_upto(&self) -> Position {
+        Position(self.taken.gap(self.slots.settled().next().get()) - 1)
+    }
+
     /// Promises `ballot`. `mark` is the record of the promise.
     ///
     /// Values that are still being written in earlier ballots stay accepted, but are no longer acknowledged. They are durable

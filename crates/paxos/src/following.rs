@@ -1,6 +1,6 @@
 //! The acceptor's part of both phases (Paxos Made Simple, 2.2: phase 1b and phase 2b).
 
-use quorate_core::{Instant, NodeId, Position};
+use quorate_core::{Instant, NodeId, Participation, Position};
 use smallvec::SmallVec;
 
 use crate::acceptor::Owed;
@@ -113,6 +113,20 @@ impl Paxos {
         let slots = &self.acceptor.slots;
         if upto > slots.settled() && slots.gap(upto) == upto {
             self.disproved_by = Some(leader);
+        }
+    }
+
+    /// Delivers slots that this member and its leader have accepted durably in the same ballot.
+    ///
+    /// It stops at a gap, because a configuration there would give the later slots other voters.
+    pub(crate) fn learn_with_leader(&mut self, now: Instant, out: &mut Out) {
+        let (ballot, settled) = (self.acceptor.promised(), self.acceptor.slots.settled());
+        if let Some((epoch, stored)) = self.learner.leader_stored
+            && stored > settled
+            && epoch == ballot.epoch()
+            && self.participation == Participation::Full
+        {
+            self.learn(now, ballot, stored.min(self.acceptor.taken_upto()), out);
         }
     }
 

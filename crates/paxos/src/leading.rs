@@ -282,6 +282,21 @@ impl Paxos {
         }
     }
 
+    /// Returns the last slot that this leader has accepted durably, if it and `peer` are a phase 2 quorum.
+    pub(crate) fn durable_with(&self, peer: NodeId) -> Option<Position> {
+        let Proposer::Leading(leading) = &self.proposer else {
+            return None;
+        };
+        let is_settled = self.acceptor.slots.settled() >= leading.found && !self.is_closed();
+        let counts = leading
+            .peers
+            .iter()
+            .any(|one| one.id == peer && one.counts());
+        let pair = |id| id == peer || id == self.config.id;
+        (is_settled && counts && self.members.phase_2.reached(pair))
+            .then(|| self.acceptor.taken_upto())
+    }
+
     /// Ceases to lead if no phase 2 quorum was heard for an election timeout, or longer if answers take longer.
     pub(crate) fn tick_leader(&mut self, now: Instant, beat: bool, out: &mut Out) {
         let Proposer::Leading(leading) = &self.proposer else {

@@ -10,7 +10,7 @@
 //!
 //! [`Acceptor::accepted_in`]: crate::acceptor::Acceptor::accepted_in
 
-use quorate_core::{Committed, Configuration, Position, Ranges};
+use quorate_core::{Committed, Configuration, Epoch, Position, Ranges};
 
 use crate::slots::Slots;
 
@@ -18,6 +18,9 @@ use crate::slots::Slots;
 pub(crate) struct Learner {
     /// Chosen slots that are not delivered yet.
     ahead: Ranges,
+    /// Last slot that the leader of this ballot has accepted durably, if it and this member are a
+    /// phase 2 quorum.
+    pub(crate) leader_stored: Option<(Epoch, Position)>,
 }
 
 impl Learner {

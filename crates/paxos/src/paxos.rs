@@ -369,6 +369,7 @@ impl ReplicatedLog for Paxos {
                 configured,
             } => self.on_held(by, snapshot, configured, out),
         }
+        self.learn_with_leader(now, out);
     }
 
     fn describe(&self, info: &mut SenderInfo) {
@@ -449,7 +450,12 @@ impl ReplicatedLog for Paxos {
         self.lease_at(now)
     }
 
+    fn stored_with(&self, peer: NodeId) -> Option<Position> {
+        self.durable_with(peer)
+    }
+
     fn on_sender(&mut self, _: Instant, from: NodeId, info: &SenderInfo) {
+        self.learner.leader_stored = self.learner.leader_stored.max(info.stored);
         self.elector.told = info.vote_hold.map(|hold| (from, hold));
         if let Proposer::Leading(leading) = &mut self.proposer
             && let Some(peer) = leading.peers.iter_mut().find(|peer| peer.id == from)

@@ -94,6 +94,11 @@ impl Peer {
         lacks.unwrap_or(Position::ZERO).prev()
     }
 
+    /// Returns `true` if its answers count towards a quorum.
+    pub(crate) const fn counts(&self) -> bool {
+        !self.excluded && !self.disk.is_suspect() && !self.disk.is_disproved()
+    }
+
     pub(crate) fn status(&self) -> PeerStatus {
         PeerStatus {
             id: self.id,

@@ -1,6 +1,6 @@
 //! Follower side of replication (sections 5.3 and 7 of the Raft paper).
 
-use quorate_core::{Instant, NodeId, Output, Position, SnapshotMeta};
+use quorate_core::{Epoch, Instant, NodeId, Output, Participation, Position, SnapshotMeta};
 use smallvec::SmallVec;
 
 use crate::message::{behind_base, first, length, spans, without};
@@ -285,6 +285,26 @@ impl Raft {
         }
     }
 
+    /// Records that the leader of `epoch` has its entries up to `upto` on disk.
+    pub(crate) fn on_stored(&mut self, epoch: Epoch, upto: Position) {
+        if let Role::Follower(follower) = &mut self.role
+            && epoch == self.hard.term.epoch()
+        {
+            follower.leader_stored = follower.leader_stored.max(upto);
+        }
+    }
+
+    /// Commits entries that this disk and the leader's hold. The leader had committed an entry of
+    /// its term before it told of its disk, so the rest are of that term (5.4.2).
+    pub(crate) fn commit_with_leader(&mut self, out: &mut Out) {
+        if let Role::Follower(follower) = &self.role
+            && follower.leader_stored > self.log.committed()
+            && self.participation == Participation::Full
+        {
+            self.learn_commit(follower.leader_stored.min(self.log.durable()), out);
+        }
+    }
+
     /// Commits as a follower.
     fn learn_chosen(&mut self, upto: Position, out: &mut Out) {
         self.commit(upto, out);
@@ -317,6 +337,7 @@ impl Raft {
             leader: Some(leader),
             verified,
             acknowledged,
+            ..
         }) = &self.role
             && (*verified).min(self.log.durable()) > *acknowledged
         {

@@ -360,6 +360,7 @@ impl ReplicatedLog for Raft {
                 configured,
             } => self.on_held(by, snapshot, configured, out),
         }
+        self.commit_with_leader(out);
         self.settle_transfer(now, out);
     }
 
@@ -445,7 +446,14 @@ impl ReplicatedLog for Raft {
         self.leased(now)
     }
 
+    fn stored_with(&self, peer: NodeId) -> Option<Position> {
+        self.durable_with(peer)
+    }
+
     fn on_sender(&mut self, _: Instant, from: NodeId, info: &SenderInfo) {
+        if let Some((epoch, upto)) = info.stored {
+            self.on_stored(epoch, upto);
+        }
         self.told = info.vote_hold.map(|hold| (from, hold));
         let next = self.log.last().position.next();
         if let Role::Leader(leader) = &mut self.role

@@ -226,6 +226,17 @@ impl Raft {
         }
     }
 
+    /// Returns the last durable entry of this leader, if it and `peer` are a quorum.
+    pub(crate) fn durable_with(&self, peer: NodeId) -> Option<Position> {
+        let Role::Leader(leader) = &self.role else {
+            return None;
+        };
+        let is_settled = self.log.committed() >= leader.first_own && self.members.open().is_none();
+        let pair = |id| id == peer || id == self.config.id;
+        let is_quorum = !leader.peer(peer)?.excluded && self.members.quorum().reached(pair);
+        (is_settled && is_quorum).then(|| self.log.durable())
+    }
+
     /// Offers another snapshot to peers that were offered this one, which is deleted.
     pub(crate) fn on_gone(&mut self, now: Instant, snapshot: &SnapshotMeta, out: &mut Out) {
         if let Some((leader, slots, view)) = self.lead(now) {

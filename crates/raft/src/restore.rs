@@ -46,6 +46,7 @@ impl Raft {
                 leader: None,
                 verified,
                 acknowledged: Position::ZERO,
+                leader_stored: Position::ZERO,
             }),
             timer: Timer::new(now, Rng::new(seed)),
             trips: RoundTrips::default(),

@@ -42,6 +42,8 @@ pub(crate) struct Follower {
     pub(crate) verified: Position,
     /// The last position that was acknowledged to the leader.
     pub(crate) acknowledged: Position,
+    /// The last position that the leader has on disk, if the two are a quorum.
+    pub(crate) leader_stored: Position,
 }
 
 /// The answers that a pre-candidate has got, however often it has asked.

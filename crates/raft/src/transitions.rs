@@ -20,6 +20,7 @@ impl Raft {
             leader,
             verified: committed,
             acknowledged: Position::ZERO,
+            leader_stored: Position::ZERO,
         });
         let before = mem::replace(&mut self.role, next);
         if !matches!(before, Role::Follower(_)) || leader.is_some() {

@@ -10,7 +10,7 @@ macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
-            expect_snapshot, on_in_transit);
+            expect_snapshot, on_in_transit, stored_with);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -57,6 +57,11 @@ macro_rules! forward_log {
     (@lease $log:tt) => {
         fn lease(&self, now: $crate::Instant) -> Option<$crate::Position> {
             $crate::ReplicatedLog::lease(&self.$log, now)
+        }
+    };
+    (@stored_with $log:tt) => {
+        fn stored_with(&self, peer: $crate::NodeId) -> Option<$crate::Position> {
+            $crate::ReplicatedLog::stored_with(&self.$log, peer)
         }
     };
     (@chosen $log:tt) => {

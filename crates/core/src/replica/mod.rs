@@ -77,13 +77,14 @@ use self::snapshot::schedule::Snapshots;
 use self::snapshot::send_queue::Serving;
 pub use self::space::DiskSpace;
 use self::state::{Backlog, Panics, State};
+use self::write::early_commit::EarlyCommits;
 use self::write::notices::Notices;
 use self::write::queue::Writes;
 use self::write::versions::Versions;
 use crate::time::{earlier, earliest};
 use crate::{
     Configuration, Epoch, Input, Instant, LinkStatus, NodeId, Outbox, Output, Position, Rejection,
-    ReplicatedLog, RoleKind, Serial, SnapshotMeta, StateMachine, Status, Ticket,
+    ReplicatedLog, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
 };
 
 /// One member: its copy of the log `L`, and the state machine `S` that applies it.
@@ -105,6 +106,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     time: Box<Timekeeping>,
     returning: Returning,
     notices: Notices<L::Message>,
+    early_commits: EarlyCommits,
     versions: Versions,
     disks: space::Disks,
     outbox: Outbox<L>,
@@ -172,6 +174,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             time: Box::default(),
             returning: Returning::new(),
             notices: Notices::default(),
+            early_commits: EarlyCommits::default(),
             versions: Versions::default(),
             disks: space::Disks::default(),
             outbox: Outbox::new(),
@@ -208,6 +211,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.step_log(clock.now, Input::Tick, out);
         }
         self.disks.on_flushed(self.leading.status.last);
+        self.announce_stored(out);
     }
 
     /// Sets the retry timeouts of writes and reads to at least the time that the leader needs to answer.
@@ -222,7 +226,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let now = clock.now;
         match event {
             Event::Tick => self.on_tick(now, out),
-            Event::Receive { from, parcel } => self.on_parcel(clock, (from, false), parcel, out),
+            Event::Receive { from, parcel } => {
+                self.on_parcel(clock, (from, &SenderInfo::default()), parcel, out)
+            }
             Event::Durable { upto } => {
                 self.health.on_durable(now, upto);
                 self.returning.durable = upto;
@@ -389,7 +395,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.time.on_committed(now, &run.batch);
                 let origin = run.batch.label().origin;
                 self.note_proof(&run);
-                if origin != self.config.id {
+                if origin != self.config.id && self.early_commits.told(origin) < run.last() {
                     self.notices.on_committed(origin);
                 }
                 if self.panics.failed.is_some() || self.comparison.rebuilding {
@@ -425,7 +431,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.returning.on_leader();
         }
         if (before.epoch, before.role) != (status.epoch, status.role) {
-            self.reads.forget_questions();
+            self.reads.questions.clear();
+            self.early_commits.on_leadership();
             self.promotions = Promotions::default();
             self.writes.intake.on_leadership();
             self.disks.on_leadership(status.last);

@@ -1,10 +1,10 @@
 //! Receives messages from other members and passes each to its concern.
 
 use super::event::{Clock, Effects};
-use super::read::rounds::Question;
+use super::read::question::{Question, ReadFrom};
 use super::snapshot::send_queue::Asked;
 use super::{Replica, ReplicaMessage};
-use crate::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine, Timestamp};
+use crate::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Processes a message together with the facts that its sender adds about itself.
@@ -24,35 +24,36 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.on_version(from, &parcel, &info);
         self.on_digests(from, &info);
         self.on_disks(now, from, &info);
+        if parcel.heartbeat_kind().is_some() {
+            self.early_commits.on_heartbeat(from, &info);
+        }
+        if info.stored.is_some() {
+            // The log has got the fact, and commits in its next step.
+            self.step_log(now, Input::Tick, out);
+        }
         if self.log.configuration().member(from).is_some()
             && let Some(trip) = self.health.echoes.on_sender(now, from, &info)
         {
             self.log.on_round_trip(from, trip);
         }
-        if let ReplicaMessage::ReadFrom {
-            round,
-            leased,
-            answer,
-        } = parcel
-        {
+        let is_answer = matches!(parcel, ReplicaMessage::ReadFrom { .. });
+        self.on_parcel(clock, (from, &info), parcel, out);
+        if is_answer {
             // With this message, the log time is that of the question, not of the answer.
-            let time = info.log_time.take().unwrap_or_default();
-            self.on_read_from(now, (round, leased), answer, time);
-        } else {
-            self.on_parcel(clock, (from, info.reads_joined), parcel, out);
+            info.log_time = None;
         }
         self.time.on_sender(now, from, &info);
     }
 
-    /// Processes a message. `reads_joined` is `true` if its sender can load [joined](super::snapshot::joined) snapshots.
+    /// Passes a message to its concern.
     pub(super) fn on_parcel(
         &mut self,
         clock: Clock,
-        (from, reads_joined): (NodeId, bool),
+        (from, info): (NodeId, &SenderInfo),
         parcel: ReplicaMessage<L::Message>,
         out: &mut Effects<L, S>,
     ) {
-        let now = clock.now;
+        let (now, reads_joined, follows) = (clock.now, info.reads_joined, info.follows);
         match parcel {
             ReplicaMessage::Log(message) => {
                 self.step_log(now, Input::Receive { from, message }, out);
@@ -66,13 +67,30 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             ReplicaMessage::Refused { attempt, why } => self.on_refused(now, attempt, why, out),
             ReplicaMessage::ReadAt { round, lease } => {
-                self.on_question(clock, from, Question { round, lease }, out);
+                self.on_question(
+                    clock,
+                    from,
+                    Question {
+                        round,
+                        lease,
+                        follows,
+                    },
+                    out,
+                );
             }
             ReplicaMessage::ReadFrom {
                 round,
                 leased,
                 answer,
-            } => self.on_read_from(now, (round, leased), answer, Timestamp::ZERO),
+            } => {
+                let time = info.log_time.unwrap_or_default();
+                self.on_read_from(
+                    now,
+                    from,
+                    round,
+                    answer.map(|at| ReadFrom { at, leased, time }),
+                );
+            }
             ReplicaMessage::ChunkRequest {
                 snapshot,
                 offset,
@@ -134,10 +152,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             echo: self.health.echoes.to(to, clock.now),
             disproves: self.log.disproves(to),
             reads_joined: self.snapshots.joins() && parcel.asks_for_snapshot(),
+            follows: self
+                .follows()
+                .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             ..SenderInfo::default()
         };
         self.describe_return(&mut info);
         self.describe_version(&mut info);
+        self.describe_early_commit(to, parcel, &mut info);
         self.describe_state(&mut info);
         self.describe_disks(clock.now, &mut info);
         self.log.describe(&mut info);

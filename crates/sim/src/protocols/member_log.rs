@@ -193,6 +193,10 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.lease(now))
     }
 
+    fn stored_with(&self, peer: NodeId) -> Option<Position> {
+        either!(self, log => log.stored_with(peer))
+    }
+
     fn chosen(&self, at: Position, bytes_max: u64) -> Option<Committed> {
         either!(self, log => log.chosen(at, bytes_max))
     }

@@ -125,6 +125,14 @@ impl Digests {
         })
     }
 
+    /// Returns `true` if this member has the state of `other`, which no majority has overruled, at
+    /// a log index on which no majority has decided.
+    pub(super) fn shares_open_state(&self, other: NodeId) -> bool {
+        let theirs = self.others.get(&other).into_iter().flatten();
+        let mut open = theirs.filter(|digest| self.is_open(digest.at));
+        !self.overruled.contains(&other) && open.any(|digest| self.own.contains(digest))
+    }
+
     /// Returns `true` if a member's last digest contradicts the majority.
     pub(super) fn has_dissenter(&self) -> bool {
         let last = self.others.values().filter_map(VecDeque::back);
@@ -272,6 +280,23 @@ mod tests {
         assert_eq!(count(&mut leader), None);
         leader.report(NodeId(3), digest(10, 7), true);
         assert_eq!(count(&mut leader), Some(digest(10, 7)));
+    }
+
+    #[test]
+    fn rebuilt_state_is_compared_with_the_leader_while_no_majority_decides() {
+        let (mut follower, leader) = (Digests::default(), NodeId(1));
+        follower.agree(digest(10, 7));
+        follower.report(leader, digest(20, 8), false);
+        follower.take(digest(20, 9));
+        assert!(!follower.shares_open_state(leader));
+        follower.report(leader, digest(30, 8), false);
+        follower.take(digest(30, 8));
+        assert!(follower.shares_open_state(leader));
+        follower.set_overruled(leader, true);
+        assert!(!follower.shares_open_state(leader));
+        follower.set_overruled(leader, false);
+        follower.agree(digest(40, 7));
+        assert!(!follower.shares_open_state(leader));
     }
 
     #[test]

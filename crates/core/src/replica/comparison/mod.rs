@@ -4,7 +4,8 @@
 //!    ([`Replica::take_digest`]). After the last command, the leader adds an entry for it.
 //! 2. Its last digest goes with every message ([`SenderInfo`]). The leader returns the one on which a majority agrees.
 //! 3. A member with another digest discards its state, and rebuilds it from its newest snapshot and its log
-//!    ([`Replica::compare_states`]). Until its digest agrees, it answers no reads, takes no commands and gives up leadership.
+//!    ([`Replica::compare_states`]). Until its digest agrees, or equals the leader's while no majority decides, it answers no
+//!    reads, takes no commands and gives up leadership.
 //! 4. If the state differs again, the member ends. Either its snapshot is damaged, too, or the state machine is not
 //!    deterministic.
 //!
@@ -232,7 +233,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.comparison.lost = Some(first);
                 (self.state.halted, self.state.failure) = (Some(first), Some(why));
             }
-            None => {}
+            // A majority may be far off while members are down or hold copies. A state that equals
+            // the leader's is as good as the snapshot that the leader would send.
+            None => {
+                let (leader, digests) = (self.leading.status.leader, &self.comparison.digests);
+                if leader.is_some_and(|leader| digests.shares_open_state(leader)) {
+                    (self.comparison.differs, self.comparison.wrong) = (None, None);
+                }
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 //! 1. [`Replica::read`] takes a read on any member. A local read, and a bounded one if the state is fresh enough, is answered
 //!    at once.
 //! 2. [`Replica::flush`] gathers all others into a round (`rounds`) and asks the leader for the read index, once for the round.
-//! 3. The leader answers from its lease, or once a quorum has confirmed that it still leads (`on_question`).
+//! 3. The leader answers from its lease, or once a quorum has confirmed that it still leads (`on_question`). With three
+//!    voters, the question of a follower is that confirmation.
 //! 4. The reads wait until this member has applied that index, and any later position that the client has asked for
 //!    (`awaited`).
 //! 5. [`Replica::apply`] emits [`Effect::Read`]; the driver then reads the state.
@@ -12,15 +13,16 @@
 
 pub(crate) mod awaited;
 pub(crate) mod level;
+pub(crate) mod question;
 pub(crate) mod rounds;
 pub(crate) mod time;
 
-use self::rounds::{Asker, Question, ReadFrom};
+use self::question::{Asker, Question, ReadFrom};
 use super::event::{Clock, Effect, Effects};
 use super::{ReadLevel, ReadOptions, Replica, ReplicaMessage};
 use crate::{
-    Batch, Input, Instant, NodeId, Position, Rejection, ReplicatedLog, Serial, StateMachine,
-    Ticket, Timestamp,
+    Batch, Epoch, Input, Instant, NodeId, Participation, Position, Rejection, ReplicatedLog,
+    Serial, StateMachine, Status, Ticket, Timestamp,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -70,19 +72,27 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn ask(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         self.resume_questions(clock, out);
         while let Some(leader) = self.leading.status.leader {
-            let Some(question) = self.reads.ask(clock.now, self.leading.status.epoch) else {
+            let Status {
+                epoch, committed, ..
+            } = self.leading.status;
+            let Some(question) = self.reads.ask(clock.now, epoch, committed) else {
                 return;
             };
             if leader == self.config.id {
                 self.on_question(clock, leader, question, out);
             } else {
-                let Question { round, lease } = question;
+                let Question { round, lease, .. } = question;
                 out.push(Effect::Send {
                     to: leader,
                     parcel: ReplicaMessage::ReadAt { round, lease },
                 });
             }
         }
+    }
+
+    /// Returns the epoch of this member, if its votes count.
+    pub(crate) fn follows(&self) -> Option<Epoch> {
+        (self.participation() == Participation::Full).then_some(self.leading.status.epoch)
     }
 
     /// Handles a question about the read index, which arrived before `now`.
@@ -110,18 +120,24 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let now = clock.now;
-        let Question { round, lease } = question;
         let asker = Asker {
             id: from,
-            round,
+            round: question.round,
             time: self.log_time(clock),
+            at_least: self.early_commits.highest(),
         };
-        let leased = if lease { self.log.lease(now) } else { None };
-        if let Some(at) = leased {
+        self.share_stored(from);
+        let status = self.leading.status;
+        // Since the read began, both members were still in this epoch. They are a quorum, so no
+        // later leader had been elected by then.
+        if question.follows == Some(status.epoch) && self.log.stored_with(from).is_some() {
+            return self.answer(now, (asker, false), Ok(status.committed), out);
+        }
+        if let Some(at) = question.lease.then(|| self.log.lease(now)).flatten() {
             return self.answer(now, (asker, true), Ok(at), out);
         }
         let ticket = self.next_ticket();
-        if self.reads.on_question(ticket, asker) {
+        if self.reads.questions.insert(ticket, asker) {
             self.step_log(now, Input::Read { ticket }, out);
             return;
         }
@@ -181,7 +197,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         answer: Result<Position, Rejection>,
         out: &mut Effects<L, S>,
     ) {
-        if let Some(asker) = self.reads.asked_by(ticket) {
+        if let Some(asker) = self.reads.questions.remove(ticket) {
             self.answer(now, (asker, false), answer, out);
         }
     }
@@ -197,9 +213,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             id: to,
             round,
             time,
+            at_least,
         } = asker;
+        let answer = answer.map(|at| at.max(at_least));
         if to == self.config.id {
-            self.on_read_from(now, (round, leased), answer, time);
+            let answer = answer.map(|at| ReadFrom { at, leased, time });
+            self.reads.on_answer(now, round, answer);
         } else {
             // The read waits until that member has applied the read index, so it needs the commit index now.
             out.extend(self.notices.take(to).map(|notice| Effect::Send {
@@ -219,11 +238,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn on_read_from(
         &mut self,
         now: Instant,
-        (round, leased): (Serial, bool),
-        answer: Result<Position, Rejection>,
-        time: Timestamp,
+        from: NodeId,
+        round: Serial,
+        answer: Result<ReadFrom, Rejection>,
     ) {
-        let answer = answer.map(|at| ReadFrom { at, leased, time });
-        self.reads.on_answer(now, round, answer);
+        // The log of a later leader may never reach the read index of a former one.
+        if self
+            .leading
+            .status
+            .leader
+            .is_none_or(|leader| leader == from)
+        {
+            self.reads.on_answer(now, round, answer);
+        }
     }
 }

@@ -10,15 +10,16 @@
 //!   before, because its disk may lack entries that others committed. The read index of the current leader includes them
 //!   all.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::awaited::{Awaited, Waiting};
 use super::level::{ReadLevel, ReadOptions, ReadStamp};
+use super::question::{OpenQuestions, Question, ReadFrom};
 use crate::replica::{ReplicaConfig, RequestError};
 use crate::time::{earlier, earliest, pop_due};
-use crate::{Epoch, Instant, NodeId, Position, Rejection, Serial, Ticket, Timestamp};
+use crate::{Epoch, Instant, Position, Rejection, Serial, Ticket, Timestamp};
 
 /// Pending reads of this member's clients, and questions of other members.
 ///
@@ -34,8 +35,7 @@ pub(crate) struct Reads {
     number: Serial,
     open: usize,
     freshness: Freshness,
-    /// Questions that the log has not answered yet, by the log's request id.
-    remote: BTreeMap<Ticket, Asker>,
+    pub(crate) questions: OpenQuestions,
     /// Latest log time of an answer whose read index is applied.
     time: Timestamp,
     /// Time that the leader needs to answer.
@@ -83,42 +83,13 @@ enum State {
     New,
     /// The leader of this epoch was asked. Repeat the question at this time.
     Asked(Epoch, Instant),
-    /// The leader has answered with a read index.
-    From(ReadFrom),
-}
-
-/// Answer of a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ReadFrom {
-    pub(crate) at: Position,
-    /// `true` if the answer comes from a lease, without a quorum.
-    pub(crate) leased: bool,
-    /// Log time of the question. Zero if the leader has an older version that does not send it.
-    pub(crate) time: Timestamp,
-}
-
-/// Sender of a question to the leader.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
-    pub(crate) id: NodeId,
-    pub(crate) round: Serial,
-    /// Log time at which the question arrived.
-    pub(crate) time: Timestamp,
-}
-
-/// Question to the leader.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Question {
-    pub(crate) round: Serial,
-    /// `true` if the leader may answer from its lease.
-    pub(crate) lease: bool,
+    /// The leader of this epoch has answered with a read index.
+    From(Epoch, ReadFrom),
 }
 
 impl Reads {
     /// Largest number of rounds in progress. Further reads wait for the next round.
     const ROUNDS_MAX: usize = 32;
-    /// Largest number of open questions of other members.
-    const REMOTE_MAX: usize = 1024;
 
     pub(crate) fn new(config: &ReplicaConfig) -> Self {
         Self {
@@ -129,7 +100,7 @@ impl Reads {
             number: Serial::new(config.life),
             open: 0,
             freshness: Freshness::default(),
-            remote: BTreeMap::new(),
+            questions: OpenQuestions::default(),
             time: Timestamp::ZERO,
             answer: Duration::ZERO,
         }
@@ -172,7 +143,7 @@ impl Reads {
 
     /// Returns `true` if no round in progress will show that the state is fresh.
     fn is_idle(&self) -> bool {
-        let answered = |round: &Round| round.lease || matches!(round.state, State::From(_));
+        let answered = |round: &Round| round.lease || matches!(round.state, State::From(..));
         self.gathering.quorum.is_empty() && self.rounds.iter().all(answered)
     }
 
@@ -280,11 +251,17 @@ impl Reads {
     }
 
     /// Returns the next question for the leader of `epoch`.
-    pub(crate) fn ask(&mut self, now: Instant, epoch: Epoch) -> Option<Question> {
+    pub(crate) fn ask(
+        &mut self,
+        now: Instant,
+        epoch: Epoch,
+        committed: Position,
+    ) -> Option<Question> {
         let due = |round: &&mut Round| match round.state {
             State::New => true,
             State::Asked(asked, again) => asked != epoch || again <= now,
-            State::From(_) => false,
+            // The former leader may have lost the entry at that index, and nobody may write another.
+            State::From(asked, from) => asked != epoch && from.at > committed,
         };
         let round = self.rounds.iter_mut().find(due)?;
         round.asked.get_or_insert(now);
@@ -293,6 +270,7 @@ impl Reads {
         Some(Question {
             round: round.number,
             lease: round.lease,
+            follows: None,
         })
     }
 
@@ -307,11 +285,11 @@ impl Reads {
             return;
         };
         match (round.state, answer) {
-            (State::Asked(..), Ok(from)) => round.state = State::From(from),
+            (State::Asked(epoch, _), Ok(from)) => round.state = State::From(epoch, from),
             (State::Asked(epoch, _), Err(_)) => {
                 round.state = State::Asked(epoch, now + self.config.retry_after);
             }
-            (State::New | State::From(_), _) => {}
+            (State::New | State::From(..), _) => {}
         }
     }
 
@@ -334,7 +312,7 @@ impl Reads {
         run: &mut impl FnMut(Ticket, ReadStamp),
     ) {
         let (leased, time) = match round.state {
-            State::From(from) => (from.leased, from.time),
+            State::From(_, from) => (from.leased, from.time),
             State::New | State::Asked(..) => (false, Timestamp::ZERO),
         };
         self.time = self.time.max(time);
@@ -442,31 +420,12 @@ impl Reads {
         self.open = 0;
     }
 
-    /// Stores the question of another member. Returns `false` if there are too many.
-    pub(crate) fn on_question(&mut self, ticket: Ticket, asker: Asker) -> bool {
-        if self.remote.len() >= Self::REMOTE_MAX {
-            return false;
-        }
-        self.remote.insert(ticket, asker);
-        true
-    }
-
-    /// Removes and returns the sender of the question that the log answers with `ticket`.
-    pub(crate) fn asked_by(&mut self, ticket: Ticket) -> Option<Asker> {
-        self.remote.remove(&ticket)
-    }
-
-    /// Drops all questions after a loss of leadership. The log will not answer them, and other members ask the next leader.
-    pub(crate) fn forget_questions(&mut self) {
-        self.remote.clear();
-    }
-
     /// Returns the time of the next timeout or retry. Without a leader there are no retries.
     pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
         let due = self.rounds.iter().map(|round| match round.state {
             State::Asked(_, again) if led => earlier(Some(again), round.refusal),
             State::New | State::Asked(..) => round.refusal,
-            State::From(_) => None,
+            State::From(..) => None,
         });
         let oldest = self.rounds.front().map(|round| round.deadline);
         earlier(earliest(due), earlier(oldest, self.awaited.deadline()))
@@ -488,12 +447,12 @@ impl Round {
     const fn refusal(&self) -> Option<Instant> {
         match self.state {
             State::New | State::Asked(..) => self.refusal,
-            State::From(_) => None,
+            State::From(..) => None,
         }
     }
 
     /// Returns `true` if a state up to `applied` answers the round.
     fn is_ready(&self, applied: Position) -> bool {
-        matches!(self.state, State::From(from) if from.at <= applied)
+        matches!(self.state, State::From(_, from) if from.at <= applied)
     }
 }

@@ -9,7 +9,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::rounds::Question;
+use super::question::Question;
 use crate::{Batch, Instant, NodeId, Serial, Timestamp};
 
 /// Log time for reads, as the leader knows it.

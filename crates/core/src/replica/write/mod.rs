@@ -11,10 +11,11 @@
 //!    before.
 //! 6. The member that took the command replies to its client.
 //!
-//! `notices` tells followers how far the log is committed. `common_version` holds back commands that some member could not apply.
-//! `switch` changes the version of a typed machine.
+//! `notices` tells followers how far the log is committed, and `early_commit` lets them find that out on their own.
+//! `common_version` holds back commands that some member could not apply. `switch` changes the version of a typed machine.
 
 mod common_version;
+pub(crate) mod early_commit;
 pub(crate) mod intake;
 mod linger;
 pub(crate) mod notices;
@@ -201,6 +202,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let refused = self.propose(clock, batch.clone(), out);
             if refused.is_none() {
                 self.writes.intake.on_proposed(Forward::of(batch));
+                self.early_commits.on_forward(proposal.from);
             }
             refused
         };
