@@ -300,6 +300,7 @@ impl Raft {
         if let Role::Follower(follower) = &self.role
             && follower.leader_stored > self.log.committed()
             && self.participation == Participation::Full
+            && self.members.open().is_none()
         {
             self.learn_commit(follower.leader_stored.min(self.log.durable()), out);
         }
