@@ -38,7 +38,15 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         // The simulated disk lies below the real journal, and all protocols can be run.
         "quorate-sim" | "quorate-netsim" => (SIMULATED, &[]),
         // It meets members only as their clients and operators do.
-        "quorate-lab" => (&["quorate-core", "quorate-load", "quorate-sim"], &[]),
+        "quorate-lab" => (
+            &[
+                "quorate-core",
+                "quorate-load",
+                "quorate-netsim",
+                "quorate-sim",
+            ],
+            &[],
+        ),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

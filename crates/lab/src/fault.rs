@@ -14,6 +14,9 @@ const SLOW_SYNC_MS: u32 = 50;
 /// Delay of every message between members on slow links, in milliseconds.
 const SLOW_LINK_MS: u32 = 100;
 
+/// Time for which the hub of a partial partition misses entries.
+const FALLING_BEHIND: Duration = Duration::from_millis(100);
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -24,6 +27,8 @@ pub(crate) enum Fault {
     Pause,
     /// The member is cut off from all others, but not from its clients.
     Partition,
+    /// The next member loses its link to this one and falls behind. Then all links fail except its links to the others.
+    PartialPartition,
     /// The member receives all messages, but the others receive none of its own.
     OneWay,
     /// Every sync of the member's disk takes longer.
@@ -47,6 +52,7 @@ impl Fault {
             Self::Kill => "kill",
             Self::Pause => "pause",
             Self::Partition => "partition",
+            Self::PartialPartition => "partial-partition",
             Self::OneWay => "one-way",
             Self::SlowDisk => "slow-disk",
             Self::SlowLinks => "slow-links",
@@ -68,6 +74,16 @@ impl Fault {
             Self::Kill => cluster.kill(member)?,
             Self::Pause => cluster.process(member)?.signal(Signal::STOP)?,
             Self::Partition => cluster.fault(member, "* both cut").await?,
+            Self::PartialPartition => {
+                let (ids, hub) = (cluster.ids(), cluster.after(member));
+                cluster.fault(member, &format!("{hub} both cut")).await?;
+                tokio::time::sleep(FALLING_BEHIND).await;
+                for &id in ids.iter().filter(|id| **id != hub) {
+                    for other in ids.iter().filter(|other| ![id, hub].contains(other)) {
+                        cluster.fault(id, &format!("{other} both cut")).await?;
+                    }
+                }
+            }
             Self::OneWay => cluster.fault(member, "* out cut").await?,
             Self::SlowDisk => {
                 let order = format!("disk delay {SLOW_SYNC_MS}");
@@ -106,7 +122,7 @@ impl Fault {
             Self::Pause => cluster.process(member)?.signal(Signal::CONT)?,
             Self::Partition | Self::OneWay => cluster.fault(member, "* both clear").await?,
             Self::SlowDisk => cluster.fault(member, "disk clear").await?,
-            Self::SlowLinks => {
+            Self::SlowLinks | Self::PartialPartition => {
                 for id in cluster.ids() {
                     cluster.fault(id, "* both clear").await?;
                 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use quorate_core::{Protocol, WriteAck};
+use quorate_netsim::{Condition, ROOM};
 
-use crate::condition::{Condition, ROOM};
 use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, ties};
 
 /// Largest number of sites.

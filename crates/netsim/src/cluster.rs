@@ -7,8 +7,8 @@ use quorate_core::{
     Clock, Effect, Effects, Event, Instant, Mark, NodeId, Replica, ReplicaMessage, ReplicatedLog,
     RequestError, Rng, SenderInfo, Ticket, Timestamp, encode_with_info,
 };
+use quorate_netsim::Condition;
 
-use crate::condition::Condition;
 use crate::link::Link;
 use crate::machine::Writes;
 use crate::snapshots::Snapshots;

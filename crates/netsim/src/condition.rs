@@ -4,35 +4,38 @@ use std::time::Duration;
 
 /// Hosts, the network between them, and the load. Members count from zero, and member 0 leads.
 #[derive(Clone, Debug)]
-pub(crate) struct Condition {
-    pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
+pub struct Condition {
+    /// Name that people type.
+    pub name: &'static str,
+    /// Summary in one line.
+    pub about: &'static str,
     /// Round trip between each two members.
-    pub(crate) round_trips: Vec<Vec<Duration>>,
+    pub round_trips: Vec<Vec<Duration>>,
     /// Number of members that have no vote. They are the last ones.
-    pub(crate) learners: usize,
+    pub learners: usize,
     /// Rate at which each host can send, in Mbit/s.
-    pub(crate) mbit: u64,
+    pub mbit: u64,
     /// Rate at which the last member can receive, in Mbit/s, if it is limited.
-    pub(crate) slow_mbit: Option<u64>,
+    pub slow_mbit: Option<u64>,
     /// One in this many messages between members is lost. Zero means none.
-    pub(crate) loss: u64,
+    pub loss: u64,
     /// Duration of a sync of the journal.
-    pub(crate) sync: Duration,
+    pub sync: Duration,
     /// Number of clients. Each sends a request when it has the answer to its last one.
-    pub(crate) clients: usize,
+    pub clients: usize,
     /// Members to which the clients connect, in turns.
-    pub(crate) clients_at: Vec<usize>,
+    pub clients_at: Vec<usize>,
     /// Size of a value, in bytes.
-    pub(crate) value: usize,
+    pub value: usize,
     /// Share of reads among the requests, in percent.
-    pub(crate) reads: u64,
-    pub(crate) failure: Failure,
+    pub reads: u64,
+    /// Failure that follows the measurement.
+    pub failure: Failure,
 }
 
 /// Failure that follows the measurement of throughput and latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The leader dies.
     Leader,
     /// Member 1 loses its link to the leader and falls behind. Then all links fail except its links to the other followers.
@@ -42,7 +45,19 @@ pub(crate) enum Failure {
 }
 
 /// Round trip between two hosts in one room.
-pub(crate) const ROOM: Duration = Duration::from_micros(200);
+pub const ROOM: Duration = Duration::from_micros(200);
+
+/// Time that a packet waits in a full queue.
+pub const QUEUE: Duration = Duration::from_millis(20);
+/// Payload of a full Ethernet packet, in bytes.
+pub const PAYLOAD: u64 = 1448;
+/// Headers of Ethernet, IP and TCP in each packet, in bytes.
+const HEADERS: u64 = 66;
+
+/// Returns the number of bytes that a link carries for a payload of this size.
+pub const fn with_headers(bytes: u64) -> u64 {
+    bytes + bytes.div_ceil(PAYLOAD) * HEADERS
+}
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -50,7 +65,7 @@ const fn ms(millis: u64) -> Duration {
 
 impl Condition {
     /// Returns `members` hosts that are `round_trip` apart, with links of 10 Gbit/s and 16 clients that write to the leader.
-    pub(crate) fn new(name: &'static str, members: usize, round_trip: Duration) -> Self {
+    pub fn new(name: &'static str, members: usize, round_trip: Duration) -> Self {
         Self {
             name,
             about: "",
@@ -68,12 +83,13 @@ impl Condition {
         }
     }
 
-    pub(crate) const fn members(&self) -> usize {
+    /// Returns the number of members, with and without a vote.
+    pub const fn members(&self) -> usize {
         self.round_trips.len()
     }
 
     /// Returns all named conditions.
-    pub(crate) fn all() -> Vec<Self> {
+    pub fn all() -> Vec<Self> {
         let mut all = vec![Self {
             about: "3 members in one room, 16 clients, 256 B",
             ..Self::new("room", 3, ROOM)
@@ -90,8 +106,11 @@ impl Condition {
         all
     }
 
-    /// Returns the named condition, or an error that lists the names.
-    pub(crate) fn named(name: &str) -> Result<Self, String> {
+    /// Returns the named condition.
+    ///
+    /// # Errors
+    /// A text that lists the names.
+    pub fn named(name: &str) -> Result<Self, String> {
         let all = Self::all();
         let names: Vec<_> = all.iter().map(|one| one.name).collect();
         let found = all.into_iter().find(|one| one.name == name);

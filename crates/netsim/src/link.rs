@@ -4,13 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_core::{Instant, Rng};
+use quorate_netsim::{PAYLOAD, QUEUE, with_headers};
 
-/// Payload of a full Ethernet packet, in bytes.
-const PAYLOAD: u64 = 1448;
-/// Headers of Ethernet, IP and TCP in each packet, in bytes.
-const HEADERS: u64 = 66;
-/// Time that a packet waits in a full queue.
-const QUEUE: Duration = Duration::from_millis(20);
 /// Time for which a connection with one share sends in its turn, unless a packet takes longer.
 const TURN: Duration = Duration::from_micros(100);
 /// Largest number of shares of a connection. TCP does not divide a full link equally.
@@ -100,10 +95,6 @@ impl<T> Link<T> {
 fn shares(connection: usize, now: Instant) -> u64 {
     let period = now.as_nanos() / SHARES_LAST.as_nanos() as u64;
     1 + Rng::new(period << 32 ^ connection as u64).below(SHARES_MAX)
-}
-
-const fn with_headers(bytes: u64) -> u64 {
-    bytes + bytes.div_ceil(PAYLOAD) * HEADERS
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@
 
 mod advice;
 mod cluster;
-mod condition;
 mod link;
 mod machine;
 mod page;
@@ -29,8 +28,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser;
-
-use crate::condition::Condition;
+use quorate_netsim::Condition;
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]

@@ -1,8 +1,8 @@
 //! The page that compares all policies.
 
 use quorate_core::{Protocol, ReplicationMode};
+use quorate_netsim::{Condition, Failure};
 
-use crate::condition::{Condition, Failure};
 use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, winners};
 
 const INTRODUCTION: &str = "\

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_core::{Policy, Protocol, ReadLevel, ReplicationMode, WriteAck};
+use quorate_netsim::{Condition, Failure};
 
-use crate::condition::{Condition, Failure};
 use crate::run::{Figures, OUTAGE_MAX, measure};
 
 /// Share of the highest rate from which on a policy counts as equally good.

@@ -7,13 +7,13 @@ use quorate_core::{
     ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
     ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
 };
+use quorate_netsim::{Condition, Failure};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
 use crate::cluster::{Answer, ClientEvent, Cluster, id};
-use crate::condition::{Condition, Failure};
 use crate::machine::Writes;
 
 const WARM_UP: Duration = Duration::from_secs(1);

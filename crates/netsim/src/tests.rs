@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Parser;
+use quorate_netsim::Condition;
 
-use crate::condition::Condition;
 use crate::run::{Figures, measure};
 use crate::{Command, advice, page};
 
@@ -71,6 +71,19 @@ fn one_copy_leaves_a_leader_whose_link_is_full() {
             figures.rate > 0.7 * capacity(&condition),
             "{name} {policy}: {figures:?}"
         );
+    }
+}
+
+#[test]
+fn follower_of_three_voters_answers_after_one_round_trip() {
+    for name in ["far-follower", "far-read"] {
+        for policy in ["raft", "raft/pull", "paxos", "paxos/mixed"] {
+            let figures = figures(policy, &named(name));
+            assert!(
+                figures.p99.as_millis() < 105,
+                "{name} {policy}: {figures:?}"
+            );
+        }
     }
 }
 

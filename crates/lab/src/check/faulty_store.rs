@@ -11,7 +11,7 @@ use quorate_load::testing::serve;
 
 use super::lost_writes::audit;
 use super::{Allowance, answers};
-use crate::load::Load;
+use crate::load::{Load, Requests};
 
 /// The way in which the store breaks its promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ async fn run(defect: Defect) -> (Vec<String>, u64, u64) {
     }
     let members: Vec<_> = (1..).zip(addresses.clone()).collect();
     let length = Duration::from_secs(2);
-    let mut load = Load::start(addresses, 6, 7, length, Duration::ZERO);
+    let mut load = Load::start(addresses, 6, 7, length, Requests::Mixed(Duration::ZERO));
     while load.recorder().totals().writes < 2_000 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

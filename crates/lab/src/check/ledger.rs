@@ -135,10 +135,15 @@ impl Ledger {
         }
     }
 
-    /// Returns the next write to the register that others read, too, and its number.
-    pub(crate) fn public_write(&self) -> (Operation, u64) {
+    /// Returns the next write to the register that others read, too, and its number. Leading zeros fill the value to `bytes`.
+    pub(crate) fn public_write(&self, bytes: usize) -> (Operation, u64) {
         let cell = self.current[0];
-        (self.write(cell), self.cells[cell].tries + 1)
+        let mut operation = self.write(cell);
+        if let Action::Set(_, value) = &mut operation.action {
+            value.insert_str(0, &"0".repeat(bytes.saturating_sub(value.len())));
+            operation.after = Some(value.clone());
+        }
+        (operation, self.cells[cell].tries + 1)
     }
 
     /// Returns the name of the register that others read, too. It changes when the outcome of a write to it is unknown.
@@ -353,7 +358,7 @@ mod tests {
             panic!("cell 0 is a register")
         };
         assert_ne!(ledger.public_key(), key);
-        let (next, number) = ledger.public_write();
+        let (next, number) = ledger.public_write(0);
         assert_eq!(number, 1);
         assert_eq!(
             next.action,

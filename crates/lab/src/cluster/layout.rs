@@ -105,11 +105,17 @@ impl Layout {
         }
     }
 
-    /// Returns the command line of member `id`, which is told of `others` by `flag`.
+    /// Returns the command line of member `id`, which is told of `others` by `flag`, and listens for them at `listen`.
     ///
     /// A member that has been here `before` refuses to start if its data is gone: it could break promises that it no longer
     /// remembers.
-    pub(crate) fn command(&self, id: u16, before: bool, (flag, others): (&str, &[u16])) -> Command {
+    pub(crate) fn command(
+        &self,
+        id: u16,
+        before: bool,
+        listen: &str,
+        (flag, others): (&str, &[u16]),
+    ) -> Command {
         let peers: Vec<String> = others
             .iter()
             .map(|peer| format!("{peer}={}", self.peer_addr(*peer)))
@@ -118,7 +124,7 @@ impl Layout {
         command
             .args(["--cluster", "1", "--id", &id.to_string()])
             .args(["--client-addr", &self.client_addr(id)])
-            .args(["--peer-addr", &self.peer_addr(id)])
+            .args(["--peer-addr", listen])
             .args([flag, &peers.join(",")])
             .args(["--policy", &self.policy.to_string()]);
         if self.allow_faults {
@@ -186,7 +192,7 @@ mod tests {
             allow_faults: true,
         };
         let line: Vec<_> = layout
-            .command(2, true, ("--peers", &[1, 2, 3]))
+            .command(2, true, &layout.peer_addr(2), ("--peers", &[1, 2, 3]))
             .get_args()
             .map(|arg| arg.to_str().unwrap().to_owned())
             .collect();

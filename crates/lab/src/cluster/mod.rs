@@ -5,6 +5,7 @@
 
 pub(crate) mod change;
 pub(crate) mod layout;
+pub(crate) mod links;
 pub(crate) mod operator;
 pub(crate) mod process;
 #[cfg(target_os = "linux")]
@@ -57,6 +58,9 @@ pub(crate) struct Cluster {
     /// Further flags for every member.
     #[serde(skip)]
     flags: Vec<String>,
+    /// Distance from the port under which the others know a member to that at which it listens.
+    #[serde(skip)]
+    relay_offset: u16,
     /// `true` if the members end with this program. Otherwise they are noted for the next command, and each step is printed.
     #[serde(skip)]
     bound: bool,
@@ -80,6 +84,7 @@ impl Cluster {
             joined: BTreeMap::new(),
             removed: BTreeSet::new(),
             flags: Vec::new(),
+            relay_offset: 0,
             bound: false,
         }
     }
@@ -88,6 +93,14 @@ impl Cluster {
     pub(crate) fn with_flags(mut self, flags: &str) -> Self {
         self.flags = flags.split_whitespace().map(str::to_owned).collect();
         self
+    }
+
+    /// Leaves the peer addresses of `count` members to relays, and lets the members listen at the next `count` ports. Returns
+    /// both addresses of each.
+    pub(crate) fn behind_relays(&mut self, count: u16) -> Vec<[String; 2]> {
+        self.relay_offset = count;
+        let addresses = |id| [id, id + count].map(|id| self.layout.peer_addr(id));
+        (1..=count).map(addresses).collect()
     }
 
     /// Returns the lasting cluster that is up, if one is.
@@ -132,6 +145,11 @@ impl Cluster {
     pub(crate) fn ids(&self) -> Vec<u16> {
         let members = self.all_ids().filter(|id| !self.removed.contains(id));
         members.collect()
+    }
+
+    /// Returns the founder with the next id, or the first after the last.
+    pub(crate) const fn after(&self, id: u16) -> u16 {
+        id % self.layout.nodes + 1
     }
 
     /// Returns the members, each with its clients' address.
@@ -191,9 +209,13 @@ impl Cluster {
             None => ("--peers", &founders[..]),
             Some(voters) => ("--join", &voters[..]),
         };
+        let listen = self.layout.peer_addr(id + self.relay_offset);
         let mut command = self
             .layout
-            .command(id, self.have_data.contains(&id), others);
+            .command(id, self.have_data.contains(&id), &listen, others);
+        if self.relay_offset > 0 {
+            command.args(["--address", &self.layout.peer_addr(id)]);
+        }
         command.args(&self.flags);
         let from = self.layout.output(id).attach(&mut command)?;
         Ok((command, from))

@@ -21,6 +21,21 @@ use crate::sync::lock;
 /// The number of findings that are kept word for word. All are counted.
 const FINDINGS: usize = 20;
 
+/// The commands that clients send, and the members that get them.
+#[derive(Clone, Debug)]
+pub(crate) enum Requests {
+    /// Reads and writes of registers, counters and logs, on all members. Each client waits for this time before each.
+    Mixed(Duration),
+    /// Writes of one register for each client, and reads of all.
+    Registers {
+        /// Members to which the clients connect in turns, counted from zero.
+        members: Vec<usize>,
+        value_bytes: usize,
+        /// Share of reads in percent.
+        reads: u64,
+    },
+}
+
 /// A load that runs until it is told to stop.
 pub(crate) struct Load {
     shared: Arc<Shared>,
@@ -30,7 +45,7 @@ pub(crate) struct Load {
 /// State that all clients of a load share.
 struct Shared {
     addresses: Addresses,
-    pace: Duration,
+    requests: Requests,
     recorder: Recorder,
     board: Board,
     stop: AtomicBool,
@@ -46,18 +61,18 @@ pub(crate) struct Findings {
 }
 
 impl Load {
-    /// Starts `clients` clients, spread over the members at `addresses`. Each waits for `pace` before each command.
+    /// Starts `clients` clients, for the members at `addresses`.
     pub(crate) fn start(
         addresses: Vec<String>,
         clients: usize,
         seed: u64,
         expected: Duration,
-        pace: Duration,
+        requests: Requests,
     ) -> Self {
         let ledgers: Vec<_> = (0..clients).map(Ledger::new).collect();
         let shared = Arc::new(Shared {
             addresses: Addresses::new(addresses),
-            pace,
+            requests,
             recorder: Recorder::new(expected),
             board: Board::new(ledgers.iter().map(|ledger| ledger.public_key().to_owned())),
             stop: AtomicBool::new(false),
@@ -67,11 +82,15 @@ impl Load {
         let clients = together(move || {
             let ledgers = ledgers.into_iter().enumerate();
             let start = |(index, ledger)| {
+                let home = match &of_clients.requests {
+                    Requests::Mixed(_) => index,
+                    Requests::Registers { members, .. } => members[index % members.len()],
+                };
                 let client = LoadClient {
                     index,
                     ledger,
                     rng: fastrand::Rng::with_seed(seed.wrapping_add(index as u64)),
-                    client: Client::new(&of_clients.addresses, index),
+                    client: Client::new(&of_clients.addresses, home),
                     shared: Arc::clone(&of_clients),
                 };
                 client.run()
@@ -112,14 +131,27 @@ struct LoadClient {
 impl LoadClient {
     async fn run(mut self) -> Ledger {
         while !self.shared.stop.load(Ordering::Relaxed) {
-            if !self.shared.pace.is_zero() {
-                sleep(self.shared.pace).await;
+            if let Requests::Mixed(pace) = self.shared.requests
+                && !pace.is_zero()
+            {
+                sleep(pace).await;
             }
             if !self.client.connects().await {
                 continue;
             }
+            if let Requests::Registers {
+                value_bytes, reads, ..
+            } = self.shared.requests
+            {
+                if self.rng.u64(..100) < reads {
+                    self.read_public().await;
+                } else {
+                    self.write_public(value_bytes).await;
+                }
+                continue;
+            }
             match self.rng.u32(0..8) {
-                0 => self.write_public().await,
+                0 => self.write_public(0).await,
                 1 => self.read_public().await,
                 _ => {
                     let operation = self.ledger.next(&mut self.rng);
@@ -130,8 +162,8 @@ impl LoadClient {
         self.ledger
     }
 
-    async fn write_public(&mut self) {
-        let (operation, number) = self.ledger.public_write();
+    async fn write_public(&mut self, bytes: usize) {
+        let (operation, number) = self.ledger.public_write(bytes);
         let shared = Arc::clone(&self.shared);
         let board = &shared.board;
         board.issue(self.index, number);

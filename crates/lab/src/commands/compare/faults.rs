@@ -34,6 +34,7 @@ pub(crate) fn words(fault: Fault) -> &'static str {
         Fault::Wipe => "a follower's disk lost",
         Fault::Pause => "leader paused",
         Fault::Partition => "leader cut off",
+        Fault::PartialPartition => "only one follower reaches a quorum",
         Fault::CorruptState => "leader's state damaged",
         Fault::FlipBit => "leader's journal damaged",
         Fault::None => "nothing",

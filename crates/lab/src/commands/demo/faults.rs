@@ -59,6 +59,11 @@ pub(crate) fn words(kind: Fault) -> (&'static str, &'static str, char) {
         Fault::Kill => ("killed (SIGKILL)", "restarted", 'K'),
         Fault::Pause => ("paused (SIGSTOP)", "resumed (SIGCONT)", 'P'),
         Fault::Partition => ("cut off", "connected again", 'C'),
+        Fault::PartialPartition => (
+            "cut off; only the next member reaches a quorum",
+            "connected again",
+            'Q',
+        ),
         Fault::FlipBit => (
             "killed, and a bit of its journal flipped",
             "has its data back",

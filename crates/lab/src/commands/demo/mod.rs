@@ -1,6 +1,7 @@
 //! `cargo xtask demo`: a cluster of real processes under load and faults, and a check of its guarantees.
 
 mod faults;
+mod network;
 mod plot;
 mod report;
 
@@ -8,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use quorate_netsim::Condition;
 use tokio::time::{Instant, sleep};
 
 use self::faults::{InjectedFault, PlannedFault};
@@ -17,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::cluster::layout::{self, Choice, Layout};
 use crate::cluster::promotion::BeforeFailover;
 use crate::fault::{Fault, offered};
-use crate::load::Load;
+use crate::load::{Load, Requests};
 use crate::report::console::{Console, Progress, Tone};
 use crate::workspace::{self, Profile};
 
@@ -25,12 +27,16 @@ use crate::workspace::{self, Profile};
 const SECONDS: u64 = 20;
 const SECONDS_PER_FAULT: u64 = 2;
 const TICK: Duration = Duration::from_millis(100);
-const FAULTS: [(Fault, &str); 7] = [
+const FAULTS: [(Fault, &str); 8] = [
     (Fault::Kill, "Kill the member (SIGKILL), and restart it"),
     (Fault::Pause, "Pause the member (SIGSTOP), and continue it"),
     (
         Fault::Partition,
         "Cut the member off from the others, but not from its clients",
+    ),
+    (
+        Fault::PartialPartition,
+        "Cut the member off, and all other links except those of the next member",
     ),
     (
         Fault::CorruptState,
@@ -42,7 +48,7 @@ const FAULTS: [(Fault, &str); 7] = [
 ];
 
 /// Run a cluster under load, inject faults, and check that no acknowledged write is lost and no read is stale.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=layout::MAX_NODES.into()))]
@@ -53,9 +59,13 @@ pub(crate) struct Args {
     /// Number of clients, each with one command in flight.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=4096))]
     clients: u16,
-    /// Faults to inject, in this order. Each hits the leader, or its successor if the leader had the one before.
-    #[arg(long, value_parser = offered(&FAULTS), value_delimiter = ',', default_values = ["kill", "pause"])]
+    /// Faults to inject, in this order. Each hits the leader, or its successor if the leader had the one before [default: kill
+    /// pause, or the failure of --network].
+    #[arg(long, value_parser = offered(&FAULTS), value_delimiter = ',')]
     fault: Vec<Fault>,
+    /// Run with the members, links and clients of a condition of `cargo xtask networks`, such as narrow5 or far-follower.
+    #[arg(long, value_name = "NAME", value_parser = Condition::named, conflicts_with_all = ["nodes", "clients"])]
+    network: Option<Condition>,
     /// Number of kills in a row for `kill`.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: u32,
@@ -84,8 +94,25 @@ pub(crate) struct Args {
     seed: u64,
 }
 
+impl Args {
+    /// Returns the arguments with the defaults that depend on the network.
+    fn completed(mut self) -> Self {
+        if let Some(condition) = &self.network {
+            (self.nodes, self.clients) = (network::voters(condition), condition.clients as u16);
+        }
+        if self.fault.is_empty() {
+            self.fault = vec![Fault::Kill, Fault::Pause];
+            if let Some((fault, member)) = self.network.as_ref().map(network::failure) {
+                (self.fault, self.member) = (vec![fault], self.member.or(member));
+            }
+        }
+        self
+    }
+}
+
 /// Runs a demo. Returns `true` if every check holds.
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
+    let args = &args.clone().completed();
     if let Some(member) = args.member
         && !(1..=args.nodes).contains(&member)
     {
@@ -96,11 +123,16 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
         None => workspace::server(Profile::of(args.release))?,
     };
     let (dir, temporary) = workspace::data_dir(args.dir.as_deref(), args.keep)?;
+    // A member behind a relay takes the ports of two.
+    let ports = args
+        .network
+        .as_ref()
+        .map_or(args.nodes, |condition| 2 * condition.members() as u16);
     let layout = Layout {
         binary,
         dir,
         nodes: args.nodes,
-        base_port: layout::free_ports(layout::BASE_PORT, args.nodes)?,
+        base_port: layout::free_ports(layout::BASE_PORT, ports)?,
         policy: args.choice.policy()?,
         allow_faults: true,
     };
@@ -144,13 +176,19 @@ impl<'a> Demo<'a> {
 
     async fn run(mut self) -> Result<bool> {
         self.announce();
-        self.cluster.start_all().await?;
+        let (requests, _links) = if let Some(condition) = &self.args.network {
+            let links = network::start(condition, &mut self.cluster).await?;
+            (network::requests(condition), Some(links))
+        } else {
+            self.cluster.start_all().await?;
+            (Requests::Mixed(Duration::ZERO), None)
+        };
         let mut load = Load::start(
             self.cluster.addresses(),
             self.args.clients.into(),
             self.args.seed,
             self.length,
-            Duration::ZERO,
+            requests,
         );
         self.progress = self.console.progress(self.length);
         let faults = self.inject_all(&load).await?;
@@ -192,6 +230,9 @@ impl<'a> Demo<'a> {
             self.length.as_secs()
         );
         println!("{}", self.console.paint(Tone::Strong, &headline));
+        if let Some(Condition { name, about, .. }) = &self.args.network {
+            println!("network {name}: {about}");
+        }
         let addresses = self.cluster.addresses().join(" ");
         println!(
             "clients at {addresses}; data and logs in {}",
@@ -247,7 +288,9 @@ impl<'a> Demo<'a> {
             Tone::Bad,
         );
         if let Some(before) = before {
-            let promotion = self.cluster.promote_without(member).await?;
+            let hub = (kind == Fault::PartialPartition).then(|| self.cluster.after(member));
+            let may_lead = |id| hub.map_or(id != member, |hub| id == hub);
+            let promotion = self.cluster.promote_among(may_lead).await?;
             if matches!(kind, Fault::Kill | Fault::FlipBit | Fault::Wipe) {
                 // A primary that survives reports itself how many entries it had to remove.
                 let clients = self.args.clients.into();
@@ -262,6 +305,9 @@ impl<'a> Demo<'a> {
         }
         let end = load.recorder().now();
         let restart = kind.clear(&mut self.cluster, member).await?;
+        if let Some(condition) = &self.args.network {
+            network::lose_messages(condition, &self.cluster).await?;
+        }
         let to = if kind.ends_by_itself() {
             load.recorder().now()
         } else {

@@ -24,8 +24,8 @@ use crate::check::linearizable::History;
 use crate::check::promises;
 use crate::cluster::Cluster;
 use crate::cluster::layout::{self, Choice, Layout};
-use crate::load::Load;
 use crate::load::client::RESPONSE_TIMEOUT;
+use crate::load::{Load, Requests};
 use crate::report::console::{Console, Progress, Tone};
 use crate::workspace::{self, Profile};
 
@@ -165,7 +165,7 @@ impl<'a> Soak<'a> {
             args.clients.into(),
             args.seed,
             args.length(),
-            PACE,
+            Requests::Mixed(PACE),
         );
         let churn = Churn::new(cluster);
         Ok(Self {
