@@ -75,7 +75,7 @@ impl Fault {
             Self::Pause => cluster.process(member)?.signal(Signal::STOP)?,
             Self::Partition => cluster.fault(member, "* both cut").await?,
             Self::PartialPartition => {
-                let (ids, hub) = (cluster.ids(), cluster.after(member));
+                let (ids, hub) = (cluster.ids(), member % cluster.layout.nodes + 1);
                 cluster.fault(member, &format!("{hub} both cut")).await?;
                 tokio::time::sleep(FALLING_BEHIND).await;
                 for &id in ids.iter().filter(|id| **id != hub) {

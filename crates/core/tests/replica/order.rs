@@ -74,6 +74,10 @@ impl quorate_core::Message for Order {
         false
     }
 
+    fn heartbeat_kind(&self) -> Option<u8> {
+        matches!(self, Self::Matched(_)).then_some(0)
+    }
+
     fn news(&self) -> CommitInfo {
         match self {
             Self::Say(_, Said::Commit(_)) => CommitInfo::Only,

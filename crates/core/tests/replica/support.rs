@@ -303,6 +303,12 @@ impl ReplicatedLog for Scripted {
         (holds && self.status.role == RoleKind::Leader).then_some(self.status.committed)
     }
 
+    fn stored_with(&self, peer: NodeId) -> Option<Position> {
+        let Status { role, durable, .. } = self.status;
+        (role == RoleKind::Leader && peer != NodeId(1) && durable > Position::ZERO)
+            .then_some(durable)
+    }
+
     fn held(&self, at: Position, _: u64) -> Option<(Epoch, Batch)> {
         let entry = self.entries.iter().find(|entry| entry.last() >= at)?;
         let batch = entry.batch.slice(at.0 - entry.first.0, entry.batch.len());

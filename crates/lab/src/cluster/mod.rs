@@ -147,11 +147,6 @@ impl Cluster {
         members.collect()
     }
 
-    /// Returns the founder with the next id, or the first after the last.
-    pub(crate) const fn after(&self, id: u16) -> u16 {
-        id % self.layout.nodes + 1
-    }
-
     /// Returns the members, each with its clients' address.
     pub(crate) fn members(&self) -> Vec<(u16, String)> {
         let ids = self.ids().into_iter();

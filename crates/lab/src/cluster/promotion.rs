@@ -24,14 +24,9 @@ pub(crate) struct Promotion {
 impl Cluster {
     /// Promotes the most complete member other than `gone`, without force, so that nothing is lost that a quorum has.
     pub(crate) async fn promote_without(&self, gone: u16) -> Result<Promotion> {
-        self.promote_among(|id| id != gone).await
-    }
-
-    /// Promotes the voter with the longest log among those that `may_lead`.
-    pub(crate) async fn promote_among(&self, may_lead: impl Fn(u16) -> bool) -> Result<Promotion> {
         let end = Instant::now() + PROMOTED;
         loop {
-            match self.try_promote(&may_lead).await {
+            match self.try_promote_without(gone).await {
                 Err(error) if Instant::now() > end => return Err(error),
                 Err(_) => sleep(POLL).await,
                 promotion => return promotion,
@@ -39,10 +34,10 @@ impl Cluster {
         }
     }
 
-    async fn try_promote(&self, may_lead: impl Fn(u16) -> bool) -> Result<Promotion> {
+    async fn try_promote_without(&self, gone: u16) -> Result<Promotion> {
         let statuses = self.operator().statuses().await.into_iter();
         let others = statuses.filter_map(|(id, status)| Some((id, status.ok()?)));
-        let others = others.filter(|(id, status)| may_lead(*id) && status.get("role") != "learner");
+        let others = others.filter(|(id, status)| *id != gone && status.get("role") != "learner");
         let lasts = others.filter_map(|(id, status)| Some((status.number("log_last")?, id)));
         let (last, member) = lasts.max().context("there is no other member to promote")?;
         let promoted = ask(&self.layout.client_addr(member), &["QUORATE", "PROMOTE"]).await;

@@ -62,7 +62,7 @@ pub(crate) fn words(kind: Fault) -> (&'static str, &'static str, char) {
         Fault::PartialPartition => (
             "cut off; only the next member reaches a quorum",
             "connected again",
-            'Q',
+            'C',
         ),
         Fault::FlipBit => (
             "killed, and a bit of its journal flipped",

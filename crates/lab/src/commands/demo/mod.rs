@@ -273,7 +273,9 @@ impl<'a> Demo<'a> {
         let led = member == leader;
         let acknowledged = || load.recorder().totals().writes;
         let appoints = !self.cluster.layout.policy.protocol.is_consensus();
-        let before = if appoints && led && !kind.ends_by_itself() {
+        // After a partial partition, the only backup that reaches a quorum is behind.
+        let has_successor = !kind.ends_by_itself() && kind != Fault::PartialPartition;
+        let before = if appoints && led && has_successor {
             Some(BeforeFailover::of(&self.cluster, member, acknowledged()).await?)
         } else {
             None
@@ -288,9 +290,7 @@ impl<'a> Demo<'a> {
             Tone::Bad,
         );
         if let Some(before) = before {
-            let hub = (kind == Fault::PartialPartition).then(|| self.cluster.after(member));
-            let may_lead = |id| hub.map_or(id != member, |hub| id == hub);
-            let promotion = self.cluster.promote_among(may_lead).await?;
+            let promotion = self.cluster.promote_without(member).await?;
             if matches!(kind, Fault::Kill | Fault::FlipBit | Fault::Wipe) {
                 // A primary that survives reports itself how many entries it had to remove.
                 let clients = self.args.clients.into();
