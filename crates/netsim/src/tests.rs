@@ -68,7 +68,7 @@ fn one_copy_leaves_a_leader_whose_link_is_full() {
         let condition = named(name);
         let figures = figures(policy, &condition);
         assert!(
-            figures.rate > 0.7 * capacity(&condition),
+            figures.rate > 0.7 * capacity(&condition) && figures.rejected == 0,
             "{name} {policy}: {figures:?}"
         );
     }

@@ -77,6 +77,9 @@ impl Intake {
     const MEMORY: Duration = Duration::from_secs(10);
     /// Weight that is always accepted.
     const LEAST: u64 = 256 << 10;
+    /// Number of large commands that are always accepted, and the limit for their weight.
+    const FEW: u64 = 16;
+    const FEW_WEIGHT_MAX: u64 = 1 << 20;
     /// Weight of a command in addition to its length.
     const COMMAND: u64 = 128;
 
@@ -174,7 +177,12 @@ impl Intake {
     /// Returns `true` if `weight` more may be in flight in addition to `used`.
     fn admits(&self, used: u64, weight: u64) -> bool {
         let sum = used.saturating_add(weight);
-        sum <= self.limit() || used == 0
+        // A period sees so few large commands that its rate says little.
+        let few = weight
+            .saturating_mul(Self::FEW)
+            .min(Self::FEW_WEIGHT_MAX)
+            .min(self.most);
+        sum <= self.limit().max(few) || used == 0
     }
 
     /// Returns the time after which a rejected client should retry.
