@@ -233,6 +233,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.health.on_durable(now, upto);
                 self.returning.durable = upto;
                 self.step_log(now, Input::Durable { upto }, out);
+                // A driver that syncs in its own loop may not flush again before its next event.
+                self.announce_stored(out);
             }
             Event::Room { available } => {
                 self.leading.room = available;

@@ -1,6 +1,8 @@
 //! Followers that commit and read in one round trip.
 
-use quorate_core::{Epoch, NodeId, Position, ReadLevel, ReplicaMessage, Retention, SenderInfo};
+use quorate_core::{
+    Epoch, Event, Mark, NodeId, Position, ReadLevel, ReplicaMessage, Retention, SenderInfo,
+};
 
 use crate::order::Order;
 use crate::support::{Bench, foreign};
@@ -71,6 +73,25 @@ fn leader_announces_its_disk_only_if_all_members_understand_that() {
 
     let mut bench = leader(&[2]);
     assert_eq!((bench.seen(), stored(&bench, 2)), (vec![], None));
+}
+
+#[test]
+fn announcement_follows_the_sync_without_a_flush() {
+    let mut bench = leader(&[2, 3]);
+    let forward = ReplicaMessage::Forward {
+        epoch: epoch(3),
+        attempt: theirs(2),
+        batch: foreign(2, 1, &[b"b"]),
+    };
+    bench.receive(2, forward);
+    let (from, parcel) = (NodeId(2), ReplicaMessage::Log(Order::Store(2)));
+    for event in [
+        Event::Receive { from, parcel },
+        Event::Durable { upto: Mark(1) },
+    ] {
+        bench.replica.step(bench.clock, event, &mut bench.out);
+    }
+    assert_eq!(stored(&bench, 2), Some((epoch(3), Position(2))));
 }
 
 #[test]
