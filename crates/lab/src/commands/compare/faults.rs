@@ -44,7 +44,12 @@ pub(crate) fn words(fault: Fault) -> &'static str {
 /// Returns `true` if an operator has to promote another leader, where members do not elect one.
 pub(crate) fn needs_operator(fault: Fault) -> bool {
     match fault {
-        Fault::Kill | Fault::Pause | Fault::Partition | Fault::OneWay | Fault::FlipBit => true,
+        Fault::Kill
+        | Fault::Pause
+        | Fault::Partition
+        | Fault::PartialPartition
+        | Fault::OneWay
+        | Fault::FlipBit => true,
         Fault::SlowDisk | Fault::SlowLinks | Fault::CorruptState | Fault::Wipe | Fault::None => {
             false
         }
