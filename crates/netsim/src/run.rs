@@ -16,6 +16,8 @@ use quorate_replication::{Linked, LinkedConfig};
 use crate::cluster::{Answer, ClientEvent, Cluster, id};
 use crate::machine::Writes;
 
+/// Default of the server, which is shorter than that of the library.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
 const STEPS: u32 = 24;
@@ -96,7 +98,11 @@ fn run<L: ReplicatedLog>(
         let log =
             Linked::<L>::restore(config, Instant::ZERO, empty).expect("the defaults are valid");
         let state = Restored::empty(Writes::default());
-        let mut replica = Replica::new(ReplicaConfig::new(*id, LIFE), log, state);
+        let config = ReplicaConfig {
+            request_timeout: REQUEST_TIMEOUT,
+            ..ReplicaConfig::new(*id, LIFE)
+        };
+        let mut replica = Replica::new(config, log, state);
         replica.split_batches();
         replica
     };

@@ -1,9 +1,10 @@
 //! Holds the policies to the limits of the links, and checks the two commands.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use clap::Parser;
-use quorate_netsim::Condition;
+use quorate_netsim::{Condition, ROOM};
 
 use crate::run::{Figures, measure};
 use crate::{Command, advice, page};
@@ -56,6 +57,49 @@ fn burst_beyond_the_link_is_rejected_instead_of_timing_out() {
     }
 }
 
+/// Returns members in one room whose clients are at the `at` of them.
+fn loaded(members: usize, mbit: u64, value: usize, clients: usize, at: Range<usize>) -> Condition {
+    Condition {
+        mbit,
+        value,
+        clients,
+        clients_at: at.collect(),
+        ..Condition::new("", members, ROOM)
+    }
+}
+
+#[test]
+fn overload_through_followers_causes_no_unknown_outcome() {
+    for (policy, condition) in [
+        ("paxos/mixed", loaded(3, 50, 1_000_000, 6, 1..2)),
+        ("raft", loaded(3, 50, 100_000, 60, 0..3)),
+        ("paxos/auto", loaded(5, 50, 100_000, 60, 0..5)),
+    ] {
+        assert!(figures(policy, &condition).rejected > 0, "{policy}");
+    }
+}
+
+/// Carriers whose links were full once left a follower further and further behind.
+#[test]
+fn follower_that_lags_slows_down_relaying() {
+    let figures = figures("raft/mixed", &loaded(5, 100, 20_000, 100, 0..5));
+    assert!((figures.lag as f64) < figures.rate / 2.0, "{figures:?}");
+}
+
+/// Acceptors once sent their votes again with every question, so that none arrived in time.
+#[test]
+fn paxos_elects_a_leader_although_votes_take_longer_than_the_timeout() {
+    let condition = Condition {
+        round_trips: vec![vec![Duration::from_millis(60); 3]; 3],
+        ..loaded(3, 20, 300_000, 20, 0..1)
+    };
+    let outage = figures("paxos/auto", &condition).outage;
+    assert!(
+        outage.is_some_and(|outage| outage.as_secs() < 3),
+        "{outage:?}"
+    );
+}
+
 #[test]
 fn one_copy_leaves_a_leader_whose_link_is_full() {
     let cases = [
@@ -68,7 +112,8 @@ fn one_copy_leaves_a_leader_whose_link_is_full() {
         let condition = named(name);
         let figures = figures(policy, &condition);
         assert!(
-            figures.rate > 0.7 * capacity(&condition) && figures.rejected == 0,
+            figures.rate > 0.7 * capacity(&condition)
+                && (figures.rejected == 0 || condition.clients > 16),
             "{name} {policy}: {figures:?}"
         );
     }
@@ -132,13 +177,14 @@ fn advise(line: &str) -> Result<String, String> {
 }
 
 #[test]
-fn advice_puts_the_leader_near_the_clients() {
-    let advice = advise("--rtt a:b=30,a:c=80,b:c=100 --clients-at c --clients 1").expect("advice");
+fn advice_puts_the_leader_between_the_clients() {
+    let advice =
+        advise("--rtt b:c=100,a:b=30,a:c=80 --clients-at b,c --clients 2").expect("advice");
     assert!(
-        advice.starts_with("Use --policy raft/push with the leader at c."),
+        advice.starts_with("Use --policy raft/push with the leader at a."),
         "{advice}"
     );
-    assert!(advice.contains("at most 81 ms"), "{advice}");
+    assert!(advice.contains("99 % at most 81 ms"), "{advice}");
 }
 
 #[test]

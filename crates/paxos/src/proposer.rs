@@ -27,6 +27,9 @@ use crate::{Ballot, Value, Vote};
 /// Maximum number of empty slots below one with a value. More than that is no gap, but a faulty peer.
 const GAPS_MAX: u64 = 1 << 20;
 
+/// Number of timeouts for which a proposer waits for voters that it hears.
+const VOTES_TIMEOUTS: u32 = 10;
+
 impl Paxos {
     /// Begins phase 1 by writing the own promise. Nothing is sent before it is durable.
     pub(crate) fn campaign(&mut self, now: Instant, released: Option<Ballot>, out: &mut Out) {
@@ -83,7 +86,12 @@ impl Paxos {
             return;
         }
         let trip = self.elector.trip(&self.members.phase_1, &self.config, now);
-        if now.since(preparing.moved) >= RoundTrips::timeout(self.config.election_timeout, trip) {
+        let mut timeout = RoundTrips::timeout(self.config.election_timeout, trip);
+        if self.elector.is_connected(now, &self.config, &self.members) {
+            // Votes can take long on a narrow link, and the next ballot would ask for them again.
+            timeout = timeout.saturating_mul(VOTES_TIMEOUTS);
+        }
+        if now.since(preparing.moved) >= timeout {
             self.step_down(now, out);
         } else if beat {
             preparing

@@ -60,9 +60,7 @@ impl<L: ReplicatedLog> Linked<L> {
             lagging.contains(&lag(peer)) && peer.sender.stalled_for(now) < budget.behind_after / 2
         };
         let is_queued = |peer: &Peer<_>| peer.round_trip.shows_queue();
-        let is_contended = !self.relay.is_on()
-            && self.peers.iter().any(is_queued)
-            && self.peers.iter().any(needs_link);
+        let is_contended = self.peers.iter().any(is_queued) && self.peers.iter().any(needs_link);
         for peer in &mut self.peers {
             peer.sender.yields = is_contended && is_queued(peer) && lag(peer) < lagging.start / 2;
         }

@@ -11,6 +11,7 @@ use core::time::Duration;
 use quorate_core::{ActiveMode, Credit, Instant, LinkStatus, NodeId, Position, ReplicationMode};
 
 use crate::LinkLimits;
+use crate::body_fetch::timeout;
 use crate::body_speed::BodySpeed;
 use crate::in_flight::{InFlight, Kind, Load, Span};
 use crate::send_window::{Departure, SendWindow};
@@ -260,6 +261,16 @@ impl Sender {
             self.ahead.1 = self.sent;
         }
         false
+    }
+
+    /// Returns `true` if a large message without a log index is on its way, such as a promise with
+    /// its votes. The peer repeats its question meanwhile, and copies would delay the first answer.
+    pub(crate) fn is_answering(&self, now: Instant, budget: &LinkLimits) -> bool {
+        self.flights.iter().any(|flight| {
+            let is_large = matches!(flight.load, Load::Whole(_));
+            let until = flight.departure.at + timeout(budget.body_timeout, flight.bytes);
+            is_large && matches!(flight.kind, Kind::Entries(None)) && now < until
+        })
     }
 
     /// Counts a message that is sent. `bytes` is its counted size, `bodies` the size of its bodies, and `hollow` that

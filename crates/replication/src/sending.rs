@@ -73,7 +73,12 @@ impl<L: ReplicatedLog> Linked<L> {
             return;
         }
         let span = span(&message, self.log.status().epoch);
-        if span.is_some_and(|span| self.peers[index].sender.is_repeat(&span, bytes)) {
+        let sender = &mut self.peers[index].sender;
+        let is_repeat = match span {
+            Some(span) => sender.is_repeat(&span, bytes),
+            None => sender.is_answering(now, &self.name.budget),
+        };
+        if is_repeat {
             return;
         }
         let to = self.peers[index].id;

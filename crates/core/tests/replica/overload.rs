@@ -259,10 +259,10 @@ fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
         bench.submit(number, &COMMAND);
     }
     let first = bench.handed();
-    assert_eq!(first.len(), 18, "one mebibyte");
+    assert_eq!(first.len(), 2, "64 KiB");
     bench.order(Order::Commit(first[0].2.clone()));
     assert!(bench.replica.deadline() <= Some(bench.clock.now));
-    assert_eq!(bench.turn().handed().len(), 2);
+    assert_eq!(bench.turn().handed().len(), 8, "eight for one");
 
     // Half of the timeout is over. Sent commands may still be committed, so only the others are rejected.
     bench.after(500);
@@ -273,5 +273,5 @@ fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
         }
         _ => None,
     });
-    assert!(rejected.eq((20..40).rev()));
+    assert!(rejected.eq((10..40).rev()));
 }

@@ -76,10 +76,11 @@ impl Intake {
     /// Time for which a rate applies after the last standing queue.
     const MEMORY: Duration = Duration::from_secs(10);
     /// Weight that is always accepted.
-    const LEAST: u64 = 256 << 10;
-    /// Number of large commands that are always accepted, and the limit for their weight.
+    const LEAST: u64 = 64 << 10;
+    /// Number of commands of local clients that are always accepted.
     const FEW: u64 = 16;
-    const FEW_WEIGHT_MAX: u64 = 1 << 20;
+    /// Smallest and largest weight that is always accepted of local clients.
+    const FEW_WEIGHT: (u64, u64) = (256 << 10, 1 << 20);
     /// Weight of a command in addition to its length.
     const COMMAND: u64 = 128;
 
@@ -112,6 +113,11 @@ impl Intake {
             .min(self.most)
     }
 
+    /// Returns the latency of a command of the leader that waits for no other.
+    pub(crate) const fn base(&self) -> Duration {
+        self.base
+    }
+
     /// Returns the part of a command's `latency` that it has spent in queues.
     pub(crate) fn queued(&self, latency: Duration) -> Duration {
         // Without any queue, a command of a follower takes twice as long as one of the leader.
@@ -136,6 +142,19 @@ impl Intake {
         } else {
             Err(self.refuse(own, weight))
         }
+    }
+
+    /// Accepts a command of a local client, as [`Self::take`] does.
+    ///
+    /// More of them are accepted at a low rate, because they wait here, where they can still be
+    /// rejected. And a period sees so few large commands that its rate says little.
+    pub(crate) fn take_own(&mut self, own: u64, weight: u64) -> Result<(), Duration> {
+        let few = weight.saturating_mul(Self::FEW);
+        let few = few.clamp(Self::FEW_WEIGHT.0, Self::FEW_WEIGHT.1);
+        if own.saturating_add(self.forwarded.weight + weight) <= few.min(self.most) {
+            return Ok(());
+        }
+        self.take(own, weight)
     }
 
     /// Counts forwarded commands that the leader has proposed.
@@ -177,12 +196,7 @@ impl Intake {
     /// Returns `true` if `weight` more may be in flight in addition to `used`.
     fn admits(&self, used: u64, weight: u64) -> bool {
         let sum = used.saturating_add(weight);
-        // A period sees so few large commands that its rate says little.
-        let few = weight
-            .saturating_mul(Self::FEW)
-            .min(Self::FEW_WEIGHT_MAX)
-            .min(self.most);
-        sum <= self.limit().max(few) || used == 0
+        sum <= self.limit() || used == 0
     }
 
     /// Returns the time after which a rejected client should retry.

@@ -115,17 +115,19 @@ impl Writes {
 
     pub(crate) fn on_turn(&mut self, now: Instant, led: bool, base: impl FnOnce() -> Duration) {
         self.now = now;
-        // A queue before the window says nothing about the capacity.
+        self.intake.on_turn(now, led, self.under_way(), base);
+    }
+
+    /// Returns the weight of the pending commands. Those that wait for the window use no capacity.
+    fn under_way(&self) -> u64 {
         let bytes = self.held_since.map_or(self.bytes, |_| self.handed_bytes);
-        let own = Intake::weight(self.commands as u64, bytes);
-        self.intake.on_turn(now, led, own, base);
+        Intake::weight(self.commands as u64, bytes)
     }
 
     /// Accepts the commands of another member for a proposal, or returns the time after which to retry.
     pub(crate) fn admit(&mut self, batch: &Batch) -> Result<(), Duration> {
-        let own = Intake::weight(self.commands as u64, self.bytes);
         let weight = Intake::weight(batch.len(), batch.bytes());
-        self.intake.take(own, weight)
+        self.intake.take(self.under_way(), weight)
     }
 
     /// Accepts a client's command, with or without a session.
@@ -151,7 +153,7 @@ impl Writes {
         let fits = self.commands < self.config.pending_max
             && self.bytes + bytes <= self.config.budget.commands;
         let taken = if fits {
-            self.intake.take(own, weight)
+            self.intake.take_own(own, weight)
         } else {
             Err(self.intake.refuse(own, weight))
         };
@@ -174,7 +176,9 @@ impl Writes {
         }
         self.gathering.push_parts(head, &command);
         self.tickets.push(ticket);
-        if self.gathering.bytes() as u64 >= self.config.batch_bytes_max {
+        if self.gathering.bytes() as u64
+            >= self.config.batch_bytes_max.min(self.slow_start.window())
+        {
             self.gather(now);
         }
         Ok(())
@@ -354,9 +358,10 @@ impl Writes {
         pending.open -= 1;
         if pending.open == 0 {
             if let Some(sent) = pending.sent {
-                let queued = self.intake.queued(self.now.since(sent.at));
+                let latency = self.now.since(sent.at);
                 let (bytes, is_limited) = (pending.batch.bytes(), self.held_since.is_some());
-                self.slow_start.on_completed(bytes, queued, is_limited);
+                self.slow_start
+                    .on_completed(bytes, latency, &self.intake, is_limited);
             }
             self.forget(index);
         }
@@ -446,9 +451,9 @@ impl Writes {
         earliest([expiry, lingering, self.held_until(), sending])
     }
 
-    /// Returns the time at which batches that wait for the window are rejected. If they were sent later, they might time out.
+    /// Returns the time at which batches that wait for the window are rejected.
     fn held_until(&self) -> Option<Instant> {
-        Some(self.held_since? + self.config.request_timeout / 2)
+        Some(self.held_since? + self.slow_start.wait_max())
     }
 
     /// Returns the number of pending commands and their size in bytes.
