@@ -160,9 +160,9 @@ fn a_disk_that_stands_still_for_a_moment_makes_nobody_be_refused() {
     // One command arrives every ten milliseconds, and then only one in ten is completed.
     for number in 0..120 {
         bench.submit(number, &COMMAND);
-        let handed = bench.handed();
-        assert_eq!(handed.len(), 1, "{number} is taken");
-        waiting.extend(handed.into_iter().map(|(_, _, batch)| batch));
+        let fails = |effect: &Effect<_, _>| matches!(effect, Effect::Fail { .. });
+        assert!(!bench.out.iter().any(fails), "{number} is taken");
+        waiting.extend(bench.handed().into_iter().map(|(_, _, batch)| batch));
         if number < 100 || number % 10 == 0 {
             bench.order(Order::Commit(waiting.pop_front().unwrap()));
         }
