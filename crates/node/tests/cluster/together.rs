@@ -7,7 +7,6 @@ use quorate_journal::Durability;
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_transport::{MemoryNetwork, Network};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{Cluster, Counters, count, increment, status, until};
@@ -68,20 +67,24 @@ async fn the_order_of_calls_is_the_order_of_proposals() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn commands_of_tasks_that_are_ready_together_share_records() {
-    let cluster = Cluster::start(3).await;
+    let in_memory = |node: &mut NodeConfig, _: &mut RaftConfig| {
+        node.journal.durability = Durability::Memory;
+        node.data_dir.clear();
+    };
+    let mut cluster = Cluster::start_tuned(2, in_memory).await;
     let leader = cluster.member(cluster.leader().await).clone();
-    let before = status(&leader).journal.written;
-    let member = leader.clone();
+    // Without a disk or a follower, only the clients wake the leader.
+    cluster.stop_member(cluster.follower().await).await;
+    let (before, member) = (status(&leader).journal.written, leader.clone());
     // Started by a task, so that all are ready before the first runs.
-    let clients = tokio::spawn(async move {
-        let client = |member| async move { increment(&member, "a").await.unwrap() };
-        let clients: JoinSet<_> = (0..200).map(|_| client(member.clone())).collect();
-        clients.join_all().await
+    tokio::spawn(async move {
+        for member in std::iter::repeat_n(member, 200) {
+            tokio::spawn(async move { increment(&member, "a").await });
+        }
     });
-    clients.await.unwrap();
+    until(&leader, |status| status.load.commands_open == 200).await;
     let records = status(&leader).journal.written.0 - before.0;
     assert!(records < 50, "{records} records");
-    cluster.stop().await;
 }
 
 #[tokio::test]

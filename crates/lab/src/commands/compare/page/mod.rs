@@ -159,12 +159,13 @@ fn percentiles(source: &Source) -> Markup {
                     Some(rate) => { "Open loop, " (rate) " requests a second" }
                 }
             }
-            (figure(&source.percentiles(*load), &match load {
-                Load::Open(_) => html! {
+            (figure(&source.percentiles(*load), &if load.rate().is_some() {
+                html! {
                     "Counted from the planned start of a request, whether or not earlier ones were answered, so waiting in a queue counts. "
                     "A contender that cannot keep up has latencies as long as its queue. A request that was refused or timed out counts with one minute."
-                },
-                _ => html! { "Counted from the time at which a request was sent. A server that stalls gets fewer requests meanwhile." },
+                }
+            } else {
+                html! { "Counted from the time at which a request was sent. A server that stalls gets fewer requests meanwhile." }
             }))
         }
     }
