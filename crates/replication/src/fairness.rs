@@ -3,6 +3,9 @@
 //! TCP connections do not get equal shares of a full link. Commits follow the fastest ones, so the others would fall further and
 //! further behind. Therefore a peer that is up to date yields to one that lags, but only while its round trip shows a queue (as
 //! in LEDBAT, RFC 6817). A peer that is slow for reasons of its own fills no such queue, and so holds up nobody.
+//!
+//! While followers relay, it is their links that a peer which lags has to share. They usually have room for it to catch up, so
+//! the others yield only after a period in which its lag has grown.
 
 use core::time::Duration;
 
@@ -53,11 +56,14 @@ impl<L: ReplicatedLog> Linked<L> {
     /// Decides which peers yield to others.
     pub(crate) fn share_link(&mut self, now: Instant) {
         let (history, budget) = (&self.watch.history, &self.name.budget);
+        let relays = self.relay.is_on();
         let lag = |peer: &Peer<_>| peer.sender.lag(now, history, budget);
         // Commits must not wait for a peer that has been away, or is dead.
         let lagging = budget.behind_after / 4..budget.behind_after.saturating_mul(3);
         let needs_link = |peer: &Peer<_>| {
-            lagging.contains(&lag(peer)) && peer.sender.stalled_for(now) < budget.behind_after / 2
+            lagging.contains(&lag(peer))
+                && peer.sender.stalled_for(now) < budget.behind_after / 2
+                && (!relays || peer.carrier.falls_behind)
         };
         let is_queued = |peer: &Peer<_>| peer.round_trip.shows_queue();
         let is_contended = self.peers.iter().any(is_queued) && self.peers.iter().any(needs_link);

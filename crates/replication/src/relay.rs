@@ -43,6 +43,10 @@ pub(crate) struct Carrier {
     load: u64,
     /// Time until which it gets no turn, because others could not fetch a body from it.
     skipped_until: Instant,
+    /// Its lag at the end of the last period.
+    lag: Duration,
+    /// `true` if its lag has grown in that period, in which followers relayed.
+    pub(crate) falls_behind: bool,
 }
 
 impl Relay {
@@ -70,6 +74,16 @@ impl<L: ReplicatedLog> Linked<L> {
             return self.end_relaying(now, out);
         }
         let (since, round_trip) = (self.relay.bottleneck.relaying(), self.quorum_round_trip());
+        let has_yielded = self.peers.iter().any(|peer| peer.sender.yields);
+        for peer in &mut self.peers {
+            let lag = peer.sender.lag(now, &self.watch.history, &self.name.budget);
+            let before = core::mem::replace(&mut peer.carrier.lag, lag);
+            peer.carrier.falls_behind = since.is_some() && !has_yielded && lag > before;
+        }
+        if since.is_some() && has_yielded {
+            // The rate of this period says nothing about relaying.
+            return;
+        }
         self.relay.bottleneck.on_period(now, period, round_trip);
         if self.relay.is_on() {
             if since.is_none() {
