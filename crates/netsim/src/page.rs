@@ -9,13 +9,26 @@ const INTRODUCTION: &str = "\
 # Policies on simulated networks
 
 This page shows which protocol and which replication mode is best on which network. `cargo xtask networks` prints it, with the same
-figures every time. [Choosing](../choosing.md) explains the results and compares them with real servers.
+figures every time. [Choosing](../choosing.md) explains the results.
 
 The best policies are those within 5 % of the highest rate, among those that lose no write. In `partition`, they are those that serve
 clients again.
 
 | condition | network and load | best protocols | best modes | best, requests/s | `raft/push`, requests/s |
 |---|---|---|---|---:|---:|";
+
+/// Rates that were measured on real servers, as [`REAL`] describes.
+const REAL_RATES: &str = include_str!("real-servers.csv");
+
+const REAL: &str = "
+## Simulated and real
+
+Requests a second. The real servers ran on one host with two cores, each in a network namespace. `tc tbf` limited their links, and
+`QUORATE FAULT` added delays and losses. Their figures are medians of three runs of six seconds, after one second of warm-up.
+`cargo xtask demo --network NAME` runs real servers under any condition on your host.
+
+| condition | policy | simulated | real | simulated / real |
+|---|---|---:|---:|---:|";
 
 const METHOD: &str = "
 ## Method
@@ -41,17 +54,35 @@ const COLUMNS: &str = "\
 /// Measures all policies under the conditions, and returns the page.
 pub(crate) fn page(conditions: &[Condition]) -> String {
     let (mut map, mut tables) = (vec![INTRODUCTION.to_owned()], Vec::new());
+    let mut real = vec![REAL.to_owned()];
     for condition in conditions {
         let mut policies = safe_policies();
         // A primary that waits for nobody is the same everywhere: one condition shows the gain, and one the loss.
         policies.extend(matches!(condition.name, "regions" | "narrow5-small").then(lossy_policy));
         let rows = measure_all(&policies, condition);
         map.push(summary(condition, &rows));
+        real.extend(rows.iter().filter_map(|row| beside_real(condition, row)));
         let Condition { name, about, .. } = condition;
         tables.push(format!("\n## {name}\n\n{about}.\n\n{COLUMNS}"));
         tables.extend(rows.iter().map(line));
     }
-    [map, vec![METHOD.to_owned()], tables].concat().join("\n")
+    [map, real, vec![METHOD.to_owned()], tables]
+        .concat()
+        .join("\n")
+}
+
+/// Returns the line that compares a row with real servers, if they were measured.
+fn beside_real(condition: &Condition, row: &Row) -> Option<String> {
+    let (name, policy, rate) = (condition.name, row.name(), row.figures.rate);
+    let key = format!("{name},{policy},");
+    let real = REAL_RATES
+        .lines()
+        .find_map(|line| line.strip_prefix(&key))?;
+    let ratio = rate / real.parse::<f64>().expect("a rate");
+    let decimals = usize::from(rate < 20.0);
+    Some(format!(
+        "| `{name}` | `{policy}` | {rate:.decimals$} | {real} | {ratio:.2} |"
+    ))
 }
 
 fn summary(condition: &Condition, rows: &[Row]) -> String {
