@@ -18,6 +18,18 @@ pub(crate) struct Period {
     pub(crate) wait: Duration,
 }
 
+impl Period {
+    /// Time in a queue that is worth a trial, beyond two round trips.
+    const QUEUE: Duration = Duration::from_millis(20);
+
+    /// Returns `true` if entries have waited in a standing queue, given the `shortest` and the
+    /// `last` round trip to a quorum.
+    pub(crate) fn shows_queue(&self, shortest: Duration, last: Duration) -> bool {
+        // If heartbeats take as long as entries, the way has become longer since the shortest trip.
+        self.wait > shortest.saturating_mul(2) + Self::QUEUE && self.wait > last + last / 4
+    }
+}
+
 /// Measures commits in periods. A period ends with a commit, so that large batches do not distort its rate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Meter {
@@ -70,8 +82,6 @@ pub(crate) struct Bottleneck {
 }
 
 impl Bottleneck {
-    /// Time in a queue that is worth a trial, beyond two round trips.
-    const QUEUE: Duration = Duration::from_millis(20);
     /// Number of consecutive periods that change the choice.
     const PERIODS: u32 = 2;
     /// Time after which direct sending is measured again, because the network may have become faster.
@@ -84,13 +94,12 @@ impl Bottleneck {
         self.relaying
     }
 
-    /// Takes a period, and the round trip to a quorum without queues.
-    pub(crate) fn on_period(&mut self, now: Instant, period: Period, round_trip: Duration) {
+    /// Takes the rate of a period, and whether the leader's link may have been full.
+    pub(crate) fn on_period(&mut self, now: Instant, rate: u64, is_full: bool) {
         let Some(since) = self.relaying else {
             self.direct.rotate_right(1);
-            self.direct[0] = period.rate;
-            let stands = period.wait > round_trip.saturating_mul(2) + Self::QUEUE;
-            self.against = if stands {
+            self.direct[0] = rate;
+            self.against = if is_full {
                 self.against.saturating_add(1)
             } else {
                 0
@@ -102,7 +111,7 @@ impl Bottleneck {
             return;
         };
         let direct = self.direct.iter().copied().max().unwrap_or(0);
-        if period.rate > direct.saturating_add(direct / 8) {
+        if rate > direct.saturating_add(direct / 8) {
             (self.against, self.failures) = (0, 0);
         } else {
             self.against += 1;
@@ -132,7 +141,8 @@ mod tests {
             let relays = bottleneck.relaying().is_some();
             let rate = if relays { relay } else { direct };
             let now = Instant::ZERO + 200 * MS * *period;
-            bottleneck.on_period(now, Period { rate, wait }, 10 * MS);
+            let is_full = Period { rate, wait }.shows_queue(10 * MS, 10 * MS);
+            bottleneck.on_period(now, rate, is_full);
             relays
         });
         periods.count()
@@ -145,6 +155,13 @@ mod tests {
         assert_eq!(relayed(&mut bottleneck, 10..20, [100, 200], 90 * MS), 48);
         assert_eq!(relayed(&mut bottleneck, 20..30, [150, 150], MS), 50);
         assert_eq!(relayed(&mut bottleneck, 30..40, [90, 90], MS), 3);
+    }
+
+    #[test]
+    fn longer_way_is_no_queue() {
+        let (rate, wait) = (100, 103 * MS);
+        assert!(Period { rate, wait }.shows_queue(MS, 20 * MS));
+        assert!(!Period { rate, wait }.shows_queue(MS, 100 * MS));
     }
 
     #[test]

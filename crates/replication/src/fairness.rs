@@ -69,6 +69,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let is_contended = self.peers.iter().any(is_queued) && self.peers.iter().any(needs_link);
         for peer in &mut self.peers {
             peer.sender.yields = is_contended && is_queued(peer) && lag(peer) < lagging.start / 2;
+            self.relay.has_yielded |= peer.sender.yields;
         }
     }
 }

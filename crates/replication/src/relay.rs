@@ -12,6 +12,7 @@ use quorate_core::{
 use smallvec::SmallVec;
 
 use crate::bottleneck::{Bottleneck, Meter};
+use crate::fairness::RoundTrip;
 use crate::frame::BodyRequest;
 use crate::linked::{Linked, Out, Peer};
 
@@ -27,6 +28,8 @@ pub(crate) struct Relay {
     next: Position,
     /// Lowest load among the carriers at the last assignment. A peer that becomes a carrier starts from there.
     floor: u64,
+    /// `true` if a peer has yielded to another in the current period.
+    pub(crate) has_yielded: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +76,8 @@ impl<L: ReplicatedLog> Linked<L> {
         if adapting.count() < 2 {
             return self.end_relaying(now, out);
         }
-        let (since, round_trip) = (self.relay.bottleneck.relaying(), self.quorum_round_trip());
-        let has_yielded = self.peers.iter().any(|peer| peer.sender.yields);
+        let since = self.relay.bottleneck.relaying();
+        let has_yielded = core::mem::take(&mut self.relay.has_yielded);
         for peer in &mut self.peers {
             let lag = peer.sender.lag(now, &self.watch.history, &self.name.budget);
             let before = core::mem::replace(&mut peer.carrier.lag, lag);
@@ -84,7 +87,11 @@ impl<L: ReplicatedLog> Linked<L> {
             // The rate of this period says nothing about relaying.
             return;
         }
-        self.relay.bottleneck.on_period(now, period, round_trip);
+        let shortest = self.quorum_round_trip(RoundTrip::shortest);
+        let last = self.quorum_round_trip(|trip| Some(trip.last));
+        // Followers that take turns at the link show that it is full, even if commits are quick at times.
+        let is_full = has_yielded || period.shows_queue(shortest, last);
+        self.relay.bottleneck.on_period(now, period.rate, is_full);
         if self.relay.is_on() {
             if since.is_none() {
                 self.relay.next = status.last.next();
@@ -113,11 +120,11 @@ impl<L: ReplicatedLog> Linked<L> {
         }
     }
 
-    /// Returns the round trip to a quorum without queues.
-    fn quorum_round_trip(&self) -> Duration {
+    /// Returns the round trip to a quorum, by one of the measurements for each peer.
+    fn quorum_round_trip(&self, measured: impl Fn(&RoundTrip) -> Option<Duration>) -> Duration {
         let members = self.log.configuration();
         let voters = self.peers.iter().filter(|peer| members.votes(peer.id));
-        let trip = |peer: &Peer<_>| peer.round_trip.shortest();
+        let trip = |peer: &Peer<_>| measured(&peer.round_trip);
         let mut trips: SmallVec<[Duration; 8]> = voters.filter_map(trip).collect();
         trips.sort_unstable();
         let quorum = trips.iter().take(self.name.needed).next_back();

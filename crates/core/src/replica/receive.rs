@@ -1,7 +1,7 @@
 //! Receives messages from other members and passes each to its concern.
 
 use super::event::{Clock, Effects};
-use super::read::question::{Question, ReadFrom};
+use super::read::question::Question;
 use super::snapshot::send_queue::Asked;
 use super::{Replica, ReplicaMessage};
 use crate::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine};
@@ -53,7 +53,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         parcel: ReplicaMessage<L::Message>,
         out: &mut Effects<L, S>,
     ) {
-        let (now, reads_joined, follows) = (clock.now, info.reads_joined, info.follows);
+        let (now, reads_joined) = (clock.now, info.reads_joined);
         match parcel {
             ReplicaMessage::Log(message) => {
                 self.step_log(now, Input::Receive { from, message }, out);
@@ -62,35 +62,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 epoch,
                 attempt,
                 batch,
-            } => {
-                self.on_forward(clock, (from, epoch, attempt), batch, out);
-            }
+            } => self.on_forward(clock, (from, epoch, attempt), batch, out),
             ReplicaMessage::Refused { attempt, why } => self.on_refused(now, attempt, why, out),
             ReplicaMessage::ReadAt { round, lease } => {
-                self.on_question(
-                    clock,
-                    from,
-                    Question {
-                        round,
-                        lease,
-                        follows,
-                    },
-                    out,
-                );
+                self.on_question(clock, from, Question::of(round, lease, info), out);
             }
             ReplicaMessage::ReadFrom {
                 round,
                 leased,
                 answer,
-            } => {
-                let time = info.log_time.unwrap_or_default();
-                self.on_read_from(
-                    now,
-                    from,
-                    round,
-                    answer.map(|at| ReadFrom { at, leased, time }),
-                );
-            }
+            } => self.on_read_from(now, (from, info), (round, leased), answer),
             ReplicaMessage::ChunkRequest {
                 snapshot,
                 offset,
@@ -116,9 +97,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 order,
             } => self.on_order(now, (from, epoch, number), order, out),
             ReplicaMessage::Ordered { number, answer } => self.on_ordered(number, answer, out),
-            ReplicaMessage::Seek { sought } => {
-                self.on_seek(now, from, (sought, reads_joined), out);
-            }
+            ReplicaMessage::Seek { sought } => self.on_seek(now, from, (sought, reads_joined), out),
             ReplicaMessage::Held { sought, held } => self.on_held(now, from, (sought, held), out),
             ReplicaMessage::Hold { snapshot } => self.serving.hold(now, from, snapshot),
             ReplicaMessage::Health {

@@ -22,7 +22,7 @@ use super::event::{Clock, Effect, Effects};
 use super::{ReadLevel, ReadOptions, Replica, ReplicaMessage};
 use crate::{
     Batch, Epoch, Input, Instant, NodeId, Participation, Position, Rejection, ReplicatedLog,
-    Serial, StateMachine, Status, Ticket, Timestamp,
+    SenderInfo, Serial, StateMachine, Status, Ticket, Timestamp,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -238,10 +238,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn on_read_from(
         &mut self,
         now: Instant,
-        from: NodeId,
-        round: Serial,
-        answer: Result<ReadFrom, Rejection>,
+        (from, info): (NodeId, &SenderInfo),
+        (round, leased): (Serial, bool),
+        answer: Result<Position, Rejection>,
     ) {
+        let time = info.log_time.unwrap_or_default();
+        let answer = answer.map(|at| ReadFrom { at, leased, time });
         // The log of a later leader may never reach the read index of a former one.
         if self
             .leading

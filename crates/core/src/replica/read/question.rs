@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::{Epoch, NodeId, Position, Serial, Ticket, Timestamp};
+use crate::{Epoch, NodeId, Position, SenderInfo, Serial, Ticket, Timestamp};
 
 /// Question to the leader.
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +12,17 @@ pub(crate) struct Question {
     pub(crate) lease: bool,
     /// Latest epoch in which the sender had voted when the question left, if its votes count.
     pub(crate) follows: Option<Epoch>,
+}
+
+impl Question {
+    /// Returns the question in a message that came with these facts.
+    pub(crate) const fn of(round: Serial, lease: bool, info: &SenderInfo) -> Self {
+        Self {
+            round,
+            lease,
+            follows: info.follows,
+        }
+    }
 }
 
 /// Sender of a question to the leader.
