@@ -40,19 +40,27 @@ pub fn surviving_records<D: Disk>(disk: &D) -> Result<Option<Vec<(Mark, Bytes)>>
     };
     let mut durable = watermark.durable;
     let mut records: Vec<Survivor> = Vec::new();
+    // The watermark is not synced, so it may miss a whole segment. Only later records show that
+    // a lost segment was not the last one.
+    let (mut expected, mut is_end_lost) = (head.head.first_generation, false);
     for name in &names {
         let generation = name.strip_suffix(ASIDE).and_then(segment_generation);
         let Some(generation) = generation.filter(|found| *found >= head.head.first_generation)
         else {
             continue;
         };
+        is_end_lost |= generation != std::mem::replace(&mut expected, generation + 1);
         let file = disk.open(name).at("open", name)?;
         let image = Image::read::<D>(&file, &owner, generation, Vec::new());
         // Without its header, nothing in a segment can be told from old data.
-        if let Some(image) = unless_damaged(image)? {
-            let last = records.last().map_or(Mark::ZERO, |last| last.header.mark);
-            records.extend(undamaged(image, last));
-        }
+        let Some(image) = unless_damaged(image)? else {
+            is_end_lost = true;
+            continue;
+        };
+        let last = records.last().map_or(Mark::ZERO, |last| last.header.mark);
+        let found = undamaged(image, last);
+        is_end_lost &= found.is_empty();
+        records.extend(found);
     }
     for record in &records {
         durable = durable.max(record.header.durable);
@@ -66,7 +74,7 @@ pub fn surviving_records<D: Disk>(disk: &D) -> Result<Option<Vec<(Mark, Bytes)>>
     let is_other =
         |pair: &[Survivor]| pair[1].follows(&pair[0]) && pair[1].header.link != pair[0].check;
     let last = records.last().map_or(Mark::ZERO, |last| last.header.mark);
-    if last < durable || records.windows(2).any(is_other) {
+    if is_end_lost || last < durable || records.windows(2).any(is_other) {
         return Ok(None);
     }
     let records = records.into_iter();
@@ -209,6 +217,33 @@ mod tests {
         assert_eq!((left[0], left.last()), (1, Some(&60)));
         let gaps = left.windows(2).filter(|pair| pair[1] != pair[0] + 1);
         assert_eq!(gaps.count(), 1);
+    }
+
+    /// A member once took back the votes of earlier segments, and forgot those of the last one.
+    #[test]
+    fn nothing_is_known_if_the_last_segment_is_lost_and_the_watermark_is_old() {
+        for is_removed in [false, true] {
+            let disk = journal();
+            let rows = crate::inspect(disk.clone()).expect("readable");
+            let is_record =
+                |row: &crate::Row| matches!(row.what, crate::SegmentItem::Record { .. });
+            let last = rows.filter(is_record).last().expect("there are records");
+            let (mut journal, _) =
+                Journal::open(disk.clone(), identity(7), config()).expect("whole");
+            journal
+                .make_room()
+                .expect("there is room for a spare segment");
+            drop(journal);
+            let owner = HeadFile::open(&disk).expect("whole").head.owner;
+            disk.remove(WATERMARK).expect("there");
+            WatermarkFile::create(&disk, &owner).expect("works");
+            if is_removed {
+                disk.remove(&last.file).expect("there");
+            } else {
+                disk.flip(&last.file, 20 * 8);
+            }
+            assert_eq!(marks(&disk), None, "removed: {is_removed}");
+        }
     }
 
     #[test]

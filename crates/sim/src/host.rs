@@ -37,6 +37,8 @@ pub(crate) struct Returns {
     pub(crate) changed: Option<Moment>,
     /// The disk went back to an earlier state, although it should keep what it syncs.
     pub(crate) outdated: bool,
+    /// Time at which that last happened.
+    pub(crate) put_back: Option<Moment>,
     /// The disk lost data that it should have kept, and an operator allowed the member to return.
     pub(crate) repaired: bool,
 }

@@ -326,7 +326,8 @@ impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
             return Ok(());
         }
         // Links deliver nothing that was meant for a process with another disk (`Transport::send_over`).
-        let other_disk = self.hosts[to].returns.changed.is_some_and(|at| sent < at);
+        let returns = &self.hosts[to].returns;
+        let other_disk = Some(sent) < returns.changed.max(returns.put_back);
         if other_disk || self.network.is_lost(from, to, sent) {
             self.trace
                 .mark("what was under way was lost with its connection");

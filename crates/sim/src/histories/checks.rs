@@ -85,7 +85,12 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
         let is_admitted = status.standing == Standing::Admitted;
         if !std::mem::replace(&mut facts.is_admitted, is_admitted) && is_admitted {
             (facts.is_contested, facts.claim) = (false, (self.now, false));
-            if has_founded {
+            // A crash can end the process that has stored its admission before it reports that.
+            let stored = facts.last_empty.filter(|_| facts.last_start == self.now);
+            let is_overtaken = |rival: &mut Facts| {
+                rival.is_admitted && stored.is_some_and(|at| rival.claim.0 > at)
+            };
+            if has_founded || self.rivals(at).any(is_overtaken) {
                 // However late a founder completes the founding, it is the first disk of its id.
                 let rivals: Vec<_> = self.rivals(at).map(|rival| rival.clone()).collect();
                 let facts = &mut self.directories[at].facts;

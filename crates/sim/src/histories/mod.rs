@@ -53,6 +53,7 @@ struct Directory<L: ReplicatedLog, S: quorate_core::StateMachine> {
 struct Facts {
     history: Option<HistoryId>,
     first_start: Option<Moment>,
+    last_start: Moment,
     /// Last time at which it ran without a history.
     last_empty: Option<Moment>,
     is_admitted: bool,

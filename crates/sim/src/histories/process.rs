@@ -47,6 +47,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
             repairs: self.repairs,
         };
         directory.facts.first_start.get_or_insert(self.now);
+        directory.facts.last_start = self.now;
         let started = directory
             .host
             .start(self.now, &config, self.workload.machine());

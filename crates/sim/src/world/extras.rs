@@ -180,7 +180,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let machine = &mut self.hosts[host];
         machine.kill();
         machine.disk.go_back(old.image);
-        machine.returns.outdated = true;
+        (machine.returns.outdated, machine.returns.put_back) = (true, Some(self.now));
         self.checkers.on_loss(host);
         self.agenda.put(self.now, Happening::Start { host });
     }
