@@ -5,7 +5,7 @@
 //! in LEDBAT, RFC 6817). A peer that is slow for reasons of its own fills no such queue, and so holds up nobody.
 //!
 //! While followers relay, it is their links that a peer which lags has to share. They usually have room for it to catch up, so
-//! the others yield only after a period in which its lag has grown.
+//! the others yield only while its lag keeps growing.
 
 use core::time::Duration;
 
@@ -63,7 +63,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let needs_link = |peer: &Peer<_>| {
             lagging.contains(&lag(peer))
                 && peer.sender.stalled_for(now) < budget.behind_after / 2
-                && (!relays || peer.carrier.falls_behind)
+                && (!relays || peer.carrier.falls_behind())
         };
         let is_queued = |peer: &Peer<_>| peer.round_trip.shows_queue();
         let is_contended = self.peers.iter().any(is_queued) && self.peers.iter().any(needs_link);

@@ -48,8 +48,27 @@ pub(crate) struct Carrier {
     skipped_until: Instant,
     /// Its lag at the end of the last period.
     lag: Duration,
-    /// `true` if its lag has grown in that period, in which followers relayed.
-    pub(crate) falls_behind: bool,
+    /// Number of consecutive periods of relaying in which its lag has grown.
+    growing: u32,
+}
+
+impl Carrier {
+    /// Number of periods after which a growing lag is no accident.
+    const TREND: u32 = 3;
+
+    pub(crate) const fn falls_behind(&self) -> bool {
+        self.growing >= Self::TREND
+    }
+
+    /// Takes the lag at the end of a period. If others have yielded, one period follows in which they do not.
+    fn on_period(&mut self, lag: Duration, has_yielded: bool) {
+        let has_grown = lag > core::mem::replace(&mut self.lag, lag);
+        self.growing = match (has_yielded, has_grown) {
+            (true, _) => self.growing.min(Self::TREND - 1),
+            (false, true) => self.growing.saturating_add(1),
+            (false, false) => 0,
+        };
+    }
 }
 
 impl Relay {
@@ -80,8 +99,9 @@ impl<L: ReplicatedLog> Linked<L> {
         let has_yielded = core::mem::take(&mut self.relay.has_yielded);
         for peer in &mut self.peers {
             let lag = peer.sender.lag(now, &self.watch.history, &self.name.budget);
-            let before = core::mem::replace(&mut peer.carrier.lag, lag);
-            peer.carrier.falls_behind = since.is_some() && !has_yielded && lag > before;
+            // A lag from direct sending says nothing about relaying.
+            let lag = since.map_or(Duration::ZERO, |_| lag);
+            peer.carrier.on_period(lag, has_yielded);
         }
         if since.is_some() && has_yielded {
             // The rate of this period says nothing about relaying.
