@@ -245,7 +245,7 @@ mod tests {
         }
     }
 
-    fn bytes(info: SenderInfo) -> Vec<u8> {
+    fn bytes(info: &SenderInfo) -> Vec<u8> {
         let mut bytes = Vec::new();
         info.append_to(&mut bytes);
         bytes
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn facts_have_these_bytes() {
-        assert_eq!(bytes(SenderInfo::default()), []);
+        assert_eq!(bytes(&SenderInfo::default()), []);
         let golden = [
             &[1, 6, 0x00, 0x68, 0xe5, 0xcf, 0x8b, 0x01][..],
             &[2, 0],
@@ -279,12 +279,12 @@ mod tests {
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];
-        assert_eq!(bytes(all()), golden.concat());
+        assert_eq!(bytes(&all()), golden.concat());
     }
 
     #[test]
     fn facts_are_read_back_and_unknown_ones_skipped() {
-        let mut known = bytes(all());
+        let mut known = bytes(&all());
         assert_eq!(SenderInfo::read(&known), Some(all()));
         known.splice(0..0, [99, 3, 7, 7, 7]);
         assert_eq!(SenderInfo::read(&known), Some(all()));
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn malformed_facts_are_refused() {
-        let whole = bytes(all());
+        let whole = bytes(&all());
         assert_eq!(SenderInfo::read(&whole[..whole.len() - 1]), None);
         assert_eq!(SenderInfo::read(&[WALL]), None);
         assert_eq!(

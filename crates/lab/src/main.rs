@@ -39,7 +39,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    Demo(commands::demo::Args),
+    Demo(Box<commands::demo::Args>),
     #[cfg(feature = "compare")]
     Compare(Box<commands::compare::Args>),
     #[cfg(feature = "soak")]

@@ -227,7 +227,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         match event {
             Event::Tick => self.on_tick(now, out),
             Event::Receive { from, parcel } => {
-                self.on_parcel(clock, (from, &SenderInfo::default()), parcel, out)
+                self.on_parcel(clock, (from, &SenderInfo::default()), parcel, out);
             }
             Event::Durable { upto } => {
                 self.health.on_durable(now, upto);

@@ -13,8 +13,8 @@ const fn epoch(round: u64) -> Epoch {
     Epoch { round, node }
 }
 
-fn receive(bench: &mut Bench, from: u64, parcel: ReplicaMessage<Order>, info: SenderInfo) {
-    let message = (parcel, info);
+fn receive(bench: &mut Bench, from: u64, parcel: ReplicaMessage<Order>, info: &SenderInfo) {
+    let message = (parcel, *info);
     bench
         .replica
         .receive(bench.clock, NodeId(from), message, &mut bench.out);
@@ -34,7 +34,7 @@ fn leader(able: &[u64]) -> Bench {
             &mut bench,
             member,
             ReplicaMessage::Log(Order::Matched(0)),
-            info,
+            &info,
         );
     }
     let forward = ReplicaMessage::Forward {
@@ -111,7 +111,12 @@ fn question_of_a_follower_confirms_the_leader_of_its_epoch() {
         info.follows = follows;
         let (round, lease) = (theirs(7), false);
         bench.seen();
-        receive(&mut bench, 3, ReplicaMessage::ReadAt { round, lease }, info);
+        receive(
+            &mut bench,
+            3,
+            ReplicaMessage::ReadAt { round, lease },
+            &info,
+        );
         bench.seen().concat()
     };
     assert!(ask(None).contains("Asked"));

@@ -172,7 +172,7 @@ mod tests {
         let mut sent: Vec<u8> = (0..100_000_u32).map(|at| at as u8).collect();
         sent[20..28].copy_from_slice(&1_u64.to_le_bytes());
         let began = Instant::now();
-        let send = async {
+        let write = async {
             let mut stream = TcpStream::connect(&known[1]).await.unwrap();
             stream.write_all(&sent).await.unwrap();
         };
@@ -181,7 +181,7 @@ mod tests {
             stream.read_to_end(&mut received).await.unwrap();
             received
         };
-        assert!(tokio::join!(send, receive).1 == sent);
+        assert!(tokio::join!(write, receive).1 == sent);
         // A byte takes a microsecond, and the way there 50 ms.
         assert!(began.elapsed() >= Duration::from_millis(150));
     }
