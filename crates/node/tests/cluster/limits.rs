@@ -110,6 +110,8 @@ async fn a_long_backlog_does_not_hold_up_anything_else() {
     let cluster = Cluster::start_tuned(1, |config, _| {
         config.pace.apply_bytes_per_turn = 1;
         config.replica.batch_bytes_max = 4096;
+        // Commands that have not begun within half of it are rejected.
+        config.replica.request_timeout = Duration::from_secs(30);
     })
     .await;
     let node = cluster.member(cluster.leader().await).clone();
