@@ -30,6 +30,8 @@ pub(super) struct Operator {
     due: Option<Moment>,
     /// Member that was reported to have more entries than the last promoted one.
     named: Option<usize>,
+    /// Member whose last promotion found no quorum. It may know only former voters.
+    unanswered: Option<usize>,
     /// Number of promotions.
     orders: u64,
     /// `true` if it forces some promotions.
@@ -57,6 +59,7 @@ impl Operator {
             waits: timeout + patience,
             due: None,
             named: None,
+            unanswered: None,
             orders: 0,
             forces,
             forced: Vec::new(),
@@ -91,7 +94,10 @@ impl Operator {
         // After the faults, it does not ask the same members again and again.
         let barred = if in_need { self.barred() } else { 0 };
         let able = voting.iter().filter(|host| barred >> **host & 1 == 0);
-        let able: Vec<usize> = able.copied().collect();
+        let mut able: Vec<usize> = able.copied().collect();
+        if let Some(last) = self.unanswered.take().filter(|_| in_need && able.len() > 1) {
+            able.retain(|host| *host != last);
+        }
         let any = *able.get(self.rng.below(able.len().max(1) as u64) as usize)?;
         let named = self.named.take().filter(|named| sight.contains(named));
         Some(
@@ -289,6 +295,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         if let Some(operator) = &mut self.operator {
             operator.behind.extend(named.map(|named| (host, named)));
             operator.named = named.or(operator.named);
+            operator.unanswered =
+                (*why == Rejection::Unfit(LeadershipError::NoQuorum)).then_some(host);
             operator.due = operator.due.map(|due| due.min(self.now));
             operator.diverged |= u16::from(diverged) << host;
         }
