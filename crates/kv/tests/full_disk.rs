@@ -144,7 +144,10 @@ async fn a_member_that_takes_no_entries_asks_for_space_and_names_its_disk() {
         members[2].node.transfer(Some(NodeId(1))).await.unwrap();
     }
     let set = format!("SET a {}", "v".repeat(20_000));
-    while !members[2].node.disk_space().is_exhausted {
+    // No space that the member frees may be used again, or it would recover meanwhile.
+    disks[2].set_capacity(Some(0));
+    let space = || members[2].node.disk_space();
+    while !(space().is_full && space().is_exhausted) {
         members[0].ask(&set).await;
     }
     assert_eq!(members[0].ask("SET b 1").await, "+OK\r\n");

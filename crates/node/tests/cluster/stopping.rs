@@ -165,6 +165,8 @@ async fn a_query_that_panics_ends_the_member_and_nobody_waits_for_ever() {
     let cluster = Cluster::start(1).await;
     let node = cluster.member(NodeId(1)).clone();
     increment(&node, "a").await.unwrap();
+    // The first read after a start waits for a round, so a write could overtake it.
+    node.read(ReadLevel::Local, |_, _| ()).await.unwrap();
     let metrics = Handle::current().metrics();
     let panicking = node.read(ReadLevel::Local, |_, _| -> u64 { panic!("on purpose") });
     let behind = node.propose("a".into());
