@@ -16,7 +16,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub fn apply(&mut self, bytes_max: u64, out: &mut Effects<L, S>) -> bool {
         self.requeue(bytes_max);
         let mut bytes = 0;
-        while bytes < bytes_max && self.may_apply() {
+        while bytes < bytes_max && self.condition.may_apply() {
             let Some((run, weight)) = self.backlog.next(bytes_max) else {
                 break;
             };
@@ -26,14 +26,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let state_bytes = self.state.machine.snapshot_bytes();
             self.snapshots.on_applied(run, weight, state_bytes);
         }
-        if self.state.halted.is_some() {
+        if self.condition.is_halted() {
             return false;
         }
         self.reads.ready(self.applied_for_reads(), |ticket, stamp| {
             out.push(Effect::Read { ticket, stamp });
         });
         self.take_snapshot(out);
-        self.may_apply() && (!self.backlog.runs.is_empty() || self.is_rebuilding())
+        self.condition.may_apply() && (!self.backlog.runs.is_empty() || self.is_rebuilding())
     }
 
     /// Lets [`Self::apply`] split batches that exceed its limit, for drivers that must not wait long for slow commands.
@@ -41,24 +41,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.backlog.splits = true;
     }
 
-    /// Returns `false` while the state is being replaced or saved, and after an error.
-    fn may_apply(&self) -> bool {
-        self.state.loading.is_none() && self.state.halted.is_none() && !self.saves.is_due()
+    /// Returns how many bytes are committed but not applied yet.
+    pub const fn backlog_bytes(&self) -> u64 {
+        self.backlog.bytes
     }
 
     /// Returns the reason why the state machine cannot continue, or `None` if it can.
     ///
     /// With a reason, the driver must end the member once it has carried out the effects so far.
     pub fn halted(&self) -> Option<Halted> {
-        let position = self.state.halted?;
-        let failure = self.state.failure.as_deref();
-        let reason = failure.or_else(|| self.state.machine.halted());
-        let reason = reason.unwrap_or_default().into();
-        Some(Halted {
-            position,
-            reason,
-            differs: self.comparison.lost.is_some(),
-        })
+        self.condition.halted(|| self.state.machine.halted())
     }
 
     fn apply_run(&mut self, run: &Committed, out: &mut Effects<L, S>) {
@@ -109,7 +101,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 }
             }
         }
-        if self.state.halted.is_none() {
+        if !self.condition.is_halted() {
             (self.state.applied, self.state.epoch) = (run.last(), run.epoch);
         }
     }
@@ -139,7 +131,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 } else {
                     self.apply_command(at, command, ticket, out);
                 }
-                if self.state.halted.is_some() {
+                if self.condition.is_halted() {
                     break;
                 }
             } else {
@@ -175,7 +167,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let reply = self.state.machine.apply(at, command);
         let at = at.position;
         if self.state.machine.halted().is_some() {
-            self.state.halted = Some(at);
+            self.condition.on_machine_halt(at);
             return;
         }
         if let Some(ticket) = ticket {

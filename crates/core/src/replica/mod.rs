@@ -23,6 +23,7 @@
 
 mod apply;
 mod comparison;
+mod condition;
 mod config;
 mod digest;
 mod event;
@@ -50,6 +51,7 @@ use core::time::Duration;
 
 use self::comparison::Comparison;
 pub use self::comparison::StateDigest;
+use self::condition::Condition;
 pub use self::config::ReplicaConfig;
 pub(crate) use self::digest::mix;
 pub use self::event::{AutoPromotionProgress, Clock, Effect, Effects, Event};
@@ -92,6 +94,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     config: ReplicaConfig,
     log: L,
     state: State<S>,
+    condition: Condition,
     backlog: Backlog,
     panics: Panics<S::Snapshot>,
     comparison: Comparison,
@@ -144,7 +147,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let panics = Panics {
             applying: None,
             initial: initial.then(|| state.machine.snapshot()),
-            failed: None,
         };
         let leading = Leading {
             status: log.status(),
@@ -166,6 +168,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             config,
             log,
             state,
+            condition: Condition::default(),
             backlog: Backlog::default(),
             panics,
             comparison: Comparison::default(),
@@ -341,11 +344,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (commands, bytes, self.reads.open())
     }
 
-    /// Returns how many bytes are committed but not applied yet.
-    pub const fn backlog_bytes(&self) -> u64 {
-        self.backlog.bytes
-    }
-
     fn step_log(&mut self, now: Instant, input: Input<L::Message>, out: &mut Effects<L, S>) {
         let rejected = self.feed(now, input, out);
         debug_assert!(rejected.is_none(), "only proposals and reads are rejected");
@@ -400,7 +398,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 if origin != self.config.id && self.early_commits.told(origin) < run.last() {
                     self.notices.on_committed(origin);
                 }
-                if self.panics.failed.is_some() || self.comparison.rebuilding {
+                if !self.condition.may_queue() {
                     // The log keeps it for the next start. A leader still measures how fast commands complete.
                     self.writes.intake.on_applied(&run.batch);
                     return;

@@ -11,7 +11,7 @@ use alloc::string::String;
 use core::cmp::Reverse;
 
 use super::event::{Effect, Effects};
-use super::state::{FailedCommand, State};
+use super::state::State;
 use super::{ReadLevel, ReadOptions, ReadStamp, Replica, RequestError, TransferReason};
 use crate::{
     Committed, Halted, Instant, Position, ReplicatedLog, Restored, SnapshotSource, StateMachine,
@@ -30,49 +30,36 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some((position, ticket)) = self.panics.applying.take() else {
             return false;
         };
-        if self.panics.failed.is_some() {
+        if self.failed_command().is_some() {
             return false;
         }
         // Other members may be able to apply the command, and so may this one after its next start.
         let failure = RequestError::Unknown;
         out.extend(ticket.map(|ticket| Effect::Fail { ticket, failure }));
         let reason = format!("the state machine panicked: {cause}");
-        self.comparison.rebuilding = false;
         if self.state.machine.disk_state().is_some() {
             self.fail_pending(out);
             // Only a new start gets back to the last save.
-            (self.state.halted, self.state.failure) = (Some(position), Some(reason));
+            self.condition.on_halt(position, reason);
             return true;
         }
         if !self.discard_state(out) {
             return false;
         }
-        self.panics.failed = Some(FailedCommand {
-            halted: Halted {
-                position,
-                reason,
-                differs: false,
-            },
-            rebuilt: false,
-        });
+        self.condition.on_panic(position, reason);
         self.leave_leadership(now, out);
         true
     }
 
-    /// Rebuilds the whole state, because it is wrong since `position`. If that is impossible, the member ends with `why`, and
-    /// this returns `false`.
-    pub(super) fn rebuild(
-        &mut self,
-        position: Position,
-        why: String,
-        out: &mut Effects<L, S>,
-    ) -> bool {
+    /// Rebuilds the whole state, because it is wrong since `position`. If that is impossible, the
+    /// member ends with `why`.
+    pub(super) fn rebuild(&mut self, position: Position, why: String, out: &mut Effects<L, S>) {
         let in_memory = self.state.machine.disk_state().is_none();
         if in_memory && self.discard_state(out) {
-            return true;
+            self.condition.on_rebuild();
+        } else {
+            self.condition.on_halt(position, why);
         }
-        (self.state.halted, self.state.failure) = (Some(position), Some(why));
-        false
     }
 
     /// Goes back to the newest snapshot, or to the state before the first command. Pending requests fail. Returns `false` if
@@ -81,7 +68,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.fail_pending(out);
         self.backlog.clear();
         if let Some(snapshot) = self.snapshots.newest() {
-            self.state.loading = Some(snapshot);
+            self.condition.on_reload(snapshot);
             out.push(Effect::Load { snapshot });
             return true;
         }
@@ -90,13 +77,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns the command that has panicked, or `None`. The state ends before it.
     pub fn failed_command(&self) -> Option<&Halted> {
-        self.panics.failed.as_ref().map(|failed| &failed.halted)
+        self.condition.failed_command()
     }
 
     /// Returns `true` while the state is rebuilt. It must not be shown then.
     pub fn is_rebuilding(&self) -> bool {
-        let failed = self.panics.failed.as_ref();
-        failed.is_some_and(|failed| !failed.rebuilt) || self.comparison.rebuilding
+        self.condition.is_rebuilding()
     }
 
     /// Replaces the state by the one before the first command. Returns `false` if that is not known any more.
@@ -114,17 +100,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.panics.initial = Some(machine.snapshot());
         let limits = self.state.bookkeeping.sessions.limits;
         self.state = State::of(Restored::empty(machine).keeping(limits));
+        self.condition.on_replaced();
         true
     }
 
     /// Queues the next entries for a state that is rebuilt: up to the command that has panicked, or all that are committed.
     pub(crate) fn requeue(&mut self, bytes_max: u64) {
-        let end = match &self.panics.failed {
-            Some(failed) if !failed.rebuilt => failed.halted.position,
-            None if self.comparison.rebuilding => self.leading.status.committed.next(),
-            _ => return,
+        let Some(end) = self.condition.rebuild_end(self.leading.status.committed) else {
+            return;
         };
-        if self.state.loading.is_some() || !self.backlog.runs.is_empty() {
+        if self.condition.is_loading() || !self.backlog.runs.is_empty() {
             return;
         }
         let first = self.state.applied.next();
@@ -144,14 +129,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Ends the rebuilding. The log does not have the last `missing` entries.
     fn on_rebuilt(&mut self, missing: u64) {
-        if let Some(failed) = &mut self.panics.failed {
-            failed.rebuilt = true;
+        self.condition.on_rebuilt();
+        if self.failed_command().is_some() {
             return;
         }
         self.comparison.on_rebuilt();
         if missing > 0 {
             let why = "the log does not have all entries after the newest snapshot";
-            (self.state.halted, self.state.failure) = (Some(self.state.applied), Some(why.into()));
+            self.condition.on_halt(self.state.applied, why.into());
         }
     }
 

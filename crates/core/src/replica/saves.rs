@@ -26,8 +26,6 @@ const FORMAT: u8 = 1;
 /// Progress of the saves.
 #[derive(Debug, Default)]
 pub(super) struct Saves {
-    /// `true` while a save waits for the journal.
-    due: bool,
     /// Log index of the last save.
     saved: Position,
     /// Log index at which the state was at the start. The log repeats entries up to there. Zero if it does not.
@@ -38,15 +36,9 @@ impl Saves {
     pub(super) fn new(resumed: Option<(Position, Epoch)>) -> Self {
         let (resumed, _) = resumed.unwrap_or_default();
         Self {
-            due: false,
             saved: resumed,
             resumed,
         }
-    }
-
-    /// Returns `true` while nothing may be applied.
-    pub(super) const fn is_due(&self) -> bool {
-        self.due
     }
 
     /// Removes what the state has contained since the start. Returns `None` if nothing is left.
@@ -73,32 +65,38 @@ impl Saves {
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Requests a save of a state on disk. [`Self::apply`] carries it out once the journal has everything in the state.
     pub fn request_save(&mut self) {
-        self.saves.due |= self.state.machine.disk_state().is_some();
+        if self.state.machine.disk_state().is_some() {
+            self.condition.on_save_due();
+        }
     }
 
     /// Returns `true` while a requested save waits for the journal.
     pub const fn is_saving(&self) -> bool {
-        self.saves.due
+        self.condition.is_saving()
     }
 
     /// Saves a state on disk if that is due. Returns `false` if [`StateMachine::snapshot`] must not be called yet.
     pub(super) fn save(&mut self, due: bool) -> bool {
         let applied = self.state.applied;
-        if !due && !self.saves.due {
+        if !due && !self.condition.is_saving() {
             return true;
         }
         let Some(disk) = self.state.machine.disk_state() else {
             return true;
         };
         let is_saved = self.saves.saved == applied;
-        self.saves.due = !is_saved && self.leading.status.durable < applied;
-        if is_saved || self.saves.due {
-            return is_saved;
+        if !is_saved && self.leading.status.durable < applied {
+            self.condition.on_save_due();
+            return false;
+        }
+        self.condition.on_save_ready();
+        if is_saved {
+            return true;
         }
         let note = write_note((applied, self.state.epoch), &self.state.bookkeeping);
         if let Err(why) = disk.save(&note) {
-            self.state.halted = Some(applied);
-            self.state.failure = Some(format!("cannot save the state: {why}"));
+            let why = format!("cannot save the state: {why}");
+            self.condition.on_halt(applied, why);
             return false;
         }
         self.saves.saved = applied;

@@ -1,11 +1,10 @@
 //! Replicated state, and the queue of committed entries that are not applied yet.
 
 use alloc::collections::VecDeque;
-use alloc::string::String;
 
 use super::snapshot::bookkeeping::Bookkeeping;
 use super::snapshot::image::Restored;
-use crate::{Committed, Epoch, Halted, Position, SnapshotMeta, Ticket};
+use crate::{Committed, Epoch, Position, Ticket};
 
 /// State after all applied entries.
 pub(super) struct State<S> {
@@ -14,12 +13,6 @@ pub(super) struct State<S> {
     pub(super) applied: Position,
     /// Epoch of the entry at `applied`.
     pub(super) epoch: Epoch,
-    /// Snapshot that will replace this state. `None` unless it is being loaded.
-    pub(super) loading: Option<SnapshotMeta>,
-    /// Log index of the command that the state machine could not apply. Nothing after it is applied, read or written.
-    pub(super) halted: Option<Position>,
-    /// Reason for that, if the machine does not give one.
-    pub(super) failure: Option<String>,
 }
 
 impl<S> State<S> {
@@ -37,9 +30,6 @@ impl<S> State<S> {
             bookkeeping: restored.bookkeeping,
             applied,
             epoch,
-            loading: None,
-            halted: None,
-            failure: None,
         }
     }
 
@@ -91,20 +81,11 @@ impl Backlog {
     }
 }
 
-/// Command in progress, and the one that has panicked.
+/// What a member needs to continue after a command has panicked.
 #[derive(Debug)]
 pub(super) struct Panics<P> {
     /// Log index of the command being applied, and the request id if a local client waits for it. `None` between commands.
     pub(super) applying: Option<(Position, Option<Ticket>)>,
     /// State before the first command, until there is a snapshot to rebuild the state from.
     pub(super) initial: Option<P>,
-    pub(super) failed: Option<FailedCommand>,
-}
-
-/// Command that has panicked. Nothing from there on is applied.
-#[derive(Debug)]
-pub(super) struct FailedCommand {
-    pub(super) halted: Halted,
-    /// `true` once the state contains everything before the command.
-    pub(super) rebuilt: bool,
 }

@@ -41,12 +41,6 @@ pub(super) struct Comparison {
     /// Digest of a wrong state. It is sent until there is a newer one, so that also a later leader adds an entry for the next
     /// comparison.
     wrong: Option<StateDigest>,
-    /// First log index at which the state differed from that of the majority, until both agree again.
-    differs: Option<Position>,
-    /// The same, if the state differed again after it was rebuilt.
-    pub(super) lost: Option<Position>,
-    /// `true` while the state is rebuilt for that reason.
-    pub(super) rebuilding: bool,
     /// Log index at which another member differs from this one, until a majority agrees again.
     contested: Option<Position>,
     /// Log index at which the members differ, if there has been no majority for some time.
@@ -64,11 +58,6 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Returns `true` while the state must not be used.
-    pub(super) const fn blocks(&self) -> bool {
-        self.rebuilding || self.differs.is_some()
-    }
-
     /// Returns `true` while members differ, and no majority has decided which is right.
     pub(super) const fn is_undecided(&self) -> bool {
         self.contested.is_some() || self.disputed.is_some()
@@ -92,13 +81,13 @@ impl Comparison {
 
     /// Handles the end of the rebuilding. The digests that were taken meanwhile can be compared.
     pub(super) const fn on_rebuilt(&mut self) {
-        (self.rebuilding, self.due) = (false, true);
+        self.due = true;
     }
 
     /// Handles a snapshot of another member, which replaces the state.
     pub(super) fn on_install(&mut self) {
         self.digests.clear_own();
-        (self.differs, self.wrong, self.rebuilding) = (None, None, false);
+        self.wrong = None;
     }
 }
 
@@ -107,17 +96,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// Meanwhile the member repairs itself. It answers no reads and takes no commands.
     pub const fn differs_since(&self) -> Option<Position> {
-        self.comparison.differs
+        self.condition.differs_since()
     }
 
     /// Returns a log index at which the members' states differ, if no majority agrees on one. Then nobody can tell who is wrong.
     pub const fn disputed_since(&self) -> Option<Position> {
         self.comparison.disputed
-    }
-
-    /// Returns `false` while the state is replaced, or differs from that of the majority. Then it must neither be shown nor stored.
-    pub(super) const fn is_usable(&self) -> bool {
-        self.state.loading.is_none() && !self.comparison.blocks()
     }
 
     /// Takes a digest of the state if `next`, the log time of the next entry, begins another interval.
@@ -151,7 +135,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let is_newer = |own: &StateDigest| wrong.is_none_or(|wrong| own.at >= wrong.at);
         let own = digests.own().filter(is_newer).or(*wrong);
         info.state = own.filter(|_| self.log.is_sound());
-        info.overruled = self.comparison.differs.is_some();
+        info.overruled = self.condition.differs_since().is_some();
         (info.copied, info.confirmed) = (self.is_copy(), self.comparison.copies.confirmed);
         if self.leads() {
             (info.agreed, info.disputed) = (digests.agreed(), *disputed);
@@ -184,7 +168,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Compares the states after new digests, and repairs this member's if it differs from that of the majority.
     pub(super) fn compare_states(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        if core::mem::take(&mut self.comparison.due) && !self.comparison.rebuilding {
+        if core::mem::take(&mut self.comparison.due) && self.condition.may_compare() {
             self.judge_state(clock.now, out);
         }
         if self.leads() {
@@ -199,7 +183,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             let is_copy = self.is_copy();
             let digests = &mut self.comparison.digests;
-            digests.set_overruled(self.config.id, self.comparison.differs.is_some());
+            digests.set_overruled(self.config.id, self.condition.differs_since().is_some());
             digests.count(self.config.id, is_copy, &quorum);
             self.comparison.disputed = digests.disputed();
             self.comparison.contradicted = digests.has_dissenter();
@@ -214,40 +198,46 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let compared = self.comparison.digests.compare();
         match compared.filter(|_| self.log.is_sound()) {
             Some((at, true)) => {
-                (self.comparison.differs, self.comparison.wrong) = (None, None);
+                self.on_match();
                 self.confirm_state(at);
             }
-            Some((at, false)) if self.comparison.differs.is_none() => {
-                self.comparison.differs = Some(at);
-                self.comparison.wrong = self.comparison.digests.own_at(at);
-                self.comparison.digests.clear_own();
-                let why = format!("the state differs from that of the majority at log index {at}");
-                self.comparison.rebuilding = self.rebuild(at, why, out);
-                self.leave_wrong_state(now, out);
-            }
-            Some((at, false)) => {
-                let first = self.comparison.differs.unwrap_or(at);
-                let why = format!(
-                    "the state differs from that of the majority since log index {first}, also after it was rebuilt"
-                );
-                self.comparison.lost = Some(first);
-                (self.state.halted, self.state.failure) = (Some(first), Some(why));
-            }
+            Some((at, false)) => self.on_mismatch(now, at, out),
             // A majority may be far off while members are down or hold copies. A state that equals
             // the leader's is as good as the snapshot that the leader would send.
             None => {
                 let (leader, digests) = (self.leading.status.leader, &self.comparison.digests);
                 if leader.is_some_and(|leader| digests.shares_open_state(leader)) {
-                    (self.comparison.differs, self.comparison.wrong) = (None, None);
+                    self.on_match();
                 }
             }
         }
     }
 
+    fn on_match(&mut self) {
+        self.condition.on_match();
+        self.comparison.wrong = None;
+    }
+
+    /// Rebuilds a state that differs at `at`. Ends the member if it has done so already.
+    fn on_mismatch(&mut self, now: Instant, at: Position, out: &mut Effects<L, S>) {
+        if let Some(first) = self.condition.differs_since() {
+            let why = format!(
+                "the state differs from that of the majority since log index {first}, also after it was rebuilt"
+            );
+            return self.condition.on_lost(first, why);
+        }
+        self.condition.on_mismatch(at);
+        self.comparison.wrong = self.comparison.digests.own_at(at);
+        self.comparison.digests.clear_own();
+        let why = format!("the state differs from that of the majority at log index {at}");
+        self.rebuild(at, why, out);
+        self.leave_wrong_state(now, out);
+    }
+
     /// Gives up leadership once in each epoch, as long as the state differs.
     fn leave_wrong_state(&mut self, now: Instant, out: &mut Effects<L, S>) {
         let epoch = self.leading.status.epoch;
-        if self.comparison.blocks() && self.comparison.left != epoch {
+        if self.condition.is_wrong() && self.comparison.left != epoch {
             self.comparison.left = epoch;
             self.leave_leadership(now, out);
         }
@@ -255,7 +245,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Adds an entry if a member waits for the next comparison, and no client writes.
     fn provoke_comparison(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        if !self.comparison.blocks() && !self.comparison.contradicted {
+        if !self.condition.is_wrong() && !self.comparison.contradicted {
             self.comparison.again = None;
             if self.is_unseen(clock.now) {
                 self.propose_for_comparison(clock, out);

@@ -178,7 +178,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.ask_member(from, out);
         }
         let status = self.leading.status;
-        let is_idle = self.snapshots.fetch.is_none() && self.state.loading.is_none();
+        let is_idle = self.snapshots.fetch.is_none() && !self.condition.is_loading();
         let helps = status.leader.is_none() && snapshot.position > status.committed;
         let is_sane = configured.as_ref().is_none_or(|(at, members)| {
             (Position(1)..=snapshot.position).contains(at) && members.is_sane()

@@ -59,7 +59,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// It cannot while a snapshot replaces it, if it differs from that of the other members, or if it may contain lost entries and the level excludes those.
     fn readable(&self, level: ReadLevel) -> Option<Position> {
         let sound = level == ReadLevel::Local || self.log.is_sound();
-        (sound && self.is_usable()).then_some(self.state.applied)
+        (sound && self.condition.may_read()).then_some(self.state.applied)
     }
 
     /// Returns the log index up to which waiting reads can be answered. Zero while the state cannot be read.

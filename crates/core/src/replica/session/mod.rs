@@ -53,7 +53,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         else {
             return None;
         };
-        if !self.is_usable() || !self.log.is_sound() {
+        if !self.condition.may_read() || !self.log.is_sound() {
             return None;
         }
         let sessions = &self.state.bookkeeping.sessions;
@@ -73,7 +73,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         let outcome = self.carry_out(at, whole);
         if self.state.machine.halted().is_some() {
-            self.state.halted = Some(at.position);
+            self.condition.on_machine_halt(at.position);
             return;
         }
         let Some(ticket) = ticket else { return };

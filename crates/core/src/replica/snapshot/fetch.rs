@@ -34,7 +34,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         snapshot: SnapshotMeta,
         out: &mut Effects<L, S>,
     ) {
-        if self.state.loading.is_some() {
+        if self.condition.is_loading() {
             return;
         }
         if let Some(fetch) = self.fetch_of(snapshot) {

@@ -32,9 +32,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Takes a snapshot if one is due.
     pub(crate) fn take_snapshot(&mut self, out: &mut Effects<L, S>) {
         let (applied, configured) = (self.state.applied, self.state.configured());
-        // A rebuilt state can only be compared after further entries, which a full log does not take.
-        let is_rebuilt = self.state.loading.is_none() && !self.is_rebuilding();
-        let may_take = self.is_usable() || is_rebuilt && self.snapshots.is_hastened();
+        let may_take = self.condition.may_snapshot(self.snapshots.is_hastened());
         // The newest snapshot may be the last one on which a majority has agreed.
         let waits = self.comparison.is_undecided() && !self.snapshots.is_wanted(applied);
         if !may_take || waits || !self.save(self.snapshots.is_due(applied)) {
@@ -78,7 +76,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// ([`Self::request_save`]).
     pub fn copy(&self) -> Option<(Position, Epoch, SnapshotStream<S::Snapshot>)> {
         let State { applied, epoch, .. } = self.state;
-        if applied == Position::ZERO || self.state.loading.is_some() {
+        if applied == Position::ZERO || self.condition.is_loading() {
             return None;
         }
         let machine = Some(self.state.machine.snapshot());
@@ -130,7 +128,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn relieve(&mut self, now: Instant, out: &mut Effects<L, S>) {
         let most = self.config.budget.log / 4 * 3;
         let full = |status: Status| status.bytes > most;
-        if !full(self.leading.status) || self.state.loading.is_some() {
+        if !full(self.leading.status) || self.condition.is_loading() {
             return;
         }
         let newest = self.snapshots.newest();
@@ -172,18 +170,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let leads = self.saves.on_install(snapshot.position, self.state.applied);
         assert!(leads, "an installed snapshot leads ahead");
         self.backlog.clear();
-        // Another member has applied the command that panicked here, if there was one.
-        (self.panics.initial, self.panics.failed) = (None, None);
+        self.panics.initial = None;
         self.comparison.on_install();
         self.skip_entries(snapshot);
         self.snapshots.on_installed(snapshot);
-        self.state.loading = Some(snapshot);
+        self.condition.on_install(snapshot);
         out.push(Effect::Load { snapshot });
     }
 
     /// Replaces the state by the one that [`Effect::Load`] requested.
     pub fn loaded(&mut self, mut restored: Restored<S>, out: &mut Effects<L, S>) {
-        if self.state.loading != restored.snapshot {
+        if self.condition.loading() != restored.snapshot {
             return;
         }
         let Some(snapshot) = restored.snapshot else {
@@ -192,6 +189,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let (lacks_state, sizes) = (restored.lacks_state, restored.sizes);
         restored.machine.on_replace(&mut self.state.machine);
         self.state = State::of(restored);
+        self.condition.on_replaced();
         let configured = self.state.configured();
         self.snapshots.on_loaded(configured, lacks_state, sizes);
         self.snapshots.on_rebuilding();

@@ -116,7 +116,7 @@ impl<S: StateMachine> Replica<NoLog, S> {
         entries: &mut Peekable<impl Iterator<Item = Committed>>,
         effects: &mut Effects<NoLog, S>,
     ) {
-        while self.state.halted.is_none() {
+        while !self.condition.is_halted() {
             let mut batches = PlainBatches {
                 bookkeeping: &mut self.state.bookkeeping,
                 end: (self.state.applied, self.state.epoch),

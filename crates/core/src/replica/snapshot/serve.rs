@@ -24,7 +24,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (sought, reads_joined): (Position, bool),
         out: &mut Effects<L, S>,
     ) {
-        let able = self.is_usable() && self.log.is_sound() && !self.serving.is_crowded(now, from);
+        let able =
+            self.condition.may_read() && self.log.is_sound() && !self.serving.is_crowded(now, from);
         let held = self.snapshots.held(reads_joined).filter(|_| able);
         let held = held.filter(|(snapshot, _)| snapshot.position >= sought);
         let parcel = ReplicaMessage::Held { sought, held };

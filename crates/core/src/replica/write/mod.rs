@@ -100,14 +100,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Fails if the state cannot give a right reply.
     fn may_write(&self) -> Result<(), RequestError> {
-        if self.failed_command().is_some() {
-            return Err(RequestError::Stopped);
-        }
-        if self.comparison.blocks() {
-            let retry_after = self.config.retry_after;
-            return Err(RequestError::Overloaded { retry_after });
-        }
-        Ok(())
+        self.condition.may_propose(self.config.retry_after)
     }
 
     fn enqueue(

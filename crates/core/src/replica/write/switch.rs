@@ -58,19 +58,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let known = latest_version(&state.machine);
         let is_due = version > state.machine.version_in_use();
         if version > known {
-            state.failure = Some(format!(
+            let why = format!(
                 "the cluster switches to version {version} there, and this program has version \
                  {known}: install the later one"
-            ));
-        } else if !is_due && state.bookkeeping.switched < Some(version) {
-            state.failure = Some(format!(
+            );
+            return self.condition.on_halt(at.position, why);
+        }
+        if !is_due && state.bookkeeping.switched < Some(version) {
+            let why = format!(
                 "version {version} begins there, but this state had it in force before: the empty \
                  state and the result of `upgrade` must keep the version that they come from"
-            ));
-        }
-        if state.failure.is_some() {
-            state.halted = Some(at.position);
-            return;
+            );
+            return self.condition.on_halt(at.position, why);
         }
         if is_due {
             state.machine.apply_switch(at, version);
