@@ -79,6 +79,13 @@ pub trait ReplicatedLog: Sized {
         id
     }
 
+    /// Mixes `seed` into the random numbers of the log, if it draws any.
+    ///
+    /// A host calls this, so that its logs do not all elect the same member at the same time.
+    fn reseed(config: &mut Self::Config, seed: u64) {
+        let _ = (config, seed);
+    }
+
     /// Returns this member and the founders that `config` names, and writes `instead` in their place if it is given.
     ///
     /// The default returns `None`: a log without such a list records none and refuses none.

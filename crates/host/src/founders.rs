@@ -52,6 +52,22 @@ pub(crate) fn confirm<D: Disk, L: ReplicatedLog>(
     Ok(Some(founders))
 }
 
+/// Writes the `recorded` founders into the config. Without any, it makes an empty member a learner.
+pub(crate) fn join<L: ReplicatedLog>(
+    id: NodeId,
+    log: &mut L::Config,
+    recorded: Option<&Founders>,
+    is_empty: bool,
+) {
+    if let Some((_, mut named)) = L::founders(log, recorded)
+        && recorded.is_none()
+        && is_empty
+    {
+        named.voters.retain(|voter| *voter != id);
+        L::founders(log, Some(&Founders::new(&named.voters, &[id])));
+    }
+}
+
 /// Warns if a minority of `voters` could found a second cluster with this list, after losing their
 /// disks.
 pub(crate) fn warn_of_minority(settings: &Settings, given: &Founders, voters: &[NodeId]) {

@@ -1,4 +1,4 @@
-//! Start, recovery, founding and repair of one member.
+//! Start, recovery, founding and repair of members.
 //!
 //! This crate decides who may vote and what is kept. It has no threads, sockets, clocks or source of
 //! random numbers: its driver passes a [`Disk`](quorate_journal::Disk), the time and a seed. So
@@ -12,6 +12,9 @@
 //! 5. If the member ends with lost data, [`Repairs`] decides whether to call [`repair`].
 //!
 //! `docs/lost-data.md` gives the rules, and why they are safe.
+//!
+//! A host runs many such members, one of each log. [`LogDirectory`] gives each a directory and a part
+//! of one journal, [`LogPeers`] a part of the connections, and [`Pressure`] a part of the memory.
 //!
 //! ```
 //! use quorate_core::{ClusterId, NodeId};
@@ -32,6 +35,7 @@
 mod error;
 mod founders;
 mod history;
+mod logs;
 mod repair;
 mod settings;
 mod state;
@@ -41,6 +45,10 @@ pub use error::RecoveryError;
 pub use history::{
     Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, OlderIntroduction,
     Outcome, Standing, StoredHistory, View,
+};
+pub use logs::{
+    FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,
+    OpenedLogs, Pressure, SharedJournal, on_grid,
 };
 pub use repair::{Failure, NoRepair, Repairs, repair};
 pub use settings::{Environment, Settings};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_core::{Incarnation, Instant, RestoreError, Rng};
 use quorate_journal::{
-    Disk, HistoryFile, Identity, JournalError, Keep, SegmentItem, SnapshotError, has_run_alone,
-    inspect,
+    Disk, HistoryFile, Identity, JournalError, Keep, SegmentItem, SharedHead, SnapshotError,
+    has_run_alone, inspect,
 };
 
 use crate::history::{Record, Standing};
@@ -96,7 +96,28 @@ pub fn repair<D: Disk>(
     disk: &D,
     settings: &Settings,
     environment: Environment,
+    keep: Keep,
+) -> Result<usize, JournalError> {
+    let run = |identity, keep| quorate_journal::repair(disk, identity, settings.journal, keep);
+    repair_with(disk, (settings, environment), keep, (Records::Own, &run))
+}
+
+/// Place of the records of a directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Records {
+    Own,
+    Shared,
+}
+
+/// Function that sets the damaged files of a directory aside, and returns their number.
+type SetAside<'a> = &'a dyn Fn(Identity, Keep) -> Result<usize, JournalError>;
+
+/// Decides what a repair keeps, and has it carried out.
+pub(crate) fn repair_with<D: Disk>(
+    disk: &D,
+    (settings, environment): (&Settings, Environment),
     mut keep: Keep,
+    (records, set_aside): (Records, SetAside<'_>),
 ) -> Result<usize, JournalError> {
     let refuse = |why: &str| Err(JournalError::Config(why.to_owned()));
     if !settings.is_persistent() {
@@ -107,11 +128,7 @@ pub fn repair<D: Disk>(
         Err(JournalError::Corrupt { .. }) => (HistoryFile::new(disk.clone()), None, true),
         Err(error) => return Err(error),
     };
-    let is_sole_voter = match &record {
-        Some(record) => record.is_sole_voter,
-        None => has_run_alone(disk)?,
-    };
-    if is_sole_voter {
+    if is_sole_voter(disk, record.as_ref(), records)? {
         return refuse(
             "this member is the only voter, so its files may be the only copy. They were left \
              alone: save what they hold with `read_stopped_member`, or restore a backup",
@@ -120,7 +137,7 @@ pub fn repair<D: Disk>(
     let retired = record.as_ref().and_then(|record| record.retired);
     if let (Some(record), Some(retired)) = (&record, retired)
         && retired.was_empty
-        && has_own_entries(disk, record)?
+        && (records == Records::Shared || has_own_entries(disk, record)?)
     {
         // Entries that it wrote before it met the cluster could pass for those of the cluster.
         keep = Keep::Nothing;
@@ -131,7 +148,7 @@ pub fn repair<D: Disk>(
         fresh: Some(Incarnation(Rng::new(environment.seed).next())),
         unix_micros: environment.unix_micros,
     };
-    let moved = quorate_journal::repair(disk, identity, settings.journal, keep)?;
+    let moved = set_aside(identity, keep)?;
     // Last, so that a repair that is cut off is repeated.
     if retired.is_some() || is_damaged {
         let mut record = record.unwrap_or_else(|| Record::new(settings));
@@ -139,6 +156,19 @@ pub fn repair<D: Disk>(
         file.store(&record.to_bytes())?;
     }
     Ok(moved)
+}
+
+/// Returns `true` if nobody else has the data of the directory that has this record, or a damaged one.
+pub(crate) fn is_sole_voter<D: Disk>(
+    disk: &D,
+    record: Option<&Record>,
+    records: Records,
+) -> Result<bool, JournalError> {
+    match (record, records) {
+        (Some(record), _) => Ok(record.is_sole_voter),
+        (None, Records::Own) => has_run_alone(disk),
+        (None, Records::Shared) => SharedHead::knows_no_other(disk),
+    }
 }
 
 /// Returns `true` if the journal holds more than a new or a restored directory does.

@@ -6,6 +6,10 @@ use quorate_journal::{CHUNK_BYTES, Durability, JournalConfig};
 /// Settings that concern the directory of a member.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub struct Settings {
     /// Number of the cluster.
     pub cluster: ClusterId,
@@ -23,6 +27,9 @@ pub struct Settings {
     /// `true` if nobody has chosen `cluster`, so that an empty member takes the number of a restored
     /// cluster. Default: `false`.
     pub learns_cluster: bool,
+    /// `true` if the member founds nothing. An empty one is a learner of the voters that its log
+    /// names, and any other goes on with the members that it knows. Default: `false`.
+    pub joins: bool,
 }
 
 impl Settings {
@@ -36,6 +43,7 @@ impl Settings {
             may_create: true,
             repairs: false,
             learns_cluster: false,
+            joins: false,
         }
     }
 

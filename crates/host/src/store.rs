@@ -1,11 +1,12 @@
 //! Recovery of a member from its directory.
 
+use bytes::Bytes;
 use quorate_core::{
     ClusterId, Incarnation, Instant, Life, Mark, PersistedState, Replica, ReplicaConfig,
     ReplicatedLog, RestoreError, Rng, StateMachine, SurvivingLog, decode,
 };
 use quorate_journal::{
-    Disk, Identity, Journal, JournalError, Recovery, SnapshotStore, surviving_records,
+    Disk, Identity, Journal, JournalError, Recovery, SnapshotStore, StreamId, surviving_records,
 };
 
 use crate::history::{Files, Record, Start};
@@ -22,10 +23,20 @@ pub struct Store<D: Disk> {
     pub(crate) owner: ClusterId,
     /// `None` if the member writes nothing to disk.
     journal: Option<(Journal<D>, Recovery<D>)>,
-    files: Option<Files<D>>,
+    /// In the place of `journal`, for a log of a host.
+    pub(crate) shared: Option<SharedRecords>,
+    pub(crate) files: Option<Files<D>>,
     record: Record,
     life: Life,
     rng: Rng,
+}
+
+/// Records of a log in a shared journal.
+pub(crate) struct SharedRecords {
+    pub(crate) stream: StreamId,
+    pub(crate) records: Vec<(Mark, Bytes)>,
+    /// Those that it had before its last repair, if it needs them and they are whole.
+    pub(crate) former: Option<Vec<(Mark, Bytes)>>,
 }
 
 /// Recovered member, ready to run.
@@ -50,12 +61,28 @@ impl<D: Disk> Store<D> {
         settings: &Settings,
         environment: Environment,
     ) -> Result<Self, RecoveryError> {
+        Self::open_with(disk, settings, environment, |this, identity| {
+            let (journal, recovery) = Journal::open(this.disk.clone(), identity, settings.journal)?;
+            let found = (recovery.incarnation, recovery.life);
+            this.journal = Some((journal, recovery));
+            Ok(found)
+        })
+    }
+
+    /// Opens the directory. `records` opens its records, and returns the disk id and the start number.
+    pub(crate) fn open_with(
+        disk: D,
+        settings: &Settings,
+        environment: Environment,
+        records: impl FnOnce(&mut Self, Identity) -> Result<(Incarnation, Life), JournalError>,
+    ) -> Result<Self, RecoveryError> {
         let mut rng = Rng::new(environment.seed);
         let mut this = Self {
             disk,
             settings: *settings,
             owner: settings.cluster,
             journal: None,
+            shared: None,
             files: None,
             record: Record::new(settings),
             life: Life(environment.unix_micros),
@@ -79,19 +106,23 @@ impl<D: Disk> Store<D> {
                 .filter(|clock| *clock > latest.get())
                 .unwrap_or_else(|| latest.get().saturating_add(1 + rng.below(1 << 20))),
         };
-        let (journal, recovery) = Journal::open(this.disk.clone(), identity, settings.journal)?;
-        let files = Files::open(
-            &this.disk,
-            file,
-            &identity,
-            &recovery,
-            settings,
-            environment,
-        )?;
-        this.record = files.record(found, settings, &recovery);
-        this.life = recovery.life;
-        (this.journal, this.files) = (Some((journal, recovery)), Some(files));
+        let (own, life) = records(&mut this, identity)?;
+        let files = Files::open(&this.disk, file, &identity, own, settings, environment)?;
+        this.record = files.record(found, settings, (own, this.last()));
+        (this.life, this.files) = (life, Some(files));
         Ok(this)
+    }
+
+    /// Returns the id of the records in the shared journal, for a log of a host that writes to disk.
+    pub fn stream(&self) -> Option<StreamId> {
+        self.shared.as_ref().map(|shared| shared.stream)
+    }
+
+    /// Returns the last record, or zero.
+    fn last(&self) -> Mark {
+        let shared = self.shared.as_ref().and_then(|all| all.records.last());
+        let own = self.recovery().map(|found| found.last);
+        own.or(shared.map(|(mark, _)| *mark)).unwrap_or_default()
     }
 
     /// Returns the start number of this run.
@@ -120,6 +151,10 @@ impl<D: Disk> Store<D> {
         let id = self.settings.id;
         let configured = L::member_id(&mut log, id);
         let recorded = self.files.as_ref().and_then(|all| all.founders.founders());
+        if self.settings.joins {
+            let is_empty = self.last() == Mark::ZERO;
+            founders::join::<L>(id, &mut log, recorded, is_empty);
+        }
         let named = L::founders(&mut log, recorded);
         if configured != id || named.as_ref().is_some_and(|(named, _)| *named != id) {
             return Err(RecoveryError::OtherMember);
@@ -127,7 +162,7 @@ impl<D: Disk> Store<D> {
         let surviving = self.surviving_log::<L>(&log)?;
         let log = self.restore_log::<L, S>(log, &state, now)?;
         state::check(&log, state.restored.resumed())?;
-        let durable = self.recovery().map_or(Mark::ZERO, |found| found.last);
+        let durable = self.last();
         let is_used = durable.get() > self.record.initial_records();
         let mut founders = None;
         if let Some((_, given)) = named {
@@ -183,7 +218,8 @@ impl<D: Disk> Store<D> {
     ) -> Result<L, RecoveryError> {
         let mut failed = None;
         let recorded = self.recovery().into_iter().flat_map(Recovery::records);
-        let mut records = recorded.map_while(|record| {
+        let shared = self.shared.iter().flat_map(|shared| &shared.records);
+        let mut records = recorded.chain(shared.cloned().map(Ok)).map_while(|record| {
             let decoded = record
                 .map_err(RecoveryError::Journal)
                 .and_then(|(mark, payload)| {
@@ -197,7 +233,7 @@ impl<D: Disk> Store<D> {
         });
         let memory = PersistedState {
             records: &mut records,
-            durable: self.recovery().map_or(Mark::ZERO, |found| found.last),
+            durable: self.last(),
             snapshot: state.snapshots.newest(),
             configuration: state.restored.configuration().cloned(),
         };
@@ -223,7 +259,13 @@ impl<D: Disk> Store<D> {
         if !files.is_some_and(|files| files.run.has_surviving_records()) {
             return Ok(None);
         }
-        let records = surviving_records(&self.disk)?.unwrap_or_default();
+        let records = match &self.shared {
+            Some(shared) => shared.former.clone(),
+            None => surviving_records(&self.disk)?,
+        };
+        let Some(records) = records else {
+            return Ok(None);
+        };
         let all = records.len();
         let records = records.into_iter();
         let readable = records.map_while(|(mark, payload)| Some((mark, decode(payload).ok()?)));
@@ -239,12 +281,17 @@ impl<D: Disk> Store<D> {
     }
 
     fn log_recovery(&self, snapshots: &SnapshotStore<D>) {
+        let (life, last) = (self.life, self.last());
+        let snapshot = snapshots.newest().map(|newest| newest.position.0);
         let Some(found) = self.recovery() else {
-            tracing::info!("started without a journal: all data is lost when this member ends");
+            if self.shared.is_some() {
+                tracing::info!(%life, %last, snapshot, "recovered");
+            } else {
+                tracing::info!("started without a journal: all data is lost when this member ends");
+            }
             return;
         };
-        let (life, first, last) = (found.life, found.first, found.last);
-        let snapshot = snapshots.newest().map(|newest| newest.position.0);
+        let first = found.first;
         tracing::info!(%life, is_new = found.is_new, %first, %last, snapshot, "recovered");
     }
 }

@@ -16,6 +16,9 @@ pub(crate) const HEAD: &str = "head";
 pub(crate) const HEAD_TEMP: &str = "head.tmp";
 const MAGIC: [u8; 8] = *b"QRTHEAD\0";
 const SIZE: usize = 84;
+/// Version of a head whose directory holds further logs. Its fields are those of version 1. Programs
+/// that would overlook these logs refuse it.
+const BESIDE_LOGS: u32 = 2;
 
 /// Content of the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +34,24 @@ pub(crate) struct Head {
     pub(crate) first_link: u32,
 }
 
+impl Head {
+    /// Returns the head of a directory that has no segment yet.
+    pub(crate) const fn new(owner: Owner, life: Life) -> Self {
+        Self {
+            sequence: 0,
+            owner,
+            life,
+            first_generation: 0,
+            first_mark: Mark(1),
+            first_link: owner.first_link(),
+        }
+    }
+}
+
 /// Open head file and its content.
 pub(crate) struct HeadFile<D: Disk> {
     file: D::File,
+    version: u32,
     pub(crate) head: Head,
 }
 
@@ -41,7 +59,11 @@ impl<D: Disk> HeadFile<D> {
     /// Creates the file under a temporary name and renames it once it is durable.
     pub(crate) fn create(disk: &D, head: Head) -> Result<Self, JournalError> {
         let file = disk.create(HEAD_TEMP, 2 * PAGE).at("create", HEAD_TEMP)?;
-        let mut this = Self { file, head };
+        let mut this = Self {
+            file,
+            version: VERSION,
+            head,
+        };
         this.store(head)?;
         disk.rename(HEAD_TEMP, HEAD).at("rename", HEAD_TEMP)?;
         disk.sync_dir().at("sync directory of", HEAD)?;
@@ -73,18 +95,31 @@ impl<D: Disk> HeadFile<D> {
         let mut pages = vec![0; 2 * PAGE as usize];
         read_full(&file, 0, &mut pages).at("read", HEAD)?;
         let copies = pages.chunks(PAGE as usize).map(decode);
-        let mut newest: Option<Head> = None;
+        let mut newest: Option<(u32, Head)> = None;
         for copy in copies.collect::<Result<Vec<_>, _>>()?.into_iter().flatten() {
-            if newest.is_none_or(|other| copy.sequence > other.sequence) {
+            if newest.is_none_or(|(_, other)| copy.1.sequence > other.sequence) {
                 newest = Some(copy);
             }
         }
-        let head = newest.ok_or_else(|| {
+        let (version, head) = newest.ok_or_else(|| {
             let why =
                 "both copies of the head are damaged, so votes and promises of this member may be lost";
             JournalError::corrupt(HEAD, 0, None, why)
         })?;
-        Ok(Self { file, head })
+        Ok(Self {
+            file,
+            version,
+            head,
+        })
+    }
+
+    /// Records that the directory holds further logs.
+    pub(crate) fn mark_beside_logs(&mut self) -> Result<(), JournalError> {
+        let before = std::mem::replace(&mut self.version, BESIDE_LOGS);
+        if before == BESIDE_LOGS {
+            return Ok(());
+        }
+        self.store(self.head).inspect_err(|_| self.version = before)
     }
 
     /// Writes both copies, the older one first. Assigns the sequence number itself.
@@ -95,7 +130,7 @@ impl<D: Disk> HeadFile<D> {
         for _ in 0..2 {
             let sequence = self.head.sequence + 1;
             let next = Head { sequence, ..head };
-            let copy = encode(&next);
+            let copy = encode(self.version, &next);
             let offset = sequence % 2 * PAGE;
             let written = self.file.write_at(offset, &[IoSlice::new(&copy)]);
             if written.as_ref().is_err_and(is_full) {
@@ -110,10 +145,10 @@ impl<D: Disk> HeadFile<D> {
     }
 }
 
-fn encode(head: &Head) -> Vec<u8> {
+fn encode(version: u32, head: &Head) -> Vec<u8> {
     Writer::default()
         .bytes(&MAGIC)
-        .u32(VERSION)
+        .u32(version)
         .u64(head.sequence)
         .u64(head.owner.cluster.0)
         .u64(head.owner.member.0)
@@ -126,11 +161,11 @@ fn encode(head: &Head) -> Vec<u8> {
         .sealed()
 }
 
-/// Decodes one copy. Returns `None` if it is damaged.
+/// Decodes one copy and its version. Returns `None` if it is damaged.
 ///
 /// # Errors
 /// [`JournalError::Version`] if the copy is valid but has another version.
-fn decode(page: &[u8]) -> Result<Option<Head>, JournalError> {
+fn decode(page: &[u8]) -> Result<Option<(u32, Head)>, JournalError> {
     let Some(body) = unseal(page, SIZE) else {
         return Ok(None);
     };
@@ -139,25 +174,28 @@ fn decode(page: &[u8]) -> Result<Option<Head>, JournalError> {
         return Ok(None);
     }
     let found = body.u32();
-    if found != VERSION {
+    if !(VERSION..=BESIDE_LOGS).contains(&found) {
         return Err(JournalError::Version {
             file: HEAD.to_owned(),
             found,
-            known: VERSION,
+            known: BESIDE_LOGS,
         });
     }
-    Ok(Some(Head {
-        sequence: body.u64(),
-        owner: Owner {
-            cluster: ClusterId(body.u64()),
-            member: NodeId(body.u64()),
-            incarnation: Incarnation(body.u64()),
+    Ok(Some((
+        found,
+        Head {
+            sequence: body.u64(),
+            owner: Owner {
+                cluster: ClusterId(body.u64()),
+                member: NodeId(body.u64()),
+                incarnation: Incarnation(body.u64()),
+            },
+            life: Life(body.u64()),
+            first_generation: body.u64(),
+            first_mark: Mark(body.u64()),
+            first_link: body.u32(),
         },
-        life: Life(body.u64()),
-        first_generation: body.u64(),
-        first_mark: Mark(body.u64()),
-        first_link: body.u32(),
-    }))
+    )))
 }
 
 #[cfg(test)]

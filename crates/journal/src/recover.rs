@@ -102,7 +102,7 @@ impl<D: Disk> Journal<D> {
 }
 
 /// Rejects a directory with files but no head. It is not new, and its votes and promises were lost with the head.
-fn refuse_orphans(names: &[String]) -> Result<(), JournalError> {
+pub(crate) fn refuse_orphans(names: &[String]) -> Result<(), JournalError> {
     let orphan = names.iter().find(|name| {
         *name == WATERMARK
             || *name == PEERS.name
@@ -135,14 +135,7 @@ fn begin<D: Disk>(
         member: identity.member,
         incarnation: identity.fresh.ok_or(JournalError::Missing)?,
     };
-    let mut head = Head {
-        sequence: 0,
-        owner,
-        life: Life(identity.unix_micros.max(1)),
-        first_generation: 0,
-        first_mark: Mark(1),
-        first_link: owner.first_link(),
-    };
+    let mut head = Head::new(owner, Life(identity.unix_micros.max(1)));
     let mut file = match old {
         None => HeadFile::create(&disk, head)?,
         Some(mut file) => {

@@ -4,7 +4,7 @@
 //! in decisions until it has them again, or the others have readmitted it (`quorate_core::Retention::Repaired`). A repair that is
 //! interrupted at any point can be repeated.
 
-use quorate_core::{ClusterId, Life, Mark};
+use quorate_core::{ClusterId, Incarnation, Life};
 
 use crate::checksummed_file::{ChecksummedFile, Format};
 use crate::disk::read_full;
@@ -53,8 +53,19 @@ pub fn repair<D: Disk>(
     config: JournalConfig,
     keep: Keep,
 ) -> Result<usize, JournalError> {
+    let open = || Ok(Journal::open(disk.clone(), identity, config)?.1.incarnation);
+    repair_with(disk, identity, keep, &open)
+}
+
+/// Repairs a directory whose records `open` checks. It returns the disk id.
+pub(crate) fn repair_with<D: Disk>(
+    disk: &D,
+    identity: Identity,
+    keep: Keep,
+    open: &dyn Fn() -> Result<Incarnation, JournalError>,
+) -> Result<usize, JournalError> {
     if keep == Keep::Undamaged {
-        match open_all(disk, identity, config) {
+        match open().and_then(|own| open_all(disk, identity, own)) {
             // Others know that it lacks something.
             Ok(owner) => return run_record::mark_repaired(disk, &owner, false).map(|()| 0),
             Err(JournalError::Corrupt { file, why, .. }) => {
@@ -74,19 +85,22 @@ pub fn repair<D: Disk>(
 pub fn has_run_alone<D: Disk>(disk: &D) -> Result<bool, JournalError> {
     let names = disk.list().at("list", "the directory")?;
     let has_log = names.iter().any(|name| segment_generation(name).is_some());
-    let founders = fields_of(disk, &FOUNDERS)?;
-    let has_others = founders.is_some_and(|fields| founders::names_several(&fields));
-    Ok(has_log && !has_others && !exists(disk, PEERS.name)?)
+    Ok(has_log && knows_no_other(disk)?)
 }
 
-/// Opens everything as a start does. Returns the owner of the directory.
+/// Returns `true` if no file of the directory names another member.
+pub(crate) fn knows_no_other<D: Disk>(disk: &D) -> Result<bool, JournalError> {
+    let founders = fields_of(disk, &FOUNDERS)?;
+    let has_others = founders.is_some_and(|fields| founders::names_several(&fields));
+    Ok(!has_others && !exists(disk, PEERS.name)?)
+}
+
+/// Opens the other files as a start does. Returns the owner of the directory.
 fn open_all<D: Disk>(
     disk: &D,
     identity: Identity,
-    config: JournalConfig,
+    incarnation: Incarnation,
 ) -> Result<Owner, JournalError> {
-    let (_, recovery) = Journal::open(disk.clone(), identity, config)?;
-    let incarnation = recovery.incarnation;
     let (cluster, member) = (identity.cluster, identity.member);
     PeerDisks::open(disk.clone(), cluster, member, incarnation)?;
     FoundersFile::open(disk.clone(), cluster, member, incarnation)?;
@@ -178,15 +192,8 @@ fn start_over<D: Disk>(disk: &D, identity: Identity, keep: Keep) -> Result<usize
     FormerDisks::open(disk.clone(), owner.cluster, owner.member, incarnation)?.add(&ids)?;
     // The start completes this as it does an interrupted first start.
     let life = Life(identity.unix_micros.max(1));
-    let head = Head {
-        sequence: 0,
-        owner,
-        life: old.map_or(life, |old| life.max(old.life.next())),
-        first_generation: 0,
-        first_mark: Mark(1),
-        first_link: owner.first_link(),
-    };
-    HeadFile::create(disk, head)?;
+    let life = old.map_or(life, |old| life.max(old.life.next()));
+    HeadFile::create(disk, Head::new(owner, life))?;
     Ok(moved)
 }
 
@@ -244,7 +251,7 @@ pub(crate) const TEMPS: [&str; 7] = [
 ];
 
 /// Returns `true` if a member writes files of this name.
-fn is_own(name: &str) -> bool {
+pub(crate) fn is_own(name: &str) -> bool {
     let records = [&PEERS, &FOUNDERS, &RUN, &FORMER];
     name == HEAD
         || name == WATERMARK
@@ -255,7 +262,7 @@ fn is_own(name: &str) -> bool {
         || is_unfinished_snapshot(name)
 }
 
-fn exists<D: Disk>(disk: &D, name: &str) -> Result<bool, JournalError> {
+pub(crate) fn exists<D: Disk>(disk: &D, name: &str) -> Result<bool, JournalError> {
     let names = disk.list().at("list", "the directory")?;
     Ok(names.iter().any(|found| found == name))
 }

@@ -84,11 +84,11 @@ pub fn surviving_records<D: Disk>(disk: &D) -> Result<Option<Vec<(Mark, Bytes)>>
 }
 
 /// Valid record, although others around it may be damaged.
-struct Survivor {
-    header: RecordHeader,
+pub(crate) struct Survivor {
+    pub(crate) header: RecordHeader,
     /// Checksum of the header, to which the next record links.
     check: u32,
-    payload: Bytes,
+    pub(crate) payload: Bytes,
 }
 
 impl Survivor {
@@ -98,7 +98,7 @@ impl Survivor {
 }
 
 /// Returns all valid records of a segment whose marks are above `last`.
-fn undamaged(image: Image, mut last: Mark) -> Vec<Survivor> {
+pub(crate) fn undamaged(image: Image, mut last: Mark) -> Vec<Survivor> {
     let mut found: Vec<(RecordHeader, u32, Range<usize>)> = Vec::new();
     let end = image.rest(PAGE).end;
     let mut at = PAGE;
@@ -127,7 +127,7 @@ fn undamaged(image: Image, mut last: Mark) -> Vec<Survivor> {
     found.collect()
 }
 
-fn unless_damaged<T>(read: Result<T, JournalError>) -> Result<Option<T>, JournalError> {
+pub(crate) fn unless_damaged<T>(read: Result<T, JournalError>) -> Result<Option<T>, JournalError> {
     match read {
         Ok(read) => Ok(Some(read)),
         Err(JournalError::Corrupt { .. }) => Ok(None),

@@ -215,6 +215,17 @@ impl JournalThread {
             .change(|queue| queue.reclaim = queue.reclaim.max(Some(below)));
     }
 
+    /// Does what [`mark_beside_logs`](crate::mark_beside_logs) does, while the journal is open. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn mark_beside_logs(&self) -> Result<(), JournalError> {
+        let journal = self.shared_journal.lock();
+        journal
+            .unwrap_or_else(PoisonError::into_inner)
+            .mark_beside_logs()
+    }
+
     /// Returns the number of payload bytes that are queued and not durable yet.
     pub fn queued_bytes(&self) -> u64 {
         self.shared.bytes.load(Ordering::Relaxed)
@@ -270,7 +281,7 @@ struct SharedJournal<D: Disk> {
     held: VecDeque<JournalRecord>,
 }
 
-/// Inline commits, independent of the type of the disk.
+/// Calls on the thread of the caller, independent of the type of the disk.
 trait InlineCommit {
     /// Appends and syncs `entries`. Returns the last durable record if that succeeded, and the state of the spare
     /// segment.
@@ -278,6 +289,8 @@ trait InlineCommit {
         &mut self,
         entries: &mut Vec<JournalRecord>,
     ) -> (Option<Mark>, SpareSegment);
+
+    fn mark_beside_logs(&mut self) -> Result<(), JournalError>;
 }
 
 impl<D: Disk> InlineCommit for SharedJournal<D> {
@@ -297,6 +310,11 @@ impl<D: Disk> InlineCommit for SharedJournal<D> {
         // After a failure, the thread gets the same error and reports it.
         let durable = entries.is_empty().then(|| journal.sync().ok()).flatten();
         (durable, journal.room())
+    }
+
+    fn mark_beside_logs(&mut self) -> Result<(), JournalError> {
+        let journal = self.journal.as_mut();
+        journal.map_or(Ok(()), |journal| journal.head.mark_beside_logs())
     }
 }
 

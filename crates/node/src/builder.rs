@@ -1,16 +1,16 @@
-//! Choices for the start of a member beyond its config.
+//! Start of a member that runs alone, without a [`Host`](crate::Host).
 
 use quorate_core::{Life, ReplicatedLog, StateMachine};
 use quorate_host::Settings;
 use quorate_journal::{Disk, FileDisk, MemDisk};
 use tracing::Instrument;
 
-use crate::any_disk::AnyDisk;
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::node::Node;
-use crate::recovery::settings;
-use crate::start::{OpenDisk, launch};
+use crate::host::any_disk::AnyDisk;
+use crate::log::node::Node;
+use crate::log::recovery::settings;
+use crate::log::start::{OpenDisk, Place, launch};
 
 /// Start of a member with more choices than [`Node::start`] offers.
 #[must_use]
@@ -82,8 +82,97 @@ impl NodeBuilder {
             None => Box::new(|| Ok(AnyDisk::new(MemDisk::new()))),
         };
         let span = tracing::info_span!("member", id = %config.id);
-        let launched = launch::<L, S, _>(open, config, self.settings, Box::new(log), empty);
+        let place = Place::Own {
+            open,
+            port: None,
+            memory: None,
+        };
+        let launched = launch::<L, S>(place, config, self.settings, Box::new(log), Box::new(empty));
+        let launched = async { Ok(launched.await?.spawn(None)) };
         // Boxed, because the future is large and would enlarge every future around it.
         Box::pin(launched.instrument(span)).await
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Starts the member that `config` describes, with the log `L`.
+    ///
+    /// A [`Host`](crate::Host) also repairs its logs, and lets them share a directory and a port.
+    ///
+    /// This opens or creates the directory, recovers the state, and connects to the other members. `empty` creates the
+    /// state before the first command, or opens the [one on disk](quorate_core::DiskState).
+    ///
+    /// Must be called within a tokio runtime of either flavour, with time and I/O enabled. Recovery runs on its
+    /// blocking threads.
+    ///
+    /// # Errors
+    /// [`StartError`]. Nothing is left running then, and the member has not voted.
+    pub async fn start<L>(
+        config: NodeConfig,
+        log: L::Config,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        L: ReplicatedLog + Send + 'static,
+        L::Config: Send + 'static,
+    {
+        Self::start_with::<L>(config, move |_| log, empty).await
+    }
+
+    /// Starts a member as [`Node::start`] does, for a log whose config depends on the start number.
+    ///
+    /// `log` is called with that number once the journal is open.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with<L>(
+        config: NodeConfig,
+        log: impl FnOnce(Life) -> L::Config + Send + 'static,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        L: ReplicatedLog + Send + 'static,
+    {
+        NodeBuilder::new(config).start::<L, S>(log, empty).await
+    }
+
+    /// Starts a member as [`Node::start`] does, on any [`Disk`]. Tests use it to inject disk faults.
+    ///
+    /// Messages name `config.data_dir`, which is not used otherwise.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_on<D, L>(
+        disk: D,
+        config: NodeConfig,
+        log: L::Config,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        D: Disk + Send + 'static,
+        D::File: Send,
+        L: ReplicatedLog + Send + 'static,
+        L::Config: Send + 'static,
+    {
+        Self::start_with_on::<D, L>(disk, config, move |_| log, empty).await
+    }
+
+    /// Starts a member as [`Node::start_with`] does, on any [`Disk`].
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with_on<D, L>(
+        disk: D,
+        config: NodeConfig,
+        log: impl FnOnce(Life) -> L::Config + Send + 'static,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<Self, StartError>
+    where
+        D: Disk + Send + 'static,
+        D::File: Send,
+        L: ReplicatedLog + Send + 'static,
+    {
+        let builder = NodeBuilder::new(config).disk(disk);
+        builder.start::<L, S>(log, empty).await
     }
 }

@@ -1,4 +1,7 @@
-//! Runtime of one member of a replicated log, on tokio.
+//! Runtime of replicated logs, on tokio.
+//!
+//! A [`Host`] runs many logs with one directory, one port and one memory budget, and repairs them. Each is a [`Node`], which can
+//! also run alone.
 //!
 //! A [`Node`] runs a [`Replica`](quorate_core::Replica) of any log, with real sockets and a real disk:
 //!
@@ -11,7 +14,7 @@
 //! ```
 //! In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
 //! records, sends messages, applies a limited amount of committed commands, answers clients, and sleeps until the next
-//! input or deadline. It never blocks. Journal and snapshots have a thread each, and messages are decoded by the tasks
+//! input or deadline. It never blocks. The journal has a thread, a snapshot gets one, and messages are decoded by the tasks
 //! that read the sockets.
 //!
 //! # Guarantees
@@ -87,70 +90,37 @@
 //! ```
 #![forbid(unsafe_code)]
 
-mod admin;
-mod admission;
-mod any_disk;
-mod apply_pace;
-mod backup;
 mod builder;
-mod clock;
-mod comparison;
 mod config;
-mod contacts;
-mod core;
-mod effects;
 mod error;
-mod feed;
-mod file_check;
-mod halted;
-mod heartbeats;
-mod inputs;
-mod journal_queue;
-mod journal_thread;
-mod lane_limits;
-mod links;
-mod members;
+mod host;
+mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
-mod node;
 mod offline;
-mod orders;
-mod park;
-mod peer_inbox;
-mod pending;
-mod recovery;
 mod remote;
 mod repair;
-mod request;
-mod request_handling;
-mod retries;
-mod session;
-mod snapshot_loading;
-mod snapshot_pace;
-mod snapshot_thread;
-mod space;
-mod stages;
-mod start;
-mod status;
-mod system;
-mod typed;
 
-pub use backup::Backup;
 pub use builder::NodeBuilder;
-pub use comparison::StateComparison;
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig, RuntimeLimits};
 #[doc(hidden)]
 pub use error::StopReason as Stopped;
 pub use error::{StartError, StopReason};
-pub use feed::{Feed, FeedEntry, FeedError};
-pub use file_check::FileCheck;
+pub use host::file_check::FileCheck;
+pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
+pub use log::backup::Backup;
+pub use log::comparison::StateComparison;
+pub use log::feed::{Feed, FeedEntry, FeedError};
+pub use log::node::Node;
+pub use log::orders::{OrderError, Promoted, Transferred};
+pub use log::request::{Applied, Digest, PeerProgress};
+pub use log::session::{Session, SessionConfig};
+pub use log::status::{HealthStatus, JournalStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
 pub use metrics::{serve_metrics, serve_metrics_with};
-pub use node::Node;
 pub use offline::{StoppedMember, create_from_state, read_set_aside, read_stopped_member};
-pub use orders::{OrderError, Promoted, Transferred};
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 pub use quorate_host::{
     FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,
@@ -158,6 +128,3 @@ pub use quorate_host::{
 pub use quorate_journal::Keep;
 pub use remote::{Client, ClientConfig, ClientError, PortConfig, Queryable, serve_clients};
 pub use repair::repair;
-pub use request::{Applied, Digest, PeerProgress};
-pub use session::{Session, SessionConfig};
-pub use status::{HealthStatus, JournalStatus, Leadership, Load, NodeStatus};

@@ -19,9 +19,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use crate::node::Node;
-use crate::stages::{Histogram, StageTimes};
-use crate::status::NodeStatus;
+use crate::log::node::Node;
+use crate::log::stages::{Histogram, StageTimes};
+use crate::log::status::NodeStatus;
 
 /// Time limit for the event loop to answer a health check.
 const ALIVE_MAX: Duration = Duration::from_secs(2);
@@ -142,8 +142,13 @@ fn unavailable(why: &str) -> (StatusCode, String) {
 impl<S: StateMachine> Node<S> {
     /// Returns the metrics of this member in the text format of Prometheus. [`serve_metrics`] serves them over HTTP.
     pub async fn metrics(&self) -> String {
-        // Only a leader knows the others, and a member that has stopped knows none.
-        let peers = self.peers().await.unwrap_or_default();
+        self.log_metrics(true).await
+    }
+
+    pub(crate) async fn log_metrics(&self, with_links: bool) -> String {
+        // Only a leader knows the others, and a member that has stopped or is stuck knows none.
+        let peers = timeout(ALIVE_MAX, self.peers()).await;
+        let peers = peers.ok().and_then(Result::ok).unwrap_or_default();
         let status = self.status().borrow().clone();
         let mut text = Text::default();
         text.status(&status);
@@ -188,7 +193,9 @@ impl<S: StateMachine> Node<S> {
                 silence,
             );
         }
-        text.links(&self.links());
+        if with_links {
+            text.links(&self.links());
+        }
         text.stages(self.stage_times());
         text.0
     }
@@ -196,7 +203,7 @@ impl<S: StateMachine> Node<S> {
 
 /// Metrics in the text format of Prometheus.
 #[derive(Default)]
-struct Text(String);
+pub(crate) struct Text(pub(crate) String);
 
 impl Text {
     fn family(&mut self, name: &str, kind: &str, help: &str) {
@@ -210,7 +217,7 @@ impl Text {
         let _ = writeln!(self.0, "quorate_{name}{{{labels}}} {value}");
     }
 
-    fn one(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
+    pub(crate) fn one(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
         self.family(name, kind, help);
         let _ = writeln!(self.0, "quorate_{name} {value}");
     }
@@ -241,7 +248,7 @@ impl Text {
         }
     }
 
-    fn links(&mut self, links: &[LaneStatus]) {
+    pub(crate) fn links(&mut self, links: &[LaneStatus]) {
         type Value = fn(&LaneStatus) -> u64;
         let families: [(&str, &str, &str, Value); 4] = [
             (

@@ -17,11 +17,11 @@ use quorate_journal::{
     recorded_founders,
 };
 
-use crate::any_disk::AnyDisk;
-use crate::clock::unix_time;
 use crate::error::StartError;
-use crate::recovery::random;
-use crate::snapshot_loading;
+use crate::host::any_disk::AnyDisk;
+use crate::host::clock::unix_time;
+use crate::log::recovery::random;
+use crate::log::snapshot_loading;
 
 /// Bytes of entries that are applied at once.
 const RUN_BYTES: u64 = 1 << 20;

@@ -5,7 +5,7 @@ use quorate_journal::{FileDisk, JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
-use crate::recovery::{environment, settings};
+use crate::log::recovery::{environment, settings};
 
 /// Prepares the directory of a stopped member that has lost confirmed data, so that its next start gets it back from the other members.
 /// Blocks until all data is checked.

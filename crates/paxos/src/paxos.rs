@@ -317,6 +317,10 @@ impl ReplicatedLog for Paxos {
         config.id
     }
 
+    fn reseed(config: &mut PaxosConfig, seed: u64) {
+        config.seed ^= seed;
+    }
+
     fn founders(config: &mut PaxosConfig, new: Option<&Founders>) -> Option<(NodeId, Founders)> {
         Some(config.founders(new))
     }

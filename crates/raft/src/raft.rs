@@ -286,6 +286,10 @@ impl ReplicatedLog for Raft {
         config.id
     }
 
+    fn reseed(config: &mut RaftConfig, seed: u64) {
+        config.seed ^= seed;
+    }
+
     fn founders(config: &mut RaftConfig, new: Option<&Founders>) -> Option<(NodeId, Founders)> {
         Some(config.founders(new))
     }

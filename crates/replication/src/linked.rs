@@ -266,6 +266,10 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
         config.id
     }
 
+    fn reseed(config: &mut Self::Config, seed: u64) {
+        L::reseed(&mut config.log, seed);
+    }
+
     fn founders(config: &mut Self::Config, new: Option<&Founders>) -> Option<(NodeId, Founders)> {
         let named = L::founders(&mut config.log, new)?;
         if let Some(founders) = new.filter(|founders| **founders != named.1) {

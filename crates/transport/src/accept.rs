@@ -27,14 +27,11 @@ use crate::sync::lock;
 use crate::wire::Wire;
 
 /// Pause after the operating system could not accept a connection, for example because too many files were open.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Accepts connections until the transport stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut listener: Listener) {
-    let mut pending = PendingHandshakes {
-        most: shared.config.handshakes_max,
-        waiting: VecDeque::new(),
-    };
+    let mut pending = PendingHandshakes::new(shared.config.handshakes_max);
     loop {
         let accepted = tokio::select! {
             biased;
@@ -65,20 +62,25 @@ pub(crate) async fn run(shared: Arc<Shared>, mut listener: Listener) {
 ///
 /// At the limit, the oldest is closed: a healthy peer finishes quickly, so the oldest is the one most likely to be
 /// stuck.
-struct PendingHandshakes {
+pub(crate) struct PendingHandshakes {
     most: usize,
     waiting: VecDeque<(CancellationToken, Weak<()>)>,
 }
 
 /// Place among the pending handshakes.
-struct HandshakeSlot {
+pub(crate) struct HandshakeSlot {
     /// Cancelled to make room for a newer connection.
-    pushed_out: CancellationToken,
+    pub(crate) pushed_out: CancellationToken,
     _place: Arc<()>,
 }
 
 impl PendingHandshakes {
-    fn enter(&mut self, killed: &CancellationToken) -> HandshakeSlot {
+    pub(crate) const fn new(most: usize) -> Self {
+        let waiting = VecDeque::new();
+        Self { most, waiting }
+    }
+
+    pub(crate) fn enter(&mut self, killed: &CancellationToken) -> HandshakeSlot {
         self.waiting.retain(|(_, place)| place.strong_count() > 0);
         if self.waiting.len() >= self.most
             && let Some((oldest, _)) = self.waiting.pop_front()

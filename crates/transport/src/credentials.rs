@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorate_core::{Incarnation, Life, NodeId};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +22,7 @@ use crate::handshake::{Hello, hear_answer, refuse, welcome};
 use crate::peer_verifier::{CredentialVerifier, Encounter, PeerRefused, Verdict};
 use crate::shared::Shared;
 use crate::sync::lock;
+use crate::wire::send;
 
 /// First wire version with credentials.
 pub(crate) const SINCE: u8 = 3;
@@ -178,7 +179,7 @@ impl Shared {
             (own, lock(&this.renewals.state).count)
         });
         let (own, count) = own.await.map_err(|_| HandshakeError::Unable)?;
-        stream.write_all(&seal(&own)).await?;
+        send(stream, &seal(&own)).await?;
         Ok(count)
     }
 }

@@ -26,6 +26,7 @@ use crate::config::{ADDRESS_MAX, TransportConfig, Versions};
 use crate::credentials;
 use crate::error::{HandshakeError, Refusal};
 use crate::frame::Lane;
+use crate::wire::send;
 
 /// Size of a hello and of its answer, in bytes.
 pub(crate) const HELLO_BYTES: usize = 68;
@@ -145,7 +146,7 @@ pub(crate) async fn greet<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    stream.write_all(&with_address(hello, address)).await?;
+    send(stream, &with_address(hello, address)).await?;
     hear_answer(stream, hello, config).await
 }
 
@@ -259,7 +260,7 @@ pub(crate) async fn welcome<S: AsyncWrite + Unpin>(
     version: u8,
 ) -> Result<(), HandshakeError> {
     let answer = Hello::answer(config, hello, version);
-    Ok(stream.write_all(&answer.to_bytes(MARK_ANSWER, 0)).await?)
+    Ok(send(stream, &answer.to_bytes(MARK_ANSWER, 0)).await?)
 }
 
 /// Refuses the peer and tells it the reason.
@@ -270,9 +271,7 @@ pub(crate) async fn refuse<S: AsyncWrite + Unpin>(
     refusal: Refusal,
 ) -> Result<(), HandshakeError> {
     let answer = Hello::answer(config, hello, 0);
-    stream
-        .write_all(&answer.to_bytes(MARK_ANSWER, refusal as u8))
-        .await?;
+    send(stream, &answer.to_bytes(MARK_ANSWER, refusal as u8)).await?;
     Ok(stream.shutdown().await?)
 }
 

@@ -12,12 +12,13 @@
 //! ```
 
 use quorate_core::{Incarnation, NodeId};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use crate::error::{HandshakeError, Refusal};
 use crate::handshake::{Hello, hear_answer, refuse, welcome};
 use crate::peer_verifier::Introduction;
 use crate::shared::Shared;
+use crate::wire::send;
 
 /// First wire version with introductions.
 pub(crate) const SINCE: u8 = 2;
@@ -98,7 +99,7 @@ where
     // Checked first, because a member that is refused has to know the reason, and learns its former disk id here.
     let accepted = shared.verifier.accepts(hello.to, &theirs);
     let own = shared.verifier.introduce_to(hello.to);
-    stream.write_all(&own.to_bytes()).await?;
+    send(stream, &own.to_bytes()).await?;
     let (_, answer) = hear_answer(stream, hello, &shared.config).await?;
     if !accepted {
         let theirs = answer.cluster;
@@ -120,7 +121,7 @@ where
     let verifier = &shared.verifier;
     welcome(stream, hello, &shared.config, version).await?;
     let own = verifier.introduce_to(hello.from);
-    stream.write_all(&own.to_bytes()).await?;
+    send(stream, &own.to_bytes()).await?;
     let theirs = Introduction::hear(stream).await?;
     if verifier.accepts(hello.from, &theirs) {
         return Ok(());

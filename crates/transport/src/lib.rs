@@ -84,6 +84,7 @@ mod outbox;
 mod peer;
 mod peer_verifier;
 mod peers;
+mod port;
 mod reader;
 mod receiving_end;
 mod segments;
@@ -124,6 +125,7 @@ pub use peer::{ConnectionStatus, LaneStatus};
 pub use peer_verifier::{
     CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
 };
+pub use port::{Dialer, Port, PortUser};
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

@@ -179,7 +179,17 @@ async fn establish(
         kind,
     };
     let dials = peer.lane(lane).dials.load(Ordering::Relaxed);
-    let dialling = shared.network.dial(address, dials, timing.dial_timeout);
+    let dialling = async {
+        match &shared.port {
+            Some((port, user)) => port.dial(*user, address, dials).await,
+            None => {
+                shared
+                    .network
+                    .dial(address, dials, timing.dial_timeout)
+                    .await
+            }
+        }
+    };
     let dialled = timeout(timing.dial_timeout, dialling).await;
     let dialled = dialled.map_err(|_| failed(std::io::ErrorKind::TimedOut))?;
     let mut wire = dialled.map_err(|error| failed(error.kind()))?;

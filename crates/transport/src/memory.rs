@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use tokio::io::{duplex, split};
+use tokio::io::duplex;
 use tokio::sync::mpsc;
 
 use crate::direct_delivery::DirectDelivery;
@@ -63,14 +63,9 @@ impl MemoryNetwork {
     pub(crate) fn dial(&self, name: &str) -> io::Result<Wire> {
         let (here, there) = duplex(PIPE_BYTES);
         let direct_delivery = self.direct.then(Arc::<DirectDelivery>::default);
-        let wire = |pipe, remote: &str| {
-            let (read, write) = split(pipe);
-            Wire {
-                read: Box::new(read),
-                write: Box::new(write),
-                remote: remote.to_owned(),
-                direct_delivery: direct_delivery.clone(),
-            }
+        let wire = |pipe, remote: &str| Wire {
+            direct_delivery: direct_delivery.clone(),
+            ..Wire::of(pipe, remote)
         };
         let listeners = lock(&self.listeners);
         let listener = listeners

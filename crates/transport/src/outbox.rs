@@ -49,6 +49,15 @@ pub(crate) struct Outbox {
     pub(crate) shaped: Notify,
 }
 
+/// Task that writes a frame to an idle lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// The sender, or the link task.
+    Any,
+    /// The next caller of [`Outbox::flush`].
+    Flush,
+}
+
 /// State of a send queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueState {
@@ -156,6 +165,7 @@ impl Outbox {
         frame: Frame,
         only: Option<ConnectionId>,
         passage: Passage,
+        writer: Writer,
     ) -> Result<(), SendError> {
         let direct = passage == Passage::Free && self.direct.load(Ordering::Relaxed);
         if direct && self.deliver(&frame, only) {
@@ -180,10 +190,9 @@ impl Outbox {
             return Ok(());
         }
         queue.pipe(&frame);
-        if !queue.idle {
+        if !std::mem::take(&mut queue.idle) || writer == Writer::Flush {
             return Ok(());
         }
-        queue.idle = false;
         let now = WallInstant::now();
         let last = queue.last_send.replace(now);
         let rested = last.is_none_or(|last| now.duration_since(last) >= self.direct_gap);

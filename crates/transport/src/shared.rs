@@ -19,6 +19,7 @@ use crate::frame::Lane;
 use crate::network::Network;
 use crate::peer::Peer;
 use crate::peer_verifier::PeerVerifier;
+use crate::port::{Port, PortUser};
 use crate::sink::Sink;
 
 pub(crate) struct Shared {
@@ -27,7 +28,9 @@ pub(crate) struct Shared {
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) verifier: Arc<dyn PeerVerifier>,
     pub(crate) renewals: Renewals,
-    pub(crate) faults: Faults,
+    pub(crate) faults: Arc<Faults>,
+    /// `None` unless the transport shares its address with another one.
+    pub(crate) port: Option<(Port, PortUser)>,
     pub(crate) events: Events,
     /// Tracing span in which the transport was created.
     pub(crate) span: Span,
@@ -53,16 +56,18 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         config: TransportConfig,
-        network: Network,
+        port: Option<(Port, PortUser)>,
         (sink, verifier): (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
     ) -> Self {
         let mut dice = Rng::new(config.seed);
+        let faults = Arc::new(Faults::new(dice.next()));
         Self {
-            network,
+            network: config.network.clone(),
             sink,
             verifier,
             renewals: Renewals::default(),
-            faults: Faults::new(dice.next()),
+            faults: port.as_ref().map_or(faults, |(port, _)| port.faults()),
+            port,
             events: Events::new(),
             span: Span::current(),
             stopping: CancellationToken::new(),

@@ -18,8 +18,10 @@ use crate::frame::{ConnectionId, Frame, Lane};
 use crate::incoming::Incoming;
 use crate::memory::MemoryNetwork;
 use crate::network::Network;
+use crate::outbox::Writer;
 use crate::peer::LaneStatus;
 use crate::peer_verifier::{Open, PeerVerifier, Verdict};
+use crate::port::{Port, PortUser};
 use crate::shared::Shared;
 use crate::sink::Sink;
 use crate::sync::lock;
@@ -69,7 +71,7 @@ impl Transport {
         sink: Arc<dyn Sink>,
         verifier: Arc<dyn PeerVerifier>,
     ) -> Result<Self, BindError> {
-        Self::start(config, (sink, verifier)).await
+        Self::start(config, None, (sink, verifier)).await
     }
 
     /// Former name of [`Transport::bind_with_verifier`].
@@ -85,27 +87,34 @@ impl Transport {
         Self::bind_with_verifier(config, sink, verifier).await
     }
 
-    async fn start(
+    pub(crate) async fn start(
         mut config: TransportConfig,
+        port: Option<(Port, PortUser)>,
         guarded: (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
     ) -> Result<Self, BindError> {
         if guarded.1.credentials().is_none() && config.versions.newest == credentials::SINCE {
             config.versions.newest -= 1;
         }
         config.check()?;
-        let network = config.network.clone();
         let refused = |source| BindError::Listen {
             address: config.listen.clone(),
             source,
         };
-        let listener = network.listen(&config.listen).await.map_err(refused)?;
+        let listener = match &port {
+            Some((port, user)) => port.listener(*user),
+            None => config
+                .network
+                .listen(&config.listen)
+                .await
+                .map_err(refused)?,
+        };
         let address: Arc<str> = listener.address().map_err(refused)?.into();
         let peers = config.peers.clone();
         if config.advertise.is_empty() {
             address.as_ref().clone_into(&mut config.advertise);
             config.check_advertise()?;
         }
-        let shared = Arc::new(Shared::new(config, network, guarded));
+        let shared = Arc::new(Shared::new(config, port, guarded));
         shared
             .readers
             .spawn(accept::run(Arc::clone(&shared), listener));
@@ -130,7 +139,7 @@ impl Transport {
     /// # Errors
     /// [`SendError`]. The frame is lost.
     pub fn send(&self, to: NodeId, frame: Frame) -> Result<(), SendError> {
-        self.send_by(to, frame, None)
+        self.send_by(to, frame, None, Writer::Any)
     }
 
     /// Sends `frame` as [`Self::send`] does, but only over `connection`.
@@ -145,7 +154,31 @@ impl Transport {
         to: NodeId,
         frame: Frame,
     ) -> Result<(), SendError> {
-        self.send_by(to, frame, Some(connection))
+        self.send_by(to, frame, Some(connection), Writer::Any)
+    }
+
+    /// Queues `frame` as [`Self::send_over`] does, but leaves it to [`Self::flush_all`], which the caller has to call soon. So
+    /// the frames of many senders share a system call.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn queue(
+        &self,
+        connection: ConnectionId,
+        to: NodeId,
+        frame: Frame,
+    ) -> Result<(), SendError> {
+        self.send_by(to, frame, Some(connection), Writer::Flush)
+    }
+
+    /// Calls [`Self::flush`] for every lane in which frames wait.
+    pub fn flush_all(&self) {
+        for peer in self.shared.peers() {
+            let outboxes = Lane::ALL.map(|lane| &peer.lane(lane).outbox);
+            for outbox in outboxes.into_iter().filter(|outbox| outbox.is_writing()) {
+                outbox.flush();
+            }
+        }
     }
 
     /// Writes the frames that wait in this lane on the caller's thread, as far as the connection takes them. Never waits.
@@ -162,12 +195,15 @@ impl Transport {
         to: NodeId,
         frame: Frame,
         only: Option<ConnectionId>,
+        writer: Writer,
     ) -> Result<(), SendError> {
         let Some(peer) = self.shared.peer(to) else {
             return Err(SendError::NoSuchPeer(to));
         };
         let passage = self.shared.faults.passage(to, TrafficDirection::Out);
-        peer.lane(frame.lane).outbox.send(frame, only, passage)
+        peer.lane(frame.lane)
+            .outbox
+            .send(frame, only, passage, writer)
     }
 
     /// Adds the peer `id` at `address`, or changes its address, which drops the frames queued for the old one.

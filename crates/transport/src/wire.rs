@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::direct_delivery::DirectDelivery;
@@ -46,8 +46,24 @@ impl Wire {
         })
     }
 
+    pub(crate) fn of(stream: impl AsyncRead + AsyncWrite + Send + 'static, remote: &str) -> Self {
+        let (read, write) = tokio::io::split(stream);
+        Self {
+            read: Box::new(read),
+            write: Box::new(write),
+            remote: remote.to_owned(),
+            direct_delivery: None,
+        }
+    }
+
     /// Joins both halves for the handshake.
     pub(crate) fn joined(&mut self) -> tokio::io::Join<&mut ReadHalf, &mut WriteHalf> {
         tokio::io::join(&mut self.read, &mut self.write)
     }
+}
+
+/// Sends a step of a handshake. The stream of a program may hold bytes back until it is flushed.
+pub(crate) async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
 }

@@ -1,9 +1,9 @@
 //! Small files of a directory.
 
-use quorate_core::Mark;
+use quorate_core::{Incarnation, Mark};
 use quorate_journal::{
     Disk, FormerDisks, FoundersFile, HistoryFile, Identity, JournalError, PeerDiskCheck, PeerDisks,
-    Recovery, RunRecord,
+    RunRecord,
 };
 
 use super::record::{Record, Retirement, Standing};
@@ -23,11 +23,11 @@ impl<D: Disk> Files<D> {
         disk: &D,
         history: HistoryFile<D>,
         identity: &Identity,
-        recovery: &Recovery<D>,
+        own: Incarnation,
         settings: &Settings,
         environment: Environment,
     ) -> Result<Self, JournalError> {
-        let (cluster, id, own) = (identity.cluster, identity.member, recovery.incarnation);
+        let (cluster, id) = (identity.cluster, identity.member);
         let (durability, boot) = (settings.journal.durability, environment.boot);
         Ok(Self {
             history,
@@ -44,22 +44,22 @@ impl<D: Disk> Files<D> {
         &self,
         found: Option<Record>,
         settings: &Settings,
-        recovery: &Recovery<D>,
+        (disk, last): (Incarnation, Mark),
     ) -> Record {
-        let (disk, former) = (recovery.incarnation, self.former.ids());
+        let former = self.former.ids();
         let is_own = |record: &Record| {
             record.disk == disk || former.contains(&record.disk) || self.run.is_repaired()
         };
         let has_peers = self.peers.all().next().is_some();
         let mut record = found.filter(is_own).unwrap_or_else(|| {
             let mut record = Record::new(settings);
-            if recovery.last > Mark::ZERO || has_peers {
+            if last > Mark::ZERO || has_peers {
                 record.standing = Standing::Admitted;
             }
             record
         });
         (record.disk, record.former) = (disk, former.to_vec());
-        let is_used = recovery.last.get() > record.initial_records();
+        let is_used = last.get() > record.initial_records();
         if record.standing == Standing::Empty && has_peers && is_used {
             record.standing = Standing::Admitted;
         }

@@ -292,6 +292,11 @@ impl<D: Disk> Admission<D> {
         is_member && self.own.is_settled && self.ending.is_none()
     }
 
+    /// Returns `true` until it is durable that the member has got back what a repair has set aside.
+    pub fn is_repaired(&self) -> bool {
+        self.files.as_ref().is_some_and(|all| all.run.is_repaired())
+    }
+
     /// Records that the leader `by` knows of entries that this directory has lost.
     ///
     /// # Errors

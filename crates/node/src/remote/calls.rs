@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::Queryable;
 use super::limits::is_too_deep;
 use super::messages::{Answer, Call, write_commands};
-use crate::retries::Endpoint;
+use crate::log::retries::Endpoint;
 use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
@@ -38,7 +38,7 @@ impl<S: Queryable> Calls<S> {
     }
 
     pub(super) fn cluster(&self) -> ClusterId {
-        self.node.handle.verifier.status.borrow().cluster
+        self.node.handle.run().verifier.status.borrow().cluster
     }
 
     /// Returns the error that lets a client try again after at least `wait`.
@@ -119,7 +119,7 @@ fn in_own_encoding<S: Queryable>(command: Bytes) -> Result<Bytes, RequestError> 
     if Encoding::of(&command) == S::ENCODING {
         return Ok(command);
     }
-    crate::typed::encode::<S>(&decode_command(&command).ok_or(RequestError::UNDECODABLE)?)
+    crate::log::typed::encode::<S>(&decode_command(&command).ok_or(RequestError::UNDECODABLE)?)
 }
 
 fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {

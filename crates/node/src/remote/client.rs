@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use super::Queryable;
 use super::connection::Remote;
 use super::messages::{Answer, Call, read_commands};
-use crate::feed::{Feed, Page};
-use crate::retries::{NO_ANSWER, Retrying};
+use crate::log::feed::{Feed, Page};
+use crate::log::retries::{NO_ANSWER, Retrying};
 use crate::{Applied, SessionConfig};
 
 /// Addresses, timeouts and encryption of a [`Client`].

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::ClientConfig;
 use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, split};
 use crate::Applied;
-use crate::retries::{Endpoint, NO_ANSWER, lock};
+use crate::log::retries::{Endpoint, NO_ANSWER, lock};
 
 /// Number of requests that wait for the socket. Further callers wait for them.
 const QUEUED_MAX: usize = 64;

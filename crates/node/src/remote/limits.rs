@@ -7,7 +7,7 @@ use postcard::de_flavors::{Flavor, Slice};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::retries::lock;
+use crate::log::retries::lock;
 
 /// Limit on requests per second, by the generic cell rate algorithm. A second's worth may come at once.
 pub(super) struct RateLimit {

@@ -142,6 +142,27 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
+    /// Frees the entries that the newest snapshot includes, because other logs need the memory. Requests another snapshot if
+    /// at least `bytes` were applied since that one.
+    ///
+    /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier.
+    pub fn shrink_log(&mut self, now: Instant, bytes: u64, out: &mut Effects<L, S>) {
+        if self.condition.is_loading() {
+            return;
+        }
+        let compacted = self.leading.status.compacted;
+        if let Some(newest) = self
+            .snapshots
+            .newest()
+            .filter(|newest| newest.position > compacted)
+        {
+            self.compact(now, (newest.position, newest), out);
+        }
+        if self.snapshots.applied_since() >= bytes {
+            self.snapshots.hasten(self.state.applied);
+        }
+    }
+
     pub(crate) fn compact(
         &mut self,
         now: Instant,

@@ -134,6 +134,11 @@ impl Snapshots {
         self.wanted = Some(applied).filter(|applied| *applied > newest);
     }
 
+    /// Returns the bytes that were applied since the last snapshot was begun.
+    pub(crate) const fn applied_since(&self) -> u64 {
+        self.since
+    }
+
     /// Returns `true` if the log waits for a snapshot to be compacted.
     pub(crate) const fn is_hastened(&self) -> bool {
         self.wanted.is_some()

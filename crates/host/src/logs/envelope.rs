@@ -1,0 +1,66 @@
+//! Front of each record in a shared journal. `docs/journal.md` has its bytes.
+
+use bytes::Bytes;
+use quorate_core::Mark;
+use quorate_journal::StreamId;
+
+use super::LogName;
+use super::name::{take_name, take_number};
+
+const VERSION: u8 = 1;
+
+/// Owner of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Envelope {
+    pub(super) stream: StreamId,
+    /// Number of the record among those of its log.
+    pub(super) mark: Mark,
+    /// First record that the log needed when this was written.
+    pub(super) first: Mark,
+}
+
+impl Envelope {
+    /// Returns the envelope followed by `head`.
+    pub(super) fn wrap(self, name: &LogName, head: &[u8]) -> Bytes {
+        let mut bytes = Vec::with_capacity(26 + name.as_str().len() + head.len());
+        bytes.push(VERSION);
+        name.write(&mut bytes);
+        for number in [self.stream.get(), self.mark.get(), self.first.get()] {
+            bytes.extend(number.to_le_bytes());
+        }
+        bytes.extend(head);
+        bytes.into()
+    }
+
+    /// Returns the name of the log, the envelope, and the record behind it. `None` for another version.
+    pub(super) fn open(payload: &Bytes) -> Option<(&str, Self, Bytes)> {
+        let mut rest = payload.strip_prefix(&[VERSION])?;
+        let name = take_name(&mut rest)?;
+        let this = Self {
+            stream: StreamId::new(take_number(&mut rest)?),
+            mark: Mark(take_number(&mut rest)?),
+            first: Mark(take_number(&mut rest)?),
+        };
+        Some((name, this, payload.slice(payload.len() - rest.len()..)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_envelope_has_these_bytes() {
+        let (stream, mark, first) = (StreamId::new(7), Mark(258), Mark(3));
+        let envelope = Envelope {
+            stream,
+            mark,
+            first,
+        };
+        let bytes = envelope.wrap(&"ab".parse().expect("a name"), b"x");
+        let golden = b"\x01\x02ab\x07\0\0\0\0\0\0\x80\x02\x01\0\0\0\0\0\0\x03\0\0\0\0\0\0\0x";
+        assert_eq!(bytes, &golden[..]);
+        assert_eq!(Envelope::open(&bytes), Some(("ab", envelope, "x".into())));
+        assert_eq!(Envelope::open(&bytes.slice(..27)), None);
+    }
+}

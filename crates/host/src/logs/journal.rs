@@ -1,0 +1,414 @@
+//! Places of the records of many logs in one journal.
+//!
+//! Each log numbers its records itself, because every protocol refuses a gap. The journal keeps a
+//! segment while any log needs a record in it. So that a quiet log does not hold all later ones, its
+//! records are copied to the end, as the cleaner of a log-structured file system does (Rosenblum and
+//! Ousterhout, 1992). A copy has the stream and the number of the original, so a start may find either.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use quorate_core::Mark;
+use quorate_journal::{JournalError, JournalRecord, StreamId};
+
+use super::LogName;
+use super::envelope::Envelope;
+
+/// Table of the records that logs need. It does no I/O.
+///
+/// The driver passes every record that it returns to the journal, in the order of their return.
+#[derive(Debug)]
+pub struct SharedJournal {
+    streams: BTreeMap<StreamId, Stream>,
+    /// Place of the last record.
+    last: Place,
+    /// Records that are not durable yet, in order.
+    pending: VecDeque<Pending>,
+    /// Size of the records that logs need, in bytes.
+    live_bytes: u64,
+    /// Last result of [`Self::take_reclaim`].
+    reclaimed: Mark,
+    /// Set if the oldest needed record may be another one than at the last look.
+    has_moved: bool,
+    /// Last record that has to be copied in any case.
+    unsafe_upto: Mark,
+    segment_bytes: u64,
+}
+
+/// Records of one directory of a log.
+#[derive(Debug)]
+struct Stream {
+    name: LogName,
+    /// Own number of the first record in `places`.
+    first: Mark,
+    places: VecDeque<Place>,
+    /// Least of `places`. Copies make it another one than the first.
+    oldest: Place,
+    /// The records as the start has read them, until the log is opened.
+    loaded: Option<Vec<(Mark, Bytes)>>,
+}
+
+/// Place of a record in the journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    mark: Mark,
+    /// Size of all records before it since the start, in bytes.
+    offset: u64,
+    bytes: u64,
+}
+
+#[derive(Debug)]
+struct Pending {
+    place: Place,
+    stream: StreamId,
+    mark: Mark,
+    is_copy: bool,
+}
+
+/// Records of a stream, or the own numbers of its first and last one.
+pub(super) enum Needed {
+    Loaded(Vec<(Mark, Bytes)>),
+    OnDisk(Mark, Mark),
+}
+
+impl Place {
+    /// Size of the journal's own header of a record, in bytes.
+    const HEADER: u64 = 48;
+
+    const fn next(self, payload_bytes: u64) -> Self {
+        Self {
+            mark: self.mark.next(),
+            offset: self.offset + self.bytes,
+            bytes: Self::HEADER + payload_bytes,
+        }
+    }
+}
+
+impl Stream {
+    fn place_mut(&mut self, mark: Mark) -> Option<&mut Place> {
+        self.places
+            .get_mut(mark.get().checked_sub(self.first.get())? as usize)
+    }
+
+    fn find_oldest(&mut self) {
+        self.oldest = self.places.iter().copied().min().unwrap_or_default();
+    }
+
+    fn bytes(&self) -> u64 {
+        self.places.iter().map(|place| place.bytes).sum()
+    }
+}
+
+impl SharedJournal {
+    /// Sorts the `records` of a journal, which begin behind `before`, by their streams. Those of logs
+    /// that no longer exist are left out.
+    pub(super) fn load(
+        (before, records): (
+            Mark,
+            impl Iterator<Item = Result<(Mark, Bytes), JournalError>>,
+        ),
+        logs: &[LogName],
+        segment_bytes: u64,
+    ) -> Result<Self, JournalError> {
+        let mut found =
+            BTreeMap::<StreamId, (&LogName, Mark, BTreeMap<Mark, (Place, Bytes)>)>::new();
+        let mut last = Place {
+            mark: before,
+            ..Place::default()
+        };
+        for record in records {
+            let (_, payload) = record?;
+            last = last.next(payload.len() as u64);
+            let (name, envelope, payload) = Envelope::open(&payload).ok_or_else(|| {
+                let why = "the shared journal has a record of a later version: start that version";
+                JournalError::Config(why.to_owned())
+            })?;
+            let Ok(at) = logs.binary_search_by_key(&name, LogName::as_str) else {
+                continue;
+            };
+            let new = || (&logs[at], Mark::ZERO, BTreeMap::new());
+            let (_, first, records) = found.entry(envelope.stream).or_insert_with(new);
+            records.insert(envelope.mark, (last, payload));
+            *first = envelope.first.max(*first);
+            while records
+                .first_key_value()
+                .is_some_and(|(mark, _)| mark < first)
+            {
+                records.pop_first();
+            }
+        }
+        let streams = found
+            .into_iter()
+            .map(|(id, (name, _, records))| (id, stream_of(name, records)));
+        let streams: BTreeMap<_, _> = streams.collect();
+        Ok(Self {
+            live_bytes: streams.values().map(Stream::bytes).sum(),
+            streams,
+            last,
+            pending: VecDeque::new(),
+            reclaimed: Mark::ZERO,
+            has_moved: true,
+            unsafe_upto: Mark::ZERO,
+            segment_bytes,
+        })
+    }
+
+    /// Returns what the journal has to store for the next record of a stream.
+    pub fn append(
+        &mut self,
+        (name, id): (&LogName, StreamId),
+        mut record: JournalRecord,
+    ) -> JournalRecord {
+        let mark = record.mark;
+        let stream = self.streams.entry(id).or_insert_with(|| Stream {
+            first: mark,
+            ..stream_of(name, BTreeMap::new())
+        });
+        assert_eq!(
+            mark,
+            stream.first.plus(stream.places.len() as u64),
+            "a gap in log {name}"
+        );
+        let first = stream.first;
+        record.head = Envelope {
+            stream: id,
+            mark,
+            first,
+        }
+        .wrap(name, &record.head);
+        let place = self.last.next(record.bytes());
+        if stream.places.is_empty() {
+            stream.oldest = place;
+        }
+        stream.places.push_back(place);
+        (self.last, record.mark) = (place, place.mark);
+        self.live_bytes += place.bytes;
+        self.pending.push_back(Pending {
+            place,
+            stream: id,
+            mark,
+            is_copy: false,
+        });
+        record
+    }
+
+    /// Notes that the journal is durable up to `upto`. Calls `tell` for each record of a log that has
+    /// become durable, with its own number.
+    pub fn on_durable(&mut self, upto: Mark, mut tell: impl FnMut(StreamId, Mark)) {
+        let mut copied = Vec::new();
+        while let Some(one) = self.pending.front().filter(|one| one.place.mark <= upto) {
+            if !one.is_copy {
+                tell(one.stream, one.mark);
+            } else if let Some(stream) = self.streams.get_mut(&one.stream)
+                && let Some(place) = stream.place_mut(one.mark)
+            {
+                // Only now may the original go.
+                *place = one.place;
+                copied.push(one.stream);
+            }
+            self.pending.pop_front();
+        }
+        copied.sort_unstable();
+        copied.dedup();
+        for id in copied {
+            self.streams.get_mut(&id).map(Stream::find_oldest);
+            self.has_moved = true;
+        }
+    }
+
+    /// Notes that a log no longer needs its records below `below`. Its last one stays in any case, so
+    /// that its numbers go on after a start.
+    pub fn reclaim(&mut self, id: StreamId, below: Mark) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        let unwritten = self
+            .pending
+            .iter()
+            .filter(|one| one.stream == id && !one.is_copy);
+        let most = stream.places.len().saturating_sub(1 + unwritten.count());
+        let count = (below.get().saturating_sub(stream.first.get()) as usize).min(most);
+        self.live_bytes -= stream
+            .places
+            .drain(..count)
+            .map(|place| place.bytes)
+            .sum::<u64>();
+        stream.places.shrink_to(2 * stream.places.len());
+        stream.first = stream.first.plus(count as u64);
+        stream.find_oldest();
+        self.has_moved = true;
+    }
+
+    /// Gives up the records of a log, except for one stream.
+    ///
+    /// Call it when a log is open and [not repaired](crate::Admission::is_repaired).
+    pub fn forget(&mut self, name: &LogName, except: Option<StreamId>) {
+        self.streams.retain(|id, stream| {
+            let stays = stream.name != *name || except == Some(*id);
+            self.live_bytes -= if stays { 0 } else { stream.bytes() };
+            self.has_moved |= !stays;
+            stays
+        });
+    }
+
+    /// Returns the record of the journal below which it may remove segments, if that has risen.
+    pub fn take_reclaim(&mut self) -> Option<Mark> {
+        if !std::mem::take(&mut self.has_moved) {
+            return None;
+        }
+        // Not behind a record that a crash could still take: the numbers of the journal go on from it.
+        let unwritten = self.pending.front().map_or(self.last, |one| one.place).mark;
+        let below = self
+            .oldest()
+            .map_or(unwritten, |(_, place)| place.mark.min(unwritten));
+        (below > self.reclaimed).then(|| {
+            self.reclaimed = below;
+            below
+        })
+    }
+
+    /// Returns `true` if the records of a log are all durable.
+    pub fn is_durable(&self, name: &LogName) -> bool {
+        let is_own = |one: &Pending| {
+            self.streams
+                .get(&one.stream)
+                .is_some_and(|it| it.name == *name)
+        };
+        !self.pending.iter().any(|one| !one.is_copy && is_own(one))
+    }
+
+    /// Returns the size of the records that logs need, and that of all records from the oldest of them on, in bytes.
+    pub fn bytes(&self) -> (u64, u64) {
+        let end = self.last.offset + self.last.bytes;
+        let held = self.oldest().map_or(0, |(_, place)| end - place.offset);
+        (self.live_bytes, held)
+    }
+
+    /// Returns the oldest needed record and its log if it is time to [copy](Self::copy) it: when the
+    /// journal holds more than twice of what is needed, and a segment. So on average, a record is
+    /// copied at most once for each byte that is written.
+    pub fn copy_due(&self, is_disk_full: bool) -> Option<(LogName, Mark)> {
+        let (live, held) = self.bytes();
+        let slack = self.segment_bytes / if is_disk_full { 16 } else { 1 };
+        let (name, oldest) = self.oldest()?;
+        let is_due = held > 2 * live + slack || oldest.mark <= self.unsafe_upto;
+        let is_busy = self
+            .pending
+            .iter()
+            .any(|one| one.is_copy || one.place == oldest);
+        (is_due && !is_busy).then(|| (name.clone(), oldest.mark))
+    }
+
+    /// Notes that a segment is damaged. All present records become due, so that it can be removed.
+    pub const fn on_damage(&mut self) {
+        self.unsafe_upto = self.last.mark;
+    }
+
+    /// Returns copies of the needed ones among these `records` of the journal. On a full disk, they take
+    /// a small part of the last segment at a time.
+    pub fn copy(&mut self, records: &[(Mark, Bytes)], is_disk_full: bool) -> Vec<JournalRecord> {
+        let bytes_max = if is_disk_full {
+            self.segment_bytes / 64
+        } else {
+            u64::MAX
+        };
+        let (mut copies, end) = (Vec::new(), self.last.offset.saturating_add(bytes_max));
+        let durable = self
+            .pending
+            .front()
+            .map_or(self.last.mark, |one| one.place.mark.prev());
+        for (at, payload) in records.iter().filter(|(at, _)| *at <= durable) {
+            if let Some((_, envelope, payload)) = Envelope::open(payload)
+                && let Some(stream) = self.streams.get_mut(&envelope.stream)
+                && stream
+                    .place_mut(envelope.mark)
+                    .is_some_and(|place| place.mark == *at)
+                && self.last.offset < end
+            {
+                let head = Envelope {
+                    first: stream.first,
+                    ..envelope
+                }
+                .wrap(&stream.name, &[]);
+                let place = self.last.next((head.len() + payload.len()) as u64);
+                let Envelope { stream, mark, .. } = envelope;
+                self.pending.push_back(Pending {
+                    place,
+                    stream,
+                    mark,
+                    is_copy: true,
+                });
+                self.last = place;
+                let bodies = [payload].into_iter().collect();
+                copies.push(JournalRecord {
+                    mark: place.mark,
+                    head,
+                    bodies,
+                });
+            }
+        }
+        copies
+    }
+
+    /// Returns `true` while copies are not durable.
+    pub fn is_copying(&self) -> bool {
+        self.pending.iter().any(|one| one.is_copy)
+    }
+
+    /// Returns `true` if the record that was due is still needed, and [`Self::copy`] has not found it: it is damaged.
+    pub fn is_stuck_at(&self, due: Mark) -> bool {
+        let is_there = |one: &Pending| {
+            let stream = self.streams.get(&one.stream).filter(|_| one.is_copy);
+            let at = stream.and_then(|it| {
+                it.places
+                    .get(one.mark.get().checked_sub(it.first.get())? as usize)
+            });
+            at.is_some_and(|place| place.mark == due)
+        };
+        self.oldest().is_some_and(|(_, oldest)| oldest.mark == due)
+            && !self.pending.iter().any(is_there)
+    }
+
+    /// Returns the records of a stream, or where they are. Each is handed out once.
+    pub(super) fn needed(&mut self, id: StreamId) -> Needed {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return Needed::Loaded(Vec::new());
+        };
+        let last = stream.first.plus(stream.places.len() as u64).prev();
+        stream
+            .loaded
+            .take()
+            .map_or(Needed::OnDisk(stream.first, last), Needed::Loaded)
+    }
+
+    fn oldest(&self) -> Option<(&LogName, Place)> {
+        let all = self
+            .streams
+            .values()
+            .map(|stream| (&stream.name, stream.oldest));
+        all.min_by_key(|(_, place)| *place)
+    }
+}
+
+/// Returns the stream of the last records that follow each other.
+///
+/// Any before a gap are copies that were reclaimed later. The journal itself has no gaps.
+fn stream_of(name: &LogName, mut records: BTreeMap<Mark, (Place, Bytes)>) -> Stream {
+    let mut first = records.keys().next_back().copied().unwrap_or_default();
+    while first > Mark::ZERO && records.contains_key(&first.prev()) {
+        first = first.prev();
+    }
+    let records = records.split_off(&first).into_iter();
+    let (places, loaded): (VecDeque<_>, Vec<_>) = records
+        .map(|(mark, (place, payload))| (place, (mark, payload)))
+        .unzip();
+    let mut stream = Stream {
+        name: name.clone(),
+        first,
+        places,
+        oldest: Place::default(),
+        loaded: Some(loaded).filter(|loaded| !loaded.is_empty()),
+    };
+    stream.find_oldest();
+    stream
+}

@@ -1,0 +1,32 @@
+//! Many logs on one host. `docs/hosts.md` describes them.
+//!
+//! Each log is a member like any other: it has a disk id, a history, snapshots and an
+//! [`Admission`](crate::Admission) of its own. So the rules for who may vote are the same. What it
+//! would own alone otherwise is shared:
+//!
+//! | file | shares |
+//! |---|---|
+//! | `disk.rs`, `directory.rs` | one directory |
+//! | `journal.rs`, `envelope.rs` | one journal |
+//! | `peers.rs`, `frame.rs` | the connections to each other host |
+//! | `limits.rs` | the memory budget and the timers |
+//!
+//! `moving.rs` converts between such a log and the directory of a single member.
+
+mod directory;
+mod disk;
+mod envelope;
+mod frame;
+mod journal;
+mod limits;
+mod moving;
+mod name;
+mod peers;
+
+pub use self::directory::{LogDirectory, OpenedLogs};
+pub use self::disk::LogDisk;
+pub use self::frame::{FrameHeader, Greeting, LogFrame};
+pub use self::journal::SharedJournal;
+pub use self::limits::{Pressure, on_grid};
+pub use self::name::{InvalidName, LogName};
+pub use self::peers::LogPeers;

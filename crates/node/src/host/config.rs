@@ -1,0 +1,146 @@
+//! Settings of a host, and its errors.
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+
+use quorate_core::{ByteBudget, ClusterId, NodeId};
+use quorate_host::InvalidName;
+use quorate_journal::{Disk, JournalError};
+use quorate_transport::{Dialer, Network};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::host::Host;
+use crate::host::any_disk::AnyDisk;
+
+/// Settings of a [`Host`].
+///
+/// For settings without a method here, fill in a [`NodeConfig`] and convert it with `into`. They
+/// then hold for each log.
+#[must_use]
+pub struct HostConfig {
+    pub(super) node: NodeConfig,
+    pub(super) repairs: bool,
+    pub(super) dialer: Option<Dialer>,
+    pub(super) logs_disk: Option<AnyDisk>,
+}
+
+impl HostConfig {
+    /// Creates the config of host `id` of `cluster`, which writes to `dir`. It knows no other host, and
+    /// listens on a free port of 127.0.0.1.
+    pub fn new(cluster: ClusterId, id: NodeId, dir: impl Into<PathBuf>) -> Self {
+        NodeConfig::new(cluster, id, dir).into()
+    }
+
+    /// Sets the address to listen on for other hosts, `host:port`.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.node.listen = address.into();
+        self
+    }
+
+    /// Adds addresses of other hosts. Of two hosts, one has to know the other. The list may include this one.
+    pub fn peers(mut self, peers: impl IntoIterator<Item = (NodeId, impl Into<String>)>) -> Self {
+        self.node
+            .peers
+            .extend(peers.into_iter().map(|(id, address)| (id, address.into())));
+        self
+    }
+
+    /// Lets a log whose data is damaged or outdated get it back from the other hosts, behind the same
+    /// [`Node`](crate::Node). Otherwise it does not open, or it ends. Default: `false`.
+    pub const fn repair(mut self, repairs: bool) -> Self {
+        self.repairs = repairs;
+        self
+    }
+
+    /// Sets the memory for the entries and the queues of all logs together, in bytes, and the limits
+    /// that follow from it. At least 64 MiB. Default: 1 GiB. The states are not counted.
+    pub fn budget(mut self, bytes: u64) -> Self {
+        let (replica, budget) = (&mut self.node.replica, ByteBudget::of(bytes));
+        replica.snapshot_every_bytes = budget.snapshot_every();
+        replica.command_bytes_max = replica.command_bytes_max.min(budget.door / 2);
+        replica.budget = budget;
+        self
+    }
+
+    /// Sets the network, for example one with TLS. Default: TCP.
+    pub fn network(mut self, network: Network) -> Self {
+        self.node.network = network;
+        self
+    }
+
+    /// Lets the program supply the connections, such as streams of a server that it has anyway.
+    ///
+    /// The host then listens nowhere. It calls `dial` with the address of another host, which may be any
+    /// text without spaces. There, the program passes the other end of the stream to [`Host::accept`].
+    /// [`Self::listen`] sets the address that this host tells the others.
+    pub fn dial_with<F, S>(mut self, dial: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + 'static,
+    {
+        self.dialer = Some(Dialer::new(dial));
+        self
+    }
+
+    /// Keeps the files of the named logs on `disk`, in the place of the folder `logs`. Tests use it to inject faults.
+    pub fn logs_disk<D: Disk<File: Send> + Send + 'static>(mut self, disk: D) -> Self {
+        self.logs_disk = Some(AnyDisk::new(disk));
+        self
+    }
+}
+
+impl From<NodeConfig> for HostConfig {
+    fn from(node: NodeConfig) -> Self {
+        Self {
+            node,
+            repairs: false,
+            dialer: None,
+            logs_disk: None,
+        }
+    }
+}
+
+impl fmt::Debug for HostConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut all = f.debug_struct("HostConfig");
+        all.field("node", &self.node)
+            .field("repairs", &self.repairs)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Error of a call of a [`Host`]. Its other logs go on.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HostError {
+    /// The text is no name of a log.
+    #[error(transparent)]
+    Name(#[from] InvalidName),
+    /// The host does not have this log.
+    #[error("there is no log {0} on this host: found it or join it")]
+    NotFound(String),
+    /// The log runs, or another call works on it.
+    #[error("log {0} is open, or another call works on it")]
+    InUse(String),
+    /// The host has [`Host::LOGS_MAX`] logs.
+    #[error("a host has at most {} logs", Host::LOGS_MAX)]
+    TooManyLogs,
+    /// The call does not apply to this log. The text says why.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    /// The host was stopped.
+    #[error("the host was stopped")]
+    Stopped,
+    /// The config is invalid, or the files cannot be used.
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+impl From<JournalError> for HostError {
+    fn from(error: JournalError) -> Self {
+        Self::Start(error.into())
+    }
+}

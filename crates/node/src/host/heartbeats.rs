@@ -1,0 +1,186 @@
+//! Heartbeats while a slow command is applied.
+//!
+//! The event loop applies commands itself. During a slow one it sends nothing, and the others would replace a leader that works.
+//! So a thread repeats the last heartbeats meanwhile. Every protocol accepts messages that arrive twice, so they need not know.
+//!
+//! A task could not do this. While one worker of tokio is busy, the others may sleep without watching timers and sockets, and no
+//! other worker takes the task that the busy one woke last.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId};
+use quorate_transport::{ConnectionId, Frame, Transport};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::host::clock::Clocks;
+use crate::host::park::lock;
+
+/// Interval of the repetitions.
+const EVERY: Duration = Duration::from_millis(50);
+/// Age from which on a heartbeat is not repeated, because the member has a new role since.
+const OLD: Duration = Duration::from_secs(2);
+/// Time after which a command counts as stuck. Heartbeats then end, and another member can lead.
+const LONGEST: Duration = Duration::from_secs(60);
+
+/// Thread that repeats the heartbeats of the logs on one transport. It ends when this is dropped.
+pub(crate) struct Repeater {
+    logs: Arc<Logs>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Logs {
+    all: Mutex<Vec<Weak<Shared>>>,
+    stopping: AtomicBool,
+}
+
+/// Last heartbeats of one log.
+pub(crate) struct Heartbeats {
+    shared: Arc<Shared>,
+    _repeater: Arc<Repeater>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// Time since which commands are applied, in nanoseconds. Zero if none are.
+    applying: AtomicU64,
+    sent: Mutex<Vec<Heartbeat>>,
+}
+
+/// Last heartbeat of a kind to a member.
+struct Heartbeat {
+    to: NodeId,
+    kind: u8,
+    at: Instant,
+    connection: ConnectionId,
+    frame: Frame,
+}
+
+/// Returns `true` if tokio can run tasks on another thread while this one is busy.
+pub(crate) fn has_other_threads() -> bool {
+    Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread
+}
+
+impl Repeater {
+    /// Starts the thread. A current-thread runtime gets none, because its clock and its sockets may be simulated.
+    pub(crate) fn start(transport: Transport, clocks: Clocks) -> io::Result<Arc<Self>> {
+        let logs = Arc::<Logs>::default();
+        let (theirs, runtime) = (Arc::clone(&logs), Handle::current());
+        let run = move || repeat(&theirs, &transport, clocks, &runtime);
+        let builder = thread::Builder::new().name("quorate-heartbeats".to_owned());
+        let thread = has_other_threads().then(|| builder.spawn(run));
+        let thread = thread.transpose()?;
+        Ok(Arc::new(Self { logs, thread }))
+    }
+
+    /// Adds a log, until the result is dropped.
+    pub(crate) fn add(self: &Arc<Self>) -> Heartbeats {
+        let shared = Arc::<Shared>::default();
+        let mut all = lock(&self.logs.all);
+        all.retain(|log| log.strong_count() > 0);
+        all.push(Arc::downgrade(&shared));
+        Heartbeats {
+            shared,
+            _repeater: Arc::clone(self),
+        }
+    }
+}
+
+impl Heartbeats {
+    /// Records a heartbeat. It replaces the last one of this kind.
+    pub(crate) fn on_sent(
+        &self,
+        (to, kind): (NodeId, u8),
+        at: Instant,
+        (connection, frame): (ConnectionId, &Frame),
+    ) {
+        let heartbeat = Heartbeat {
+            to,
+            kind,
+            at,
+            connection,
+            frame: frame.clone(),
+        };
+        let mut sent = self.shared.sent();
+        let mut known = sent.iter_mut();
+        if let Some(last) = known.find(|one| (one.to, one.kind) == (to, kind)) {
+            *last = heartbeat;
+        } else {
+            // Others may have been to members that were removed since.
+            sent.retain(|one| at.since(one.at) < OLD);
+            sent.push(heartbeat);
+        }
+    }
+
+    /// Records that commands are applied from now on.
+    pub(crate) fn begin(&self, now: Instant) {
+        self.shared
+            .applying
+            .store(now.as_nanos(), Ordering::Relaxed);
+    }
+
+    /// Records that the event loop goes on.
+    pub(crate) fn end(&self) {
+        self.shared.applying.store(0, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Repeater {
+    fn drop(&mut self) {
+        let Some(thread) = self.thread.take() else {
+            return;
+        };
+        self.logs.stopping.store(true, Ordering::Release);
+        thread.thread().unpark();
+        // The thread waits for nothing else, so this is short.
+        if thread.join().is_err() {
+            tracing::error!("the thread that repeats heartbeats panicked");
+        }
+    }
+}
+
+impl Shared {
+    fn sent(&self) -> MutexGuard<'_, Vec<Heartbeat>> {
+        lock(&self.sent)
+    }
+
+    /// Returns the heartbeats to repeat. Forgets old ones.
+    fn due(&self, now: Instant) -> Vec<(NodeId, ConnectionId, Frame)> {
+        let since = Instant::from_nanos(self.applying.load(Ordering::Relaxed));
+        let lasts = now.since(since);
+        if since == Instant::ZERO || lasts < EVERY || lasts > LONGEST {
+            return Vec::new();
+        }
+        let mut sent = self.sent();
+        sent.retain(|heartbeat| since.since(heartbeat.at) < OLD);
+        let frame = |one: &Heartbeat| (one.to, one.connection, one.frame.clone());
+        sent.iter().map(frame).collect()
+    }
+}
+
+fn repeat(logs: &Logs, transport: &Transport, clocks: Clocks, runtime: &Handle) {
+    while !logs.stopping.load(Ordering::Acquire) {
+        let (now, all) = (clocks.now(), lock(&logs.all));
+        let due: Vec<_> = all
+            .iter()
+            .filter_map(Weak::upgrade)
+            .flat_map(|log| log.due(now))
+            .collect();
+        drop(all);
+        if !due.is_empty() {
+            // This wakes a worker, which then watches the sockets, so that the answers are there when the event loop goes on.
+            runtime.spawn(async {});
+        }
+        for (to, connection, frame) in due {
+            let lane = frame.lane;
+            // A member that has disconnected cannot be told anything.
+            let _ = transport.send_over(connection, to, frame);
+            transport.flush(to, lane);
+        }
+        thread::park_timeout(EVERY);
+    }
+}

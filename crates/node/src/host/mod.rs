@@ -1,0 +1,329 @@
+//! What belongs to the process: its directory, its port, its threads and its clocks.
+//!
+//! A [`Host`] has them once for all its logs. A [`Node`] that runs alone has its own.
+
+pub(crate) mod any_disk;
+pub(crate) mod clock;
+mod config;
+pub(crate) mod file_check;
+pub(crate) mod heartbeats;
+pub(crate) mod journal_thread;
+pub(crate) mod lane_limits;
+pub(crate) mod links;
+mod log_config;
+pub(crate) mod memory;
+#[cfg(feature = "metrics")]
+mod metrics;
+pub(crate) mod on_demand;
+mod operations;
+pub(crate) mod park;
+#[cfg(feature = "policy")]
+mod policy;
+mod registry;
+pub(crate) mod route;
+pub(crate) mod shared;
+pub(crate) mod shared_journal;
+pub(crate) mod starter;
+pub(crate) mod system;
+
+use std::any::Any;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_core::{NodeId, StateMachine};
+use quorate_host::LogName;
+use quorate_journal::JournalError;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tracing::{Instrument, Span};
+
+pub use self::config::{HostConfig, HostError};
+pub use self::log_config::LogConfig;
+use self::operations::{IfAbsent, State};
+use self::park::lock;
+use crate::error::StartError;
+use crate::log::node::Node;
+
+/// Process with many replicated logs, which share one directory, one port and one memory budget.
+///
+/// Each log is a [`Node`] with its own state machine, members and protocol. The id of the host is its id in each
+/// log. `docs/hosts.md` describes what is shared, and the limits.
+///
+/// Clones are cheap. A log runs until it is stopped, or until the host and all its own handles are dropped.
+///
+/// ```
+/// # use quorate_core::{ApplyContext, ClusterId, NodeId, TypedStateMachine};
+/// # use quorate_node::{Host, HostConfig, LogConfig};
+/// # use quorate_raft::{Raft, RaftConfig};
+/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+/// struct Sum(u64);
+///
+/// impl TypedStateMachine for Sum {
+///     type Command = u64;
+///     type Reply = u64;
+///
+///     fn apply(&mut self, _: ApplyContext, amount: u64) -> u64 {
+///         self.0 += amount;
+///         self.0
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let dir = tempfile::tempdir()?;
+/// let id = NodeId(1);
+/// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path())).await?;
+/// let log = || LogConfig::new::<Raft>(RaftConfig::for_voters(&[id]), Sum::default);
+/// let (orders, visits) = (host.found("orders", log()).await?, host.found("visits", log()).await?);
+/// assert_eq!(orders.execute(&3).await?.reply, 3);
+/// assert_eq!(visits.execute(&4).await?.reply, 4);
+/// host.remove("visits").await?;
+/// assert_eq!(host.logs()?, ["orders"]);
+/// host.stop().await;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Host {
+    state: Arc<State>,
+}
+
+/// Use of what the logs of a [`Host`] share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HostStatus {
+    /// Number of logs that run.
+    pub logs: usize,
+    /// Entries, pending commands and queues of all logs in memory, in bytes.
+    pub memory_bytes: u64,
+    /// Records in the shared journal that logs need, in bytes.
+    pub journal_needed_bytes: u64,
+    /// Records in the shared journal from the oldest needed one on, in bytes.
+    pub journal_held_bytes: u64,
+    /// Frames that were dropped since the start, because their log was not open, had no room, or could not decode them.
+    pub frames_dropped: u64,
+}
+
+impl Host {
+    /// Name of the log that a [`Node`] without a host has left in the directory, or would.
+    ///
+    /// It keeps its own journal and connections, so it needs no migration, and its other members may be single nodes and older
+    /// programs. It founds as [`NodeBuilder::repairs`](crate::NodeBuilder::repairs) says.
+    pub const FIRST_LOG: &'static str = ".";
+
+    /// Largest number of logs on a host.
+    pub const LOGS_MAX: usize = 4096;
+
+    /// Locks the directory, reads the shared journal, and listens for other hosts. No log is open yet.
+    ///
+    /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads: on a single one, a slow command
+    /// holds up all logs.
+    ///
+    /// # Errors
+    /// [`HostError`]. Nothing is left running then.
+    pub async fn start(config: HostConfig) -> Result<Self, HostError> {
+        let span = tracing::info_span!("host", id = %config.node.id);
+        let state = Box::pin(State::start(config).instrument(span)).await?;
+        Ok(Self {
+            state: Arc::new(state),
+        })
+    }
+
+    /// Opens the log `name`. If the host does not have it, it becomes one of its founders: the voters that `log` names.
+    ///
+    /// A name has 1 to 64 of the characters `a-z`, `0-9`, `-` and `_`. This returns at once. The log serves when all founders
+    /// have made this call, or a majority has and one of them calls [`Node::found`]. If the log runs elsewhere already, this host gets
+    /// its data before it votes. So a program can make the same call at every start.
+    ///
+    /// # Errors
+    /// [`HostError`].
+    pub async fn found<S: StateMachine>(
+        &self,
+        name: &str,
+        log: LogConfig<S>,
+    ) -> Result<Node<S>, HostError> {
+        self.start_log(name, log, IfAbsent::Found).await
+    }
+
+    /// Opens the log `name`. If the host does not have it, it becomes a learner of the present voters, which `log` names.
+    ///
+    /// It gets the data once a member has added it with [`Node::reconfigure`].
+    ///
+    /// # Errors
+    /// [`HostError`].
+    pub async fn join<S: StateMachine>(
+        &self,
+        name: &str,
+        log: LogConfig<S>,
+    ) -> Result<Node<S>, HostError> {
+        self.start_log(name, log, IfAbsent::Join).await
+    }
+
+    /// Opens the log `name`, with the members that it knows.
+    ///
+    /// # Errors
+    /// [`HostError::NotFound`] if the host does not have it, or another [`HostError`].
+    pub async fn open<S: StateMachine>(
+        &self,
+        name: &str,
+        log: LogConfig<S>,
+    ) -> Result<Node<S>, HostError> {
+        self.start_log(name, log, IfAbsent::Fail).await
+    }
+
+    /// Returns the log `name` if it was opened with the state machine `S`. It may have [ended](Node::stopped) since.
+    pub fn get<S: StateMachine>(&self, name: &str) -> Option<Node<S>> {
+        let log: Arc<dyn Any + Send + Sync> = self.state.logs.get(name)?;
+        log.downcast_ref().cloned()
+    }
+
+    /// Returns the names of all logs, open or not, sorted.
+    ///
+    /// # Errors
+    /// [`HostError`] if the host was stopped or the disk failed.
+    pub fn logs(&self) -> Result<Vec<String>, HostError> {
+        Ok(self.state.names()?.into_iter().collect())
+    }
+
+    /// Stops the log `name` and deletes it from this host. For its other members, that is a lost disk: first remove this host from
+    /// it with [`Node::reconfigure`], unless all of them remove it.
+    ///
+    /// # Errors
+    /// [`HostError`]. [`Self::FIRST_LOG`] cannot be removed.
+    pub async fn remove(&self, name: &str) -> Result<(), HostError> {
+        let named = named(name)?;
+        self.call(name, move |state| async move { state.remove(named).await })
+            .await
+    }
+
+    /// Copies the directory of a stopped [`Node`] with the cluster and the id of this host, as the log `name`.
+    ///
+    /// With [`create_from_state`](crate::create_from_state) before and [`Self::found`] after it on each founder, this restores a backup.
+    /// The original must not run again.
+    ///
+    /// # Errors
+    /// [`HostError`], also if the log exists.
+    pub async fn import(&self, name: &str, dir: impl Into<PathBuf>) -> Result<(), HostError> {
+        let (named, dir) = (named(name)?, dir.into());
+        self.call(
+            name,
+            move |state| async move { state.import(named, dir).await },
+        )
+        .await
+    }
+
+    /// Copies a log that does not run to an empty directory, for [`read_stopped_member`](crate::read_stopped_member).
+    ///
+    /// # Errors
+    /// [`HostError`].
+    pub async fn export(&self, name: &str, dir: impl Into<PathBuf>) -> Result<(), HostError> {
+        let (named, dir) = (named(name)?, dir.into());
+        self.call(
+            name,
+            move |state| async move { state.export(named, dir).await },
+        )
+        .await
+    }
+
+    /// Returns the address on which this host listens. Port 0 is replaced by the actual port.
+    pub fn address(&self) -> &str {
+        self.state.port.address()
+    }
+
+    /// Sets the address of another host, for all logs.
+    pub fn set_peer(&self, id: NodeId, address: impl Into<String>) {
+        self.state.set_peer(id, &address.into());
+    }
+
+    /// Takes a connection that another host has opened with [`HostConfig::dial_with`]. Must be called within the runtime.
+    pub fn accept(&self, stream: impl AsyncRead + AsyncWrite + Send + 'static) {
+        self.state.port.accept(stream);
+    }
+
+    /// Returns the use of what the logs share.
+    pub fn status(&self) -> HostStatus {
+        let mut status = HostStatus {
+            logs: self
+                .state
+                .logs
+                .all()
+                .iter()
+                .filter(|(_, log)| !log.has_ended())
+                .count(),
+            memory_bytes: self.state.memory.bytes(),
+            ..HostStatus::default()
+        };
+        if let Some(parts) = &*lock(&self.state.shared) {
+            (status.journal_needed_bytes, status.journal_held_bytes) =
+                parts.journal.directory.journal().bytes();
+            status.frames_dropped = parts.router.dropped.load(Ordering::Relaxed);
+        }
+        status
+    }
+
+    /// Stops all logs as [`Node::stop`] does. Afterwards another process may use the directory and the port.
+    pub async fn stop(&self) {
+        let state = Arc::clone(&self.state);
+        // Fails only at the end of the runtime.
+        let _ = tokio::spawn(async move { state.stop().await }).await;
+    }
+
+    async fn start_log<S: StateMachine>(
+        &self,
+        name: &str,
+        log: LogConfig<S>,
+        absent: IfAbsent,
+    ) -> Result<Node<S>, HostError> {
+        let own = name.to_owned();
+        self.call(name, move |state| async move {
+            state.open(&own, log, absent).await
+        })
+        .await
+    }
+
+    /// Works on a log in a task of its own, so that a caller that gives up leaves nothing half done.
+    async fn call<T: Send + 'static, F>(
+        &self,
+        name: &str,
+        work: impl FnOnce(Arc<State>) -> F,
+    ) -> Result<T, HostError>
+    where
+        F: Future<Output = Result<T, HostError>> + Send + 'static,
+    {
+        let (state, work) = (Arc::clone(&self.state), work(Arc::clone(&self.state)));
+        let span = tracing::info_span!("member", id = %lock(&state.config).id, log = ?name);
+        let call = async move {
+            let _call = state.calls.read().await;
+            work.await
+        };
+        let done = tokio::spawn(call.instrument(span)).await;
+        done.map_err(|error| StartError::Panicked(error.to_string()))?
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host")
+            .field("address", &self.address())
+            .finish_non_exhaustive()
+    }
+}
+
+fn named(name: &str) -> Result<LogName, HostError> {
+    if name == Host::FIRST_LOG {
+        return Err(HostError::Unsupported(
+            "the first log is the directory itself: use its files while the host is stopped",
+        ));
+    }
+    Ok(name.parse()?)
+}
+
+/// Does work that blocks on the disk.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, JournalError> + Send + 'static,
+) -> Result<T, StartError> {
+    let span = Span::current();
+    let done = tokio::task::spawn_blocking(move || span.in_scope(work)).await;
+    Ok(done.map_err(|error| StartError::Panicked(error.to_string()))??)
+}

@@ -1,0 +1,97 @@
+//! Thread that runs only while it has work, so that idle logs have none.
+
+use std::sync::{Arc, Mutex};
+use std::thread::{Builder, JoinHandle};
+
+use tokio::sync::oneshot;
+use tracing::Span;
+
+use crate::host::park::lock;
+
+/// State of such a thread. It has a queue of its own.
+pub(crate) trait Work: Send + 'static {
+    /// Works until no task has come for a while. Returns `false` if none will come any more.
+    fn run(&mut self) -> bool;
+
+    fn has_tasks(&self) -> bool;
+}
+
+pub(crate) struct OnDemand {
+    name: &'static str,
+    slot: Arc<Mutex<Slot>>,
+    thread: Option<JoinHandle<()>>,
+    is_wanted: bool,
+    span: Span,
+}
+
+struct Slot {
+    /// The work, while no thread has taken it.
+    idle: Option<Box<dyn Work>>,
+    is_running: bool,
+    is_closed: bool,
+}
+
+impl OnDemand {
+    pub(crate) fn new(name: &'static str, work: impl Work) -> Self {
+        let slot = Slot {
+            idle: Some(Box::new(work)),
+            is_running: false,
+            is_closed: false,
+        };
+        Self {
+            name,
+            slot: Arc::new(Mutex::new(slot)),
+            thread: None,
+            is_wanted: false,
+            span: Span::current(),
+        }
+    }
+
+    /// Notes that a task was queued. [`Self::resume`] has to follow.
+    pub(crate) const fn demand(&mut self) {
+        self.is_wanted = true;
+    }
+
+    /// Starts a thread if one is needed. If the system refuses, the next call tries again.
+    pub(crate) fn resume(&mut self) {
+        if !std::mem::take(&mut self.is_wanted) {
+            return;
+        }
+        let mut slot = lock(&self.slot);
+        if slot.is_running {
+            return;
+        }
+        let (theirs, span) = (Arc::clone(&self.slot), self.span.clone());
+        let builder = Builder::new().name(self.name.to_owned());
+        self.thread = builder.spawn(move || span.in_scope(|| run(&theirs))).ok();
+        (slot.is_running, self.is_wanted) = (self.thread.is_some(), self.thread.is_none());
+    }
+
+    /// Waits for the end of work that was told to end. It drops the sender of `ended` last.
+    pub(crate) async fn close(self, ended: oneshot::Receiver<()>) {
+        let idle = {
+            let mut slot = lock(&self.slot);
+            slot.is_closed = true;
+            slot.idle.take()
+        };
+        drop(idle);
+        let _ = ended.await;
+        if self.thread.is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!(thread = self.name, "a thread panicked");
+        }
+    }
+}
+
+fn run(slot: &Mutex<Slot>) {
+    let Some(mut work) = lock(slot).idle.take() else {
+        return;
+    };
+    while work.run() {
+        // Whoever queues a task after this look finds that no thread runs.
+        let mut slot = lock(slot);
+        if !work.has_tasks() && !slot.is_closed {
+            (slot.idle, slot.is_running) = (Some(work), false);
+            return;
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! State of a host, and the work behind its calls.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use quorate_core::{Durability, NodeId, StateMachine};
+use quorate_host::LogName;
+use quorate_journal::{Disk, FileDisk, JournalError};
+use quorate_transport::Port;
+use tokio::sync::{RwLock, Semaphore};
+
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::host::any_disk::AnyDisk;
+use crate::host::lane_limits::transport_config;
+use crate::host::memory::Gauge;
+use crate::host::park::lock;
+use crate::host::registry::Registry;
+use crate::host::shared::SharedParts;
+use crate::host::starter::{Home, Root, Site};
+use crate::host::{Host, HostConfig, HostError, LogConfig, blocking};
+use crate::log::node::Node;
+use crate::log::recovery::{environment, settings};
+use crate::log::start::Hosted;
+
+/// Folder of the named logs.
+const LOGS: &str = "logs";
+/// Number of logs that recover at once, each on a thread.
+const OPENINGS_MAX: usize = 4;
+
+pub(super) struct State {
+    pub(super) config: Mutex<NodeConfig>,
+    pub(super) port: Port,
+    pub(super) logs: Arc<Registry>,
+    pub(super) memory: Arc<Gauge>,
+    /// `None` until there is a named log, so that older programs can go on with the first, and after the end.
+    pub(super) shared: Mutex<Option<Arc<SharedParts>>>,
+    /// `None` after the end.
+    root: Mutex<Option<Root>>,
+    logs_disk: Mutex<Option<AnyDisk>>,
+    /// Each call holds it for reading, so that the end can wait for them.
+    pub(super) calls: RwLock<()>,
+    /// Held while the first log is opened or the shared parts are started, because both write the head.
+    head: tokio::sync::Mutex<()>,
+    openings: Semaphore,
+}
+
+/// Treatment of a log that the host does not have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfAbsent {
+    Found,
+    Join,
+    Fail,
+}
+
+impl State {
+    pub(super) async fn start(config: HostConfig) -> Result<Self, HostError> {
+        let HostConfig {
+            node,
+            repairs,
+            dialer,
+            logs_disk,
+        } = config;
+        node.check().map_err(StartError::Config)?;
+        if !node.is_persistent() {
+            return Err(HostError::Unsupported(
+                "a host needs a directory: choose durability memory for single logs",
+            ));
+        }
+        let (dir, mut settings) = (node.data_dir.clone(), settings(&node));
+        settings.repairs = repairs;
+        let opened = blocking(move || Ok((FileDisk::open(&dir)?, dir.join(LOGS).is_dir())));
+        let (disk, has_named) = opened.await?;
+        let has_named = has_named || logs_disk.is_some();
+        let root = Root {
+            disk: AnyDisk::new(disk),
+            settings,
+            has_named: Arc::default(),
+        };
+        let this = Self {
+            port: Port::open(transport_config(&node), dialer)
+                .await
+                .map_err(StartError::Bind)?,
+            logs: Arc::default(),
+            memory: Gauge::new(node.replica.budget.total),
+            config: Mutex::new(node),
+            shared: Mutex::default(),
+            root: Mutex::new(Some(root)),
+            logs_disk: Mutex::new(logs_disk),
+            calls: RwLock::default(),
+            head: tokio::sync::Mutex::default(),
+            openings: Semaphore::new(OPENINGS_MAX),
+        };
+        if has_named && let Err(error) = this.shared().await {
+            this.port.close().await;
+            return Err(error);
+        }
+        Ok(this)
+    }
+
+    fn root(&self) -> Result<Root, HostError> {
+        lock(&self.root).clone().ok_or(HostError::Stopped)
+    }
+
+    /// Returns the shared parts. Starts them if this is the first named log.
+    async fn shared(&self) -> Result<Arc<SharedParts>, HostError> {
+        if let Some(parts) = lock(&self.shared).clone() {
+            return Ok(parts);
+        }
+        let _head = self.head.lock().await;
+        if let Some(parts) = lock(&self.shared).clone() {
+            return Ok(parts);
+        }
+        let root = self.root()?;
+        let settings = root.settings;
+        root.has_named.store(true, Ordering::Release);
+        let marked = match self.logs.get(Host::FIRST_LOG) {
+            Some(first) => first.mark_beside_logs().await,
+            None => None,
+        };
+        match marked {
+            Some(marked) => marked?,
+            None => blocking(move || root.mark()).await?,
+        }
+        let config = lock(&self.config).clone();
+        let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
+        let open = move || given.map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok);
+        let parts = Arc::new(SharedParts::start(open, (&config, settings), &self.port).await?);
+        let present = lock(&self.config);
+        for (id, address) in present
+            .peers
+            .iter()
+            .filter(|(id, new)| config.peers.get(id) != Some(new))
+        {
+            parts.links.set_peer(*id, address.clone());
+        }
+        *lock(&self.shared) = Some(Arc::clone(&parts));
+        Ok(parts)
+    }
+
+    /// Returns the shared parts if the host has this log on disk.
+    fn holder_of(&self, name: &LogName) -> Result<Option<Arc<SharedParts>>, HostError> {
+        self.root()?;
+        let Some(parts) = lock(&self.shared).clone() else {
+            return Ok(None);
+        };
+        Ok(parts.journal.directory.has(name)?.then_some(parts))
+    }
+
+    /// Returns the names of the logs on disk and of those that were opened.
+    pub(super) fn names(&self) -> Result<BTreeSet<String>, HostError> {
+        let mut names = BTreeSet::new();
+        if self.has_first()? {
+            names.insert(Host::FIRST_LOG.to_owned());
+        }
+        if let Some(parts) = lock(&self.shared).clone() {
+            names.extend(
+                parts
+                    .journal
+                    .directory
+                    .logs()?
+                    .iter()
+                    .map(LogName::to_string),
+            );
+        }
+        names.extend(self.logs.all().into_iter().map(|(name, _)| name));
+        Ok(names)
+    }
+
+    fn has_first(&self) -> Result<bool, HostError> {
+        let names = self
+            .root()?
+            .disk
+            .list()
+            .map_err(|source| JournalError::Io {
+                action: "list",
+                file: "the directory".to_owned(),
+                source: source.into(),
+            })?;
+        // A head alone only makes older programs refuse the directory.
+        Ok(names.iter().any(|name| {
+            ["watermark", "history"].contains(&name.as_str()) || name.ends_with(".segment")
+        }))
+    }
+
+    /// Fails if the host has no room for the log that a call has just claimed.
+    fn check_count(&self) -> Result<(), HostError> {
+        let mut names = self.names()?;
+        names.extend(self.logs.names());
+        if names.len() > Host::LOGS_MAX {
+            return Err(HostError::TooManyLogs);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn open<S: StateMachine>(
+        &self,
+        name: &str,
+        log: LogConfig<S>,
+        absent: IfAbsent,
+    ) -> Result<Node<S>, HostError> {
+        let named: Option<LogName> = (name != Host::FIRST_LOG)
+            .then(|| name.parse())
+            .transpose()?;
+        let claim = self.logs.claim(name)?.closed()?;
+        let (config, start) = log.apply(lock(&self.config).clone());
+        let _head = match named {
+            Some(_) => None,
+            None => Some(self.head.lock().await),
+        };
+        let site = self.site(named, config, absent).await?;
+        let _permit = self.openings.acquire().await;
+        let node = start(site).await?;
+        claim.set(Some(Arc::new(node.clone())));
+        Ok(node)
+    }
+
+    async fn site(
+        &self,
+        name: Option<LogName>,
+        mut config: NodeConfig,
+        absent: IfAbsent,
+    ) -> Result<Site, HostError> {
+        config.check().map_err(StartError::Config)?;
+        let root = self.root()?;
+        let exists = match &name {
+            Some(name) => self.holder_of(name)?.is_some(),
+            None => self.has_first()?,
+        };
+        if !exists && absent == IfAbsent::Fail {
+            return Err(HostError::NotFound(name.map_or_else(
+                || Host::FIRST_LOG.to_owned(),
+                |name| name.to_string(),
+            )));
+        } else if !exists {
+            self.check_count()?;
+        } else if !config.is_persistent() {
+            return Err(HostError::Unsupported(
+                "this log has data on disk, which durability memory would lose: remove it first",
+            ));
+        }
+        let (mut settings, memory) = (settings(&config), self.memory.add_log());
+        (settings.repairs, settings.joins) = (root.settings.repairs, absent != IfAbsent::Found);
+        let home = if let Some(name) = name {
+            if config.is_persistent() {
+                config.journal.durability = Durability::Fsync;
+                config.data_dir = config.data_dir.join(LOGS).join(format!("{name}.*"));
+            }
+            Home::Named(Hosted {
+                parts: self.shared().await?,
+                name,
+                memory: Arc::clone(&memory.0),
+            })
+        } else {
+            Home::First(root, self.port.clone())
+        };
+        Ok(Site {
+            home,
+            config,
+            settings,
+            memory,
+        })
+    }
+
+    pub(super) async fn remove(&self, name: LogName) -> Result<(), HostError> {
+        let claim = self.logs.claim(name.as_str())?;
+        let was_opened = self.logs.get(name.as_str()).is_some();
+        if let Some(log) = claim.running() {
+            log.ask_to_stop();
+            log.until_ended().await;
+        }
+        match self.holder_of(&name)? {
+            Some(parts) => blocking(move || parts.journal.directory.remove(&name)).await?,
+            None if was_opened => {}
+            None => return Err(HostError::NotFound(name.to_string())),
+        }
+        claim.set(None);
+        Ok(())
+    }
+
+    pub(super) async fn import(&self, name: LogName, dir: PathBuf) -> Result<(), HostError> {
+        let _claim = self.logs.claim(name.as_str())?.closed()?;
+        if !dir.is_dir() {
+            return Err(JournalError::Config(format!("{} is no directory", dir.display())).into());
+        }
+        self.check_count()?;
+        let (settings, parts) = (self.root()?.settings, self.shared().await?);
+        let runtime = tokio::runtime::Handle::current();
+        Ok(blocking(move || {
+            let journal = &parts.journal;
+            let mut store = |stream, records| {
+                journal.append((&name, stream), records);
+                runtime.block_on(journal.flushed(&name))
+            };
+            journal.directory.import(
+                &name,
+                &AnyDisk::new(FileDisk::open(dir)?),
+                (&settings, environment()),
+                &mut store,
+            )
+        })
+        .await?)
+    }
+
+    pub(super) async fn export(&self, name: LogName, dir: PathBuf) -> Result<(), HostError> {
+        let _claim = self.logs.claim(name.as_str())?.closed()?;
+        let parts = self
+            .holder_of(&name)?
+            .ok_or_else(|| HostError::NotFound(name.to_string()))?;
+        parts.journal.flushed(&name).await?;
+        let (settings, directory) = (self.root()?.settings, parts.journal.directory.clone());
+        let export = move || {
+            directory.export(
+                &name,
+                &AnyDisk::new(FileDisk::open(dir)?),
+                (&settings, environment()),
+            )
+        };
+        Ok(blocking(export).await?)
+    }
+
+    pub(super) fn set_peer(&self, id: NodeId, address: &str) {
+        let mut config = lock(&self.config);
+        config.peers.insert(id, address.to_owned());
+        let first = self
+            .logs
+            .get(Host::FIRST_LOG)
+            .map(|log| Arc::clone(&log.run().links));
+        let shared = lock(&self.shared)
+            .as_ref()
+            .map(|parts| Arc::clone(&parts.links));
+        for links in first.into_iter().chain(shared) {
+            links.set_peer(id, address.to_owned());
+        }
+    }
+
+    pub(super) async fn stop(&self) {
+        let _calls = self.calls.write().await;
+        let (root, logs) = (lock(&self.root).take(), self.logs.all());
+        for (_, log) in &logs {
+            log.ask_to_stop();
+        }
+        for (_, log) in &logs {
+            log.until_ended().await;
+        }
+        let (parts, grace) = (
+            lock(&self.shared).take(),
+            lock(&self.config).pace.stop_grace,
+        );
+        if let Some(mut parts) = parts {
+            // A call that only looks at the host holds them for a moment.
+            let parts = loop {
+                match Arc::try_unwrap(parts) {
+                    Ok(parts) => break parts,
+                    Err(held) => parts = held,
+                }
+                tokio::task::yield_now().await;
+            };
+            parts.stop(grace).await;
+        }
+        self.port.close().await;
+        drop((root, lock(&self.logs_disk).take()));
+    }
+}

@@ -1,0 +1,147 @@
+//! Logs that a host has open, whatever their state machines are.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+
+use quorate_core::StateMachine;
+
+use crate::host::HostError;
+use crate::host::park::lock;
+use crate::log::node::{Node, Run};
+
+pub(super) type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A [`Node`] without its type.
+pub(super) trait AnyLog: Any + Send + Sync {
+    fn has_ended(&self) -> bool;
+    fn ask_to_stop(&self);
+    fn until_ended(&self) -> Answer<'_, ()>;
+    fn run(&self) -> Arc<Run>;
+    /// Returns `None` if the log has ended, or has no journal.
+    fn mark_beside_logs(&self) -> Answer<'_, Option<Result<(), quorate_journal::JournalError>>>;
+    /// Returns its metrics, with those of its `links` or without.
+    #[cfg(feature = "metrics")]
+    fn metrics(&self, links: bool) -> Answer<'_, String>;
+}
+
+impl<S: StateMachine> AnyLog for Node<S> {
+    fn has_ended(&self) -> bool {
+        self.handle.ended.borrow().is_some()
+    }
+
+    fn ask_to_stop(&self) {
+        self.handle.ask_to_stop();
+    }
+
+    fn until_ended(&self) -> Answer<'_, ()> {
+        Box::pin(async { drop(self.stopped().await) })
+    }
+
+    fn run(&self) -> Arc<Run> {
+        self.handle.run()
+    }
+
+    fn mark_beside_logs(&self) -> Answer<'_, Option<Result<(), quorate_journal::JournalError>>> {
+        let (answer, marked) = tokio::sync::oneshot::channel();
+        let request = crate::log::request::Request::MarkBesideLogs { answer };
+        // Without weight, so that it finds room.
+        let _ = self.handle.clients.push(request, 0);
+        Box::pin(async {
+            let marked = marked.await.ok();
+            if marked.is_none()
+                && self.status().borrow().journal.durability != quorate_core::Durability::Memory
+            {
+                self.stopped().await;
+            }
+            marked
+        })
+    }
+
+    #[cfg(feature = "metrics")]
+    fn metrics(&self, links: bool) -> Answer<'_, String> {
+        Box::pin(self.log_metrics(links))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Registry(Mutex<BTreeMap<String, Entry>>);
+
+#[derive(Default)]
+struct Entry {
+    log: Option<Arc<dyn AnyLog>>,
+    is_claimed: bool,
+}
+
+/// Right to open, copy or remove one log, until this is dropped.
+pub(super) struct Claim {
+    registry: Arc<Registry>,
+    name: String,
+}
+
+impl Registry {
+    pub(super) fn claim(self: &Arc<Self>, name: &str) -> Result<Claim, HostError> {
+        let mut all = lock(&self.0);
+        if std::mem::replace(
+            &mut all.entry(name.to_owned()).or_default().is_claimed,
+            true,
+        ) {
+            return Err(HostError::InUse(name.to_owned()));
+        }
+        Ok(Claim {
+            registry: Arc::clone(self),
+            name: name.to_owned(),
+        })
+    }
+
+    /// Returns the last opening of a log. It may have ended.
+    pub(super) fn get(&self, name: &str) -> Option<Arc<dyn AnyLog>> {
+        lock(&self.0).get(name)?.log.clone()
+    }
+
+    /// Returns the last opening of each log, by name.
+    pub(super) fn all(&self) -> Vec<(String, Arc<dyn AnyLog>)> {
+        let all = lock(&self.0);
+        all.iter()
+            .filter_map(|(name, entry)| Some((name.clone(), entry.log.clone()?)))
+            .collect()
+    }
+
+    /// Returns the names of the logs that were opened or are being opened.
+    pub(super) fn names(&self) -> Vec<String> {
+        lock(&self.0).keys().cloned().collect()
+    }
+}
+
+impl Claim {
+    /// Returns the log if it runs.
+    pub(super) fn running(&self) -> Option<Arc<dyn AnyLog>> {
+        self.registry.get(&self.name).filter(|log| !log.has_ended())
+    }
+
+    /// Fails if the log runs.
+    pub(super) fn closed(self) -> Result<Self, HostError> {
+        match self.running() {
+            Some(_) => Err(HostError::InUse(self.name.clone())),
+            None => Ok(self),
+        }
+    }
+
+    pub(super) fn set(&self, log: Option<Arc<dyn AnyLog>>) {
+        lock(&self.registry.0)
+            .entry(self.name.clone())
+            .or_default()
+            .log = log;
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let mut all = lock(&self.registry.0);
+        match all.get_mut(&self.name) {
+            Some(entry) if entry.log.is_some() => entry.is_claimed = false,
+            _ => drop(all.remove(&self.name)),
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The way of frames between the shared connections and each log. [`LogPeers`] makes the decisions.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use quorate_core::{Life, NodeId};
+use quorate_host::{FrameHeader, Greeting, LogFrame, LogName, LogPeers, Outcome};
+use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::task::{spawn_blocking, yield_now};
+use tokio::time::sleep;
+use tracing::{Instrument, Span};
+
+use crate::host::clock::Clocks;
+use crate::host::memory::{Part, Share};
+use crate::host::park::lock;
+use crate::log::admission::Verifier;
+use crate::log::peer_inbox::Inbox;
+
+/// Number of logs whose admissions may wait for the disk at once, each on a thread.
+const DECISIONS_MAX: usize = 4;
+
+/// Receiver of all frames on the shared connections.
+pub(crate) struct Router {
+    routes: RwLock<HashMap<LogName, Arc<Route>>>,
+    pub(crate) dropped: AtomicU64,
+    /// Address of the route that has sent last.
+    last_sender: AtomicUsize,
+    queued: Notify,
+    decisions: Semaphore,
+}
+
+/// Part of one run of a log in the shared connections.
+pub(crate) struct Route {
+    name: LogName,
+    router: Arc<Router>,
+    /// Messages enter the inbox under this lock, which keeps them in order.
+    peers: Mutex<LogPeers<(Lane, Bytes)>>,
+    inbox: Arc<dyn Inbox>,
+    memory: Arc<Share>,
+    /// Held from a decision of the admission until `peers` has followed it.
+    deciding: Mutex<()>,
+    changed: Notify,
+    is_closed: AtomicBool,
+}
+
+impl Router {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            routes: RwLock::default(),
+            dropped: AtomicU64::new(0),
+            last_sender: AtomicUsize::new(0),
+            queued: Notify::new(),
+            decisions: Semaphore::new(DECISIONS_MAX),
+        })
+    }
+
+    /// Adds a run of a log, and starts the task that greets its peers.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        (name, life): (LogName, Life),
+        (inbox, memory): (Arc<dyn Inbox>, Arc<Share>),
+        verifier: &Arc<Verifier>,
+        (transport, clocks): (Transport, Clocks),
+    ) -> Arc<Route> {
+        let route = Arc::new(Route {
+            peers: Mutex::new(LogPeers::new(name.clone(), life, verifier.show(None))),
+            name: name.clone(),
+            router: Arc::clone(self),
+            inbox,
+            memory,
+            deciding: Mutex::default(),
+            changed: Notify::new(),
+            is_closed: AtomicBool::new(false),
+        });
+        let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
+        routes.insert(name, Arc::clone(&route));
+        let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport, clocks);
+        tokio::spawn(greeting.in_current_span());
+        route
+    }
+
+    /// Writes what logs have queued, once all that are ready have had their turn. Never returns.
+    pub(crate) async fn flush(&self, transport: &Transport) {
+        loop {
+            self.queued.notified().await;
+            yield_now().await;
+            transport.flush_all();
+        }
+    }
+}
+
+impl Sink for Router {
+    fn poll_deliver(
+        &self,
+        _: &mut Context<'_>,
+        slot: &mut Option<Received>,
+    ) -> Poll<ControlFlow<()>> {
+        if let Some(Received {
+            from,
+            lane,
+            payload,
+            ..
+        }) = slot.take()
+        {
+            // A frame never creates a log.
+            let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner);
+            match LogFrame::decode(&payload)
+                .and_then(|(name, frame)| Some((routes.get(name)?, frame)))
+            {
+                Some((route, frame)) => route.on_frame(from, lane, frame),
+                None => drop(self.dropped.fetch_add(1, Ordering::Relaxed)),
+            }
+        }
+        Poll::Ready(ControlFlow::Continue(()))
+    }
+}
+
+impl Route {
+    pub(crate) fn header(&self, to: NodeId) -> Option<(FrameHeader, &LogName)> {
+        Some((lock(&self.peers).header(to)?, &self.name))
+    }
+
+    pub(crate) fn set_members(&self, members: &BTreeSet<NodeId>) {
+        lock(&self.peers).set_members(members.iter().copied());
+        self.changed.notify_one();
+    }
+
+    /// Notes that this log sends. Returns `true` if another one did last, so that more are likely to follow.
+    pub(crate) fn follows_another(&self) -> bool {
+        let own = std::ptr::from_ref(self).addr();
+        self.router.last_sender.swap(own, Ordering::Relaxed) != own
+    }
+
+    /// Has the frames written that were [queued](Transport::queue).
+    pub(crate) fn flush_soon(&self) {
+        self.router.queued.notify_one();
+    }
+
+    /// Waits for the turn of this log to use a thread for [`Self::verify`].
+    pub(crate) async fn permit(&self) -> Option<SemaphorePermit<'_>> {
+        self.router.decisions.acquire().await.ok()
+    }
+
+    /// Lets the admission decide, on the greeting that it has `met` or on none, and follows that. Blocks on the disk.
+    pub(crate) fn verify(
+        &self,
+        verifier: &Verifier,
+        met: Option<(NodeId, &Greeting)>,
+        decide: impl FnOnce() -> Verdict,
+    ) {
+        let _deciding = lock(&self.deciding);
+        let (verdict, mut outcome) = (decide(), Outcome::default());
+        (outcome.accepted, outcome.disconnect) = (verdict.accepted, verdict.disconnect);
+        outcome.changed = verdict.renewed.is_some();
+        let credentials = verifier.show(None);
+        let mut peers = lock(&self.peers);
+        for (from, (lane, payload)) in peers.on_outcome(met, &outcome, credentials) {
+            self.deliver(from, lane, payload);
+        }
+        self.changed.notify_one();
+    }
+
+    /// Ends the run. No further frame reaches it.
+    pub(crate) fn close(&self) {
+        if !self.is_closed.swap(true, Ordering::Relaxed) {
+            let routes = self.router.routes.write();
+            routes
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(&self.name);
+            self.changed.notify_one();
+        }
+    }
+
+    fn on_frame(&self, from: NodeId, lane: Lane, frame: LogFrame) {
+        let mut peers = lock(&self.peers);
+        match frame {
+            LogFrame::Message(header, payload) => {
+                if let Some((lane, payload)) =
+                    peers.on_message(from, header, (payload.len(), (lane, payload)))
+                {
+                    return self.deliver(from, lane, payload);
+                }
+            }
+            LogFrame::Greeting(greeting) => peers.on_greeting(from, greeting),
+            _ => {}
+        }
+        self.changed.notify_one();
+    }
+
+    fn deliver(&self, from: NodeId, lane: Lane, payload: Bytes) {
+        let (bytes, memory) = (payload.len(), &self.memory);
+        let is_refused =
+            lane == Lane::Bulk && memory.get(Part::Entries) > 0 && memory.pressure().refuses;
+        if lane == Lane::Bulk && !is_refused {
+            // Before the event loop can take it, which resets the count.
+            memory.add(Part::Entries, bytes);
+        }
+        if is_refused || !self.inbox.offer(from, lane, payload) {
+            self.router.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Passes greetings to the admission and sends those of this log, until the run ends. No other task
+    /// sends any, so they stay in order.
+    async fn greet(self: Arc<Self>, verifier: Arc<Verifier>, transport: Transport, clocks: Clocks) {
+        while !self.is_closed.load(Ordering::Relaxed) {
+            let now = clocks.now();
+            let (due, arrived, deadline) = {
+                let mut peers = lock(&self.peers);
+                (
+                    peers.greetings(now),
+                    peers.next_greeting(),
+                    peers.deadline(),
+                )
+            };
+            for (to, greeting) in due {
+                // It is repeated.
+                let _ = transport.send(to, Frame::new(Lane::Control, greeting));
+            }
+            if let Some((from, greeting)) = arrived {
+                let _permit = self.permit().await;
+                let (this, verifier, span) =
+                    (Arc::clone(&self), Arc::clone(&verifier), Span::current());
+                let met = spawn_blocking(move || {
+                    let meet = || {
+                        verifier.meet(
+                            (from, greeting.life()),
+                            (true, None),
+                            greeting.credentials(),
+                        )
+                    };
+                    span.in_scope(|| this.verify(&verifier, Some((from, &greeting)), meet));
+                });
+                if met.await.is_err() {
+                    return;
+                }
+            } else {
+                let wait = deadline.map(|at| at.since(now));
+                tokio::select! {
+                    () = self.changed.notified() => {}
+                    () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Parts that the named logs of a host share: the journal, the connections and the threads.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{ClusterId, Incarnation, Life, NodeId};
+use quorate_host::{LogDirectory, Settings};
+use quorate_journal::JournalError;
+use quorate_transport::{
+    CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,
+};
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::sleep;
+use tracing::Instrument;
+
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::host::any_disk::AnyDisk;
+use crate::host::blocking;
+use crate::host::clock::Clocks;
+use crate::host::file_check::{Checked, FileChecker};
+use crate::host::heartbeats::Repeater;
+use crate::host::lane_limits::transport_config;
+use crate::host::links::Links;
+use crate::host::park::lock;
+use crate::host::route::Router;
+use crate::host::shared_journal::{Copying, SharedWriter};
+use crate::log::admission::Verifier;
+use crate::log::connections::Connections;
+use crate::log::peer_inbox::Inbox;
+use crate::log::recovery::environment;
+use crate::log::start::Hosted;
+
+/// Time between two looks at the journal and the links, and that after a failure to copy records.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// They end when this is dropped. [`Self::stop`] waits for that.
+pub(crate) struct SharedParts {
+    pub(crate) clocks: Clocks,
+    pub(crate) journal: Arc<SharedWriter>,
+    pub(crate) journal_check: Checked,
+    pub(crate) checker: Arc<FileChecker>,
+    pub(crate) transport: Transport,
+    pub(crate) router: Arc<Router>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) repeater: Arc<Repeater>,
+    tending: (oneshot::Sender<()>, JoinHandle<()>),
+}
+
+impl SharedParts {
+    /// Opens the directory of the logs with `open`, reads the journal, and takes connections at `port`.
+    pub(crate) async fn start(
+        open: impl FnOnce() -> Result<AnyDisk, JournalError> + Send + 'static,
+        (config, settings): (&NodeConfig, Settings),
+        port: &Port,
+    ) -> Result<Self, StartError> {
+        let opening = blocking(move || {
+            let opened = LogDirectory::open(open()?, &settings, environment())?;
+            let identity = (opened.journal.incarnation(), opened.journal.life());
+            Ok((SharedWriter::start(opened)?, identity))
+        });
+        let (journal, identity) = opening.await?;
+        let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());
+        let checker = FileChecker::start().map_err(StartError::Thread)?;
+        let mut bound = transport_config(config);
+        (bound.incarnation, bound.life) = identity;
+        bound.versions.oldest = 3;
+        let verifier = Arc::new(HostVerifier(config.cluster, Mutex::default()));
+        let transport = port
+            .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
+            .await?;
+        let repeater = Repeater::start(transport.clone(), clocks).map_err(StartError::Thread)?;
+        let links = Arc::new(Links::new(
+            transport.clone(),
+            config.id,
+            config.peers.clone(),
+            true,
+        ));
+        let (damaged, disk) = (Arc::downgrade(&journal), journal.directory.journal_disk());
+        let on_damage = move || {
+            if let Some(journal) = damaged.upgrade() {
+                journal.directory.journal().on_damage();
+            }
+        };
+        let (stop, stopped) = oneshot::channel();
+        let parts = (
+            Arc::clone(&journal),
+            Arc::clone(&links),
+            Arc::clone(&router),
+            transport.clone(),
+        );
+        let tending = async move {
+            tokio::select! {
+                () = tend(&parts.0, &parts.1, clocks, stopped) => {}
+                () = parts.2.flush(&parts.3) => {}
+            }
+        };
+        Ok(Self {
+            journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
+            tending: (stop, tokio::spawn(tending.in_current_span())),
+            clocks,
+            journal,
+            checker,
+            transport,
+            router,
+            links,
+            repeater,
+        })
+    }
+
+    /// Gives a run of a log its part of the connections.
+    pub(crate) fn connect(
+        &self,
+        log: &Hosted,
+        life: Life,
+        inbox: Arc<dyn Inbox>,
+        verifier: &Arc<Verifier>,
+    ) -> Connections {
+        let (run, queues) = ((log.name.clone(), life), (inbox, Arc::clone(&log.memory)));
+        let route = self
+            .router
+            .add(run, queues, verifier, (self.transport.clone(), self.clocks));
+        Connections {
+            transport: self.transport.clone(),
+            route: Some(route),
+        }
+    }
+
+    /// Ends connections and threads, and releases the files. No log may run.
+    pub(crate) async fn stop(self, grace: Duration) {
+        drop((self.tending.0, self.checker, self.repeater));
+        let _ = self.tending.1.await;
+        self.transport.flush_all();
+        self.transport.shutdown(grace).await;
+        self.journal_check.close().await;
+        if let Some(journal) = Arc::into_inner(self.journal) {
+            let _ = spawn_blocking(move || journal.stop()).await;
+        }
+    }
+}
+
+/// Frees the segments and the links that no log needs, until the sender of `stopped` is dropped.
+async fn tend(
+    journal: &Arc<SharedWriter>,
+    links: &Links,
+    clocks: Clocks,
+    mut stopped: oneshot::Receiver<()>,
+) {
+    loop {
+        links.sweep(clocks.now());
+        let pause = match journal.copy_forward().await {
+            Copying::Done => Duration::ZERO,
+            Copying::NotDue => PAUSE.0,
+            Copying::Failed => PAUSE.1,
+        };
+        journal.reclaim();
+        tokio::select! {
+            biased;
+            _ = &mut stopped => return,
+            () = sleep(pause) => {}
+        }
+    }
+}
+
+/// Accepts the hosts of one cluster, one process for each id. Each log judges their disks by itself.
+///
+/// It remembers whose refusal it has logged.
+struct HostVerifier(ClusterId, Mutex<BTreeSet<NodeId>>);
+
+impl CredentialVerifier for HostVerifier {
+    fn show(&self, _: Option<Life>) -> Bytes {
+        Bytes::copy_from_slice(&self.0.get().to_le_bytes())
+    }
+
+    fn check(&self, peer: Encounter, theirs: &[u8]) -> Verdict {
+        let why = if !theirs.starts_with(&self.show(None)) {
+            Some("it belongs to another cluster: check the addresses and the number of the cluster")
+        } else if peer.answering.is_some_and(|life| life != peer.life) {
+            Some("another process still answers under its id: stop one of them")
+        } else {
+            None
+        };
+        let (mut verdict, mut logged) = (Verdict::default(), lock(&self.1));
+        match why {
+            None => verdict.accepted = true,
+            Some(why) if logged.len() < 256 && logged.insert(peer.id) => {
+                tracing::error!(peer = %peer.id, "host refused: {why}");
+            }
+            Some(_) => {}
+        }
+        logged.retain(|id| *id != peer.id || !verdict.accepted);
+        verdict
+    }
+
+    fn check_older(&self, _: NodeId, _: Incarnation) -> Verdict {
+        Verdict::default()
+    }
+}
+
+/// No host speaks the wire versions of these calls.
+impl PeerVerifier for HostVerifier {
+    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
+        Some(self)
+    }
+
+    fn admit(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
+        Err(PeerRefused::Unable)
+    }
+
+    fn recognise(&self, _: NodeId, _: Incarnation) -> Result<(), PeerRefused> {
+        Err(PeerRefused::Unable)
+    }
+
+    fn on_disowned(&self, _: NodeId) {}
+}

@@ -1,0 +1,286 @@
+//! Thread of the journal that logs share, so that one sync serves all that wait for it.
+//!
+//! [`SharedJournal`] makes the decisions. Records enter the queue of the thread under its lock, which keeps them in order.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use quorate_core::Mark;
+use quorate_handoff::{Observer, Publisher, watermark};
+use quorate_host::{LogDirectory, LogName, OpenedLogs, SharedJournal};
+use quorate_journal::{JournalError, JournalEvent, JournalRecord, JournalThread, StreamId};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::host::any_disk::AnyDisk;
+use crate::host::park::lock;
+
+/// Number of writes in a row after which a log counts as the only one that writes, and may sync inline.
+const ALONE_AFTER: u32 = 8;
+/// Time without progress on a full disk after which nobody waits for a record.
+const FULL_PATIENCE: Duration = Duration::from_secs(1);
+
+pub(crate) struct SharedWriter {
+    pub(crate) directory: LogDirectory<AnyDisk>,
+    thread: JournalThread,
+    progress: Arc<Progress>,
+    /// Stream of the last write, and the number of its writes in a row.
+    last_writer: (AtomicU64, AtomicU32),
+}
+
+#[derive(Default)]
+struct Progress {
+    logs: Mutex<BTreeMap<StreamId, Listener>>,
+    failure: OnceLock<JournalError>,
+    changed: Notify,
+}
+
+struct Listener {
+    name: LogName,
+    durable: Publisher,
+    on_damage: Box<dyn Fn() + Send>,
+}
+
+/// Part of one log in the journal.
+pub(crate) struct StreamWriter {
+    journal: Arc<SharedWriter>,
+    name: LogName,
+    id: StreamId,
+}
+
+/// Result of [`SharedWriter::copy_forward`].
+pub(crate) enum Copying {
+    NotDue,
+    Done,
+    Failed,
+}
+
+impl Progress {
+    /// Tells the logs, except for one that has synced inline and needs no wake-up.
+    fn on_durable(&self, table: &mut SharedJournal, upto: Mark, except: Option<StreamId>) {
+        let mut logs = lock(&self.logs);
+        table.on_durable(upto, |stream, mark| {
+            if let Some(log) = logs.get_mut(&stream).filter(|_| except != Some(stream)) {
+                log.durable.publish(mark.get());
+            }
+        });
+        self.changed.notify_waiters();
+    }
+
+    fn on_failure(&self, error: JournalError) {
+        // Set first, because each log asks for it as soon as its watermark fails.
+        let _ = self.failure.set(error);
+        lock(&self.logs).clear();
+        self.changed.notify_waiters();
+    }
+}
+
+impl SharedWriter {
+    pub(crate) fn start(opened: OpenedLogs<AnyDisk>) -> Result<Self, JournalError> {
+        let (directory, progress) = (opened.directory, Arc::<Progress>::default());
+        let (table, told) = (directory.clone(), Arc::clone(&progress));
+        let thread = JournalThread::spawn(opened.journal, move |event| match event {
+            JournalEvent::Durable(upto) => told.on_durable(&mut table.journal(), upto, None),
+            JournalEvent::Failed(error) => told.on_failure(error),
+            // Each log asks for the space in every iteration.
+            JournalEvent::Room(_) => {}
+        })?;
+        Ok(Self {
+            directory,
+            thread,
+            progress,
+            last_writer: Default::default(),
+        })
+    }
+
+    /// Adds a log whose records are durable up to `durable`. `on_damage` is called if it has to replace them.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        (name, id): (LogName, StreamId),
+        durable: Mark,
+        on_damage: impl Fn() + Send + 'static,
+    ) -> Result<(StreamWriter, Observer), JournalError> {
+        let (durable, observer) = watermark(durable.get());
+        let mut logs = lock(&self.progress.logs);
+        self.alive()?;
+        let on_damage = Box::new(on_damage);
+        logs.insert(
+            id,
+            Listener {
+                name: name.clone(),
+                durable,
+                on_damage,
+            },
+        );
+        Ok((
+            StreamWriter {
+                journal: Arc::clone(self),
+                name,
+                id,
+            },
+            observer,
+        ))
+    }
+
+    /// Queues records. If the journal has failed they are dropped, which the watermarks report.
+    pub(crate) fn append(
+        &self,
+        stream: (&LogName, StreamId),
+        records: impl IntoIterator<Item = JournalRecord>,
+    ) {
+        let mut table = self.directory.journal();
+        let _ = self.thread.append(
+            records
+                .into_iter()
+                .map(|record| table.append(stream, record)),
+        );
+    }
+
+    /// Waits until the records of a log are durable.
+    pub(crate) async fn flushed(&self, name: &LogName) -> Result<(), JournalError> {
+        self.until(|table| table.is_durable(name)).await
+    }
+
+    /// Lets the journal remove the segments that no log needs.
+    pub(crate) fn reclaim(&self) {
+        if let Some(below) = self.directory.journal().take_reclaim() {
+            self.thread.reclaim(below);
+        }
+    }
+
+    /// Copies the records that hold the oldest segment, if that is due, and waits until they are durable.
+    pub(crate) async fn copy_forward(self: &Arc<Self>) -> Copying {
+        let is_full = self.thread.spare_bytes().is_none();
+        let due = self.directory.journal().copy_due(is_full);
+        // Copies that found no room would hold up the votes behind them.
+        let Some((name, oldest)) = due.filter(|_| !is_full || self.thread.has_reserve()) else {
+            return Copying::NotDue;
+        };
+        let this = Arc::clone(self);
+        let copied = spawn_blocking(move || {
+            let records = this.directory.read_segment(oldest)?;
+            let mut table = this.directory.journal();
+            this.thread.append(table.copy(&records, is_full))?;
+            Ok::<_, JournalError>(!table.is_stuck_at(oldest))
+        });
+        match copied.await {
+            Ok(Ok(true)) if self.until(|table| !table.is_copying()).await.is_ok() => {
+                return Copying::Done;
+            }
+            Ok(Ok(false)) => {
+                tracing::error!(log = %name, "a record in the shared journal is damaged: the log replaces it if it is open");
+                let logs = lock(&self.progress.logs);
+                logs.values()
+                    .filter(|log| log.name == name)
+                    .for_each(|log| (log.on_damage)());
+            }
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot copy old records, so the shared journal grows");
+            }
+            _ => {}
+        }
+        Copying::Failed
+    }
+
+    /// Writes what is queued and ends the thread. Blocks on the disk.
+    pub(crate) fn stop(self) {
+        // Each log has reported a failure of its own records.
+        let _ = self.thread.stop();
+    }
+
+    fn alive(&self) -> Result<(), JournalError> {
+        self.progress.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    async fn until(&self, is_done: impl Fn(&SharedJournal) -> bool) -> Result<(), JournalError> {
+        loop {
+            let changed = self.progress.changed.notified();
+            if is_done(&self.directory.journal()) {
+                return Ok(());
+            }
+            self.alive()?;
+            if timeout(FULL_PATIENCE, changed).await.is_err() && self.thread.spare_bytes().is_none()
+            {
+                return Err(JournalError::NoRoom {
+                    bytes: self.thread.queued_bytes(),
+                });
+            }
+        }
+    }
+}
+
+impl StreamWriter {
+    pub(crate) fn thread(&self) -> &JournalThread {
+        &self.journal.thread
+    }
+
+    pub(crate) fn append(&self, records: impl IntoIterator<Item = JournalRecord>) {
+        self.is_alone();
+        self.journal.append((&self.name, self.id), records);
+    }
+
+    /// Syncs records on this thread if that is quick and no other log writes. Otherwise they may be queued, or left in `records`.
+    pub(crate) fn commit_inline(
+        &self,
+        records: &mut Vec<JournalRecord>,
+        patience: Duration,
+    ) -> Option<Mark> {
+        let (journal, last) = (&self.journal, records.last()?.mark);
+        if !self.is_alone() {
+            journal.append((&self.name, self.id), records.drain(..));
+            return None;
+        }
+        let mut table = journal.directory.journal();
+        for record in records.iter_mut() {
+            *record = table.append((&self.name, self.id), std::mem::take(record));
+        }
+        let Some(upto) = journal.thread.try_commit_inline(records, patience) else {
+            let _ = journal.thread.append(records.drain(..));
+            return None;
+        };
+        journal.progress.on_durable(&mut table, upto, Some(self.id));
+        Some(last)
+    }
+
+    pub(crate) fn reclaim(&self, below: Mark) {
+        self.journal.directory.journal().reclaim(self.id, below);
+        self.journal.reclaim();
+    }
+
+    pub(crate) fn forget_former(&self) {
+        self.journal
+            .directory
+            .journal()
+            .forget(&self.name, Some(self.id));
+    }
+
+    pub(crate) fn failure(&self) -> Option<JournalError> {
+        self.journal.alive().err()
+    }
+
+    pub(crate) async fn close(self) -> Result<(), JournalError> {
+        self.journal.flushed(&self.name).await
+    }
+
+    /// Notes a write. Returns `true` if no other log has written for a while.
+    fn is_alone(&self) -> bool {
+        let (stream, writes) = &self.journal.last_writer;
+        let is_same = stream.swap(self.id.get(), Ordering::Relaxed) == self.id.get();
+        let count = if is_same {
+            writes.load(Ordering::Relaxed) + 1
+        } else {
+            0
+        };
+        writes.store(count.min(ALONE_AFTER), Ordering::Relaxed);
+        count >= ALONE_AFTER
+    }
+}
+
+impl Drop for StreamWriter {
+    fn drop(&mut self) {
+        lock(&self.journal.progress.logs).remove(&self.id);
+    }
+}

@@ -1,0 +1,164 @@
+//! Operations for administration: replication modes, members, leadership and snapshots.
+
+use quorate_core::{
+    Change, LinkStatus, NodeId, Position, ReplicationMode, RequestError, SnapshotMeta, StateMachine,
+};
+use tokio::sync::oneshot;
+
+use crate::host::file_check::FileCheck;
+use crate::log::node::Node;
+use crate::log::orders::{OrderError, Promoted, Transferred};
+use crate::log::request::{Order, PeerProgress, Request};
+
+impl<S: StateMachine> Node<S> {
+    /// Sets the replication mode of the link to `peer`, or of all links if `peer` is `None`.
+    ///
+    /// It has no effect on a log that is not wrapped in `quorate_replication::Linked`.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] or [`RequestError::Stopped`]; the mode is unchanged then.
+    pub fn set_replication_mode(
+        &self,
+        peer: Option<NodeId>,
+        direction: ReplicationMode,
+    ) -> Result<(), RequestError> {
+        self.push(Request::SetReplicationMode { peer, direction })
+    }
+
+    /// Returns the replication mode of each link. Empty for a log that is not wrapped in `quorate_replication::Linked`.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    pub fn replication_links(
+        &self,
+    ) -> impl Future<Output = Result<Vec<LinkStatus>, RequestError>> + Send + use<S> {
+        let (answer, fate) = oneshot::channel();
+        let pushed = self.push(Request::ReplicationLinks { answer });
+        async move {
+            pushed?;
+            fate.await.map_err(|_| RequestError::Stopped)
+        }
+    }
+
+    /// Former name of [`Node::set_replication_mode`].
+    ///
+    /// # Errors
+    /// As there.
+    #[deprecated(note = "renamed to `set_replication_mode`")]
+    pub fn direct(
+        &self,
+        peer: Option<NodeId>,
+        direction: ReplicationMode,
+    ) -> Result<(), RequestError> {
+        self.set_replication_mode(peer, direction)
+    }
+
+    /// Former name of [`Node::replication_links`].
+    ///
+    /// # Errors
+    /// As there.
+    #[deprecated(note = "renamed to `replication_links`")]
+    pub fn flows(
+        &self,
+    ) -> impl Future<Output = Result<Vec<LinkStatus>, RequestError>> + Send + use<S> {
+        self.replication_links()
+    }
+
+    /// Returns the progress of the other members. Empty unless this member leads.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    pub fn peers(
+        &self,
+    ) -> impl Future<Output = Result<Vec<PeerProgress>, RequestError>> + Send + use<S> {
+        let (answer, fate) = oneshot::channel();
+        let pushed = self.push(Request::Peers { answer });
+        async move {
+            pushed?;
+            fate.await.map_err(|_| RequestError::Stopped)
+        }
+    }
+
+    /// Makes this member the leader, for logs whose leader is appointed by an operator.
+    ///
+    /// `round` numbers the appointment and must be higher than all before it; `None` takes the next free number. With
+    /// `force`, the other members are not asked for newer entries, so such entries are lost.
+    ///
+    /// # Errors
+    /// [`OrderError`].
+    pub fn promote(
+        &self,
+        round: Option<u64>,
+        force: bool,
+    ) -> impl Future<Output = Result<Promoted, OrderError>> + Send + use<S> {
+        let (outcome, fate) = oneshot::channel();
+        let order = Order::Promote {
+            round,
+            force,
+            outcome,
+        };
+        self.order(order, fate)
+    }
+
+    /// Changes the members of the cluster.
+    ///
+    /// Resolves to the log position of the new configuration once that is committed and no longer joint.
+    ///
+    /// # Errors
+    /// [`OrderError`].
+    pub fn reconfigure(
+        &self,
+        change: Change,
+    ) -> impl Future<Output = Result<Position, OrderError>> + Send + use<S> {
+        let (outcome, fate) = oneshot::channel();
+        self.order(Order::Reconfigure { change, outcome }, fate)
+    }
+
+    /// Transfers leadership to `to`, or to the best suited voter if `to` is `None`.
+    ///
+    /// # Errors
+    /// [`OrderError`].
+    pub fn transfer(
+        &self,
+        to: Option<NodeId>,
+    ) -> impl Future<Output = Result<Transferred, OrderError>> + Send + use<S> {
+        let (outcome, fate) = oneshot::channel();
+        self.order(Order::Transfer { to, outcome }, fate)
+    }
+
+    /// Takes a snapshot of the current state, unless there is one. Resolves once the snapshot is durable.
+    ///
+    /// # Errors
+    /// [`OrderError`].
+    pub fn snapshot(
+        &self,
+    ) -> impl Future<Output = Result<SnapshotMeta, OrderError>> + Send + use<S> {
+        let (outcome, fate) = oneshot::channel();
+        self.order(Order::Snapshot { outcome }, fate)
+    }
+
+    /// Returns the result of the last check of this member's files. They are read in the background once an hour, 8 MiB a second.
+    pub fn file_check(&self) -> FileCheck {
+        self.handle.run().file_check.result()
+    }
+
+    /// Checks this member's files now. [`Node::file_check`] shows the result.
+    pub fn check_files(&self) {
+        self.handle.run().file_check.repeat();
+    }
+
+    fn order<T: Send>(
+        &self,
+        order: Order,
+        fate: oneshot::Receiver<Result<T, OrderError>>,
+    ) -> impl Future<Output = Result<T, OrderError>> + Send + use<S, T> {
+        let pushed = self.push(Request::Order(order));
+        async move {
+            match pushed {
+                Ok(()) => fate.await.unwrap_or(Err(OrderError::Stopped)),
+                Err(RequestError::Stopped) => Err(OrderError::Stopped),
+                Err(_) => Err(OrderError::Overloaded),
+            }
+        }
+    }
+}

@@ -1,0 +1,370 @@
+//! Connects the decisions of [`Admission`] to the transport, the event loop and the clock.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Incarnation, Instant, Life, NodeId, StateMachine};
+use quorate_host::{
+    Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome, View,
+};
+use quorate_journal::{JournalError, PeerDiskCheck};
+use quorate_transport::{
+    CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
+};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::error::StopReason;
+use crate::host::any_disk::AnyDisk;
+use crate::host::clock::Clocks;
+use crate::log::connections::Connections;
+use crate::log::contacts::Contacts;
+use crate::log::node::Node;
+
+/// Time between two calls of [`Admission::tick`].
+const TICK: Duration = Duration::from_millis(100);
+/// Time for which an operator waits for a founding.
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Message for the event loop.
+pub(crate) enum Decision {
+    /// The member has founded its cluster.
+    Founded,
+    /// The member has to end.
+    End(StopReason),
+}
+
+/// Verifier of the peers of one member.
+pub(crate) struct Verifier {
+    /// `None` once the member has ended, because another process may use its directory.
+    admission: Mutex<Option<Admission<AnyDisk>>>,
+    /// Error of the disk. Nothing is decided after it, and each call reports it again.
+    failure: OnceLock<JournalError>,
+    view: watch::Sender<View>,
+    pub(crate) status: watch::Sender<HistoryStatus>,
+    /// `None` if the member writes to disk.
+    replaced: Option<ReplacedDisks>,
+    pub(crate) contacts: Contacts,
+    /// Result of [`Admission::is_repaired`].
+    pub(crate) is_repaired: AtomicBool,
+    notify: Box<dyn Fn(Decision) + Send + Sync>,
+    clocks: Clocks,
+}
+
+/// Disk ids seen by a member that writes nothing to disk: the first one of each peer, and `true` if
+/// it has changed.
+#[derive(Default)]
+struct ReplacedDisks {
+    met: Mutex<BTreeMap<NodeId, (Incarnation, bool)>>,
+    /// Set once any id has changed. Saves the lock until then.
+    any: AtomicBool,
+}
+
+impl Verifier {
+    pub(crate) fn new(
+        admission: Admission<AnyDisk>,
+        view: View,
+        is_persistent: bool,
+        clocks: Clocks,
+        notify: impl Fn(Decision) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            status: watch::Sender::new(admission.status()),
+            is_repaired: AtomicBool::new(admission.is_repaired()),
+            admission: Mutex::new(Some(admission)),
+            failure: OnceLock::new(),
+            view: watch::Sender::new(view),
+            replaced: (!is_persistent).then(ReplacedDisks::default),
+            contacts: Contacts::default(),
+            notify: Box::new(notify),
+            clocks,
+        });
+        // A retired member ends before it sends anything.
+        this.call(|_, _| Ok(Outcome::default()));
+        this
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Admission<AnyDisk>>> {
+        self.admission
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets the admission decide, and tells the event loop what concerns it. Blocks on the disk.
+    fn call(
+        &self,
+        decide: impl FnOnce(&mut Admission<AnyDisk>, Instant) -> Result<Outcome, JournalError>,
+    ) -> Verdict {
+        let mut guard = self.lock();
+        let mut verdict = Verdict::default();
+        let Some(admission) = &mut *guard else {
+            return verdict;
+        };
+        admission.set_view(self.view.borrow().clone());
+        let failure = self.failure.get().cloned();
+        let outcome = match failure.map_or_else(|| decide(admission, self.clocks.read().now), Err) {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                let error = self.failure.get_or_init(|| error).clone();
+                (self.notify)(Decision::End(StopReason::Journal(error)));
+                return verdict;
+            }
+        };
+        if outcome.has_founded {
+            (self.notify)(Decision::Founded);
+        }
+        self.is_repaired
+            .store(admission.is_repaired(), Ordering::Relaxed);
+        let status = admission.status();
+        let end = status.ending.clone().map(|ending| match ending {
+            Ending::Retired { by } | Ending::Restart { by } => StopReason::Wiped { by },
+            Ending::Misconfigured(why) => StopReason::Journal(JournalError::Config(why)),
+            _ => StopReason::Aborted,
+        });
+        self.status
+            .send_if_modified(|known| std::mem::replace(known, status) != *known);
+        if let Some(end) = end {
+            (self.notify)(Decision::End(end));
+        }
+        verdict.accepted = outcome.accepted;
+        verdict.disconnect = outcome.disconnect;
+        verdict.renewed = outcome.changed.then(|| {
+            self.contacts
+                .append_to(admission.credentials(None).to_bytes())
+        });
+        verdict
+    }
+
+    /// Judges the credentials of a start of a peer. The other arguments are as in [`Encounter`]. Blocks on the disk.
+    pub(crate) fn meet(
+        &self,
+        (id, life): (NodeId, Life),
+        (is_incoming, answering): (bool, Option<Life>),
+        theirs: &[u8],
+    ) -> Verdict {
+        let Some((theirs, fields)) = Credentials::take_from_bytes(theirs, id, life) else {
+            return Verdict::default();
+        };
+        let disk = theirs.disk();
+        let verdict = self.call(|admission, now| {
+            if is_incoming {
+                admission.on_dialled(now, id);
+            }
+            admission.meet(now, theirs, answering)
+        });
+        if verdict.accepted {
+            self.note_disk(id, disk);
+            self.contacts.hear(id, fields);
+        }
+        verdict
+    }
+
+    /// Returns the verdict that sends the credentials again. Blocks on the disk.
+    pub(crate) fn renew(&self) -> Verdict {
+        let mut outcome = Outcome::default();
+        outcome.changed = true;
+        self.call(|_, _| Ok(outcome))
+    }
+
+    /// Passes time and new views to the admission, until the member ends.
+    pub(crate) async fn run(self: Arc<Self>, connections: Connections) {
+        let mut view = self.view.subscribe();
+        loop {
+            let ticked = connections.decide(&self, |this| {
+                (
+                    this.call(Admission::tick),
+                    this.lock().as_ref().map(Admission::is_idle),
+                )
+            });
+            let Some(Some(is_idle)) = ticked.await else {
+                return;
+            };
+            tokio::select! {
+                _ = view.changed() => {}
+                () = sleep(TICK), if !is_idle => {}
+            }
+        }
+    }
+
+    /// Passes a new view of the replica on, if `is_present` says that the last one is outdated.
+    pub(crate) fn follow(
+        &self,
+        is_present: impl FnOnce(&View) -> bool,
+        new: impl FnOnce() -> View,
+    ) {
+        if !is_present(&self.view.borrow()) {
+            self.view.send_replace(new());
+        }
+    }
+
+    /// Orders a founding with a majority, and waits for it.
+    async fn found(self: &Arc<Self>, connections: &Connections) -> Result<(), FoundingError> {
+        let mut status = self.status.subscribe();
+        let ordered = connections.decide(self, |this| {
+            let mut ordered = Err(FoundingError::Undecided);
+            let verdict = this.call(|admission, now| {
+                let outcome = admission.order_founding(now)?;
+                ordered = outcome.clone().map(drop);
+                Ok(outcome.unwrap_or_default())
+            });
+            (verdict, ordered)
+        });
+        ordered.await.unwrap_or(Err(FoundingError::Undecided))?;
+        let founded = status.wait_for(|status| status.id.is_some());
+        match timeout(FOUNDING_TIMEOUT, founded).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(FoundingError::Undecided),
+        }
+    }
+
+    pub(crate) fn needs_restart(&self) -> bool {
+        matches!(self.status.borrow().ending, Some(Ending::Restart { .. }))
+    }
+
+    /// Records that the leader `by` knows of lost entries. Blocks on the disk.
+    pub(crate) fn on_disproved(&self, by: NodeId) {
+        self.call(|admission, _| admission.on_disproved(by));
+    }
+
+    /// Records that the member has stopped with all its data synced. Blocks on the disk.
+    pub(crate) fn on_stopped(&self) {
+        self.call(|admission, now| {
+            if let Err(error) = admission.tick(now).and_then(|_| admission.on_stopped()) {
+                tracing::warn!(%error, "cannot record the end of this run: the next start assumes that data was lost");
+            }
+            Ok(Outcome::default())
+        });
+    }
+
+    /// Returns `true` if `id` came back with another disk and this member writes nothing to disk.
+    pub(crate) fn met_former(&self, id: NodeId) -> bool {
+        let replaced = self.replaced.as_ref();
+        let replaced = replaced.filter(|all| all.any.load(Ordering::Acquire));
+        replaced.is_some_and(|all| {
+            let met = all.met.lock().unwrap_or_else(PoisonError::into_inner);
+            met.get(&id).is_some_and(|(_, changed)| *changed)
+        })
+    }
+
+    fn note_disk(&self, id: NodeId, disk: Incarnation) {
+        let Some(all) = &self.replaced else { return };
+        let mut met = all.met.lock().unwrap_or_else(PoisonError::into_inner);
+        let (first, changed) = met.entry(id).or_insert((disk, false));
+        if *first != disk {
+            *changed = true;
+            all.any.store(true, Ordering::Release);
+        }
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Returns the place of this member in the history of its cluster.
+    pub fn history(&self) -> HistoryStatus {
+        self.handle.run().verifier.status.borrow().clone()
+    }
+
+    /// Returns `true` if the member has ended only to use what it has learned from the others: its
+    /// founders, or a higher start number. Start it again; it needs no repair. A [`Host`](crate::Host) does that by itself.
+    pub fn needs_restart(&self) -> bool {
+        self.handle.run().verifier.needs_restart()
+    }
+
+    /// Founds the cluster with a majority of the founders, although members that
+    /// [repair](crate::NodeBuilder::repairs) wait for all of them.
+    ///
+    /// Call it only for a new cluster. If an absent founder has data, this founds a second one.
+    ///
+    /// # Errors
+    /// [`FoundingError`].
+    pub async fn found(&self) -> Result<(), FoundingError> {
+        let run = self.handle.run();
+        run.verifier.found(&run.connections).await
+    }
+}
+
+/// Releases the files of a [`Verifier`] when the member ends for any reason.
+pub(crate) struct CloseOnDrop(pub(crate) Arc<Verifier>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        *self.0.lock() = None;
+        // Ends the task that passes views on.
+        self.0.view.send_modify(|_| {});
+    }
+}
+
+impl CredentialVerifier for Verifier {
+    fn show(&self, answering: Option<Life>) -> Bytes {
+        let mut admission = self.lock();
+        admission.as_mut().map_or_else(Bytes::new, |admission| {
+            admission.set_view(self.view.borrow().clone());
+            self.contacts
+                .append_to(admission.credentials(answering).to_bytes())
+        })
+    }
+
+    fn check(&self, peer: Encounter, theirs: &[u8]) -> Verdict {
+        self.meet(
+            (peer.id, peer.life),
+            (peer.is_incoming, peer.answering),
+            theirs,
+        )
+    }
+
+    fn check_older(&self, id: NodeId, disk: Incarnation) -> Verdict {
+        self.call(|admission, _| admission.meet_older(id, disk))
+    }
+}
+
+/// Peers of wire versions 1 and 2.
+impl PeerVerifier for Verifier {
+    fn credentials(&self) -> Option<&dyn CredentialVerifier> {
+        Some(self)
+    }
+
+    fn admit(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
+        self.recognise(id, incarnation)
+    }
+
+    fn recognise(&self, id: NodeId, incarnation: Incarnation) -> Result<(), PeerRefused> {
+        self.note_disk(id, incarnation);
+        let admission = self.lock();
+        match admission
+            .as_ref()
+            .map(|one| one.recognise_older(id, incarnation))
+        {
+            Some(PeerDiskCheck::Same) => Ok(()),
+            Some(PeerDiskCheck::Other(known)) => Err(PeerRefused::OtherDisk { known }),
+            Some(PeerDiskCheck::NoRoom) | None => Err(PeerRefused::Unable),
+        }
+    }
+
+    fn on_disowned(&self, by: NodeId) {
+        self.call(|admission, _| admission.on_refused_by_older(by));
+    }
+
+    fn introduce_to(&self, id: NodeId) -> Introduction {
+        let own = self.lock().as_ref().map(|one| one.introduce_to_older(id));
+        let own = own.unwrap_or_default();
+        let mut told = Introduction::default();
+        (told.founders, told.joined, told.settled) = (own.founders, own.joined, own.settled);
+        (told.known, told.former) = (own.known, own.former);
+        told
+    }
+
+    fn accepts(&self, id: NodeId, told: &Introduction) -> bool {
+        let (told, mut theirs) = (told.clone(), OlderIntroduction::default());
+        (theirs.founders, theirs.joined, theirs.settled) =
+            (told.founders, told.joined, told.settled);
+        (theirs.known, theirs.former) = (told.known, told.former);
+        let verdict = self.call(|admission, _| {
+            let mut outcome = Outcome::default();
+            outcome.accepted = admission.hear_older(id, &theirs);
+            Ok(outcome)
+        });
+        verdict.accepted
+    }
+}

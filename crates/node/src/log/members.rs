@@ -1,0 +1,87 @@
+//! Configuration in force, and the links that depend on it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorate_core::{
+    Configuration, Instant, NodeId, Position, Replica, ReplicatedLog, StateMachine,
+};
+
+use crate::host::links::Links;
+use crate::host::route::Route;
+
+/// Keeps the links to other members in line with the configuration in force.
+pub(crate) struct Members {
+    links: Arc<Links>,
+    route: Option<Arc<Route>>,
+    configuration: Arc<Configuration>,
+    /// Members to which this log needs links.
+    held: BTreeSet<NodeId>,
+    /// Set until the links are adjusted to the configuration.
+    changed: bool,
+    /// Time at which links to former members are closed.
+    sweep_at: Option<Instant>,
+}
+
+impl Members {
+    pub(crate) fn new<L: ReplicatedLog, S: StateMachine>(
+        replica: &Replica<L, S>,
+        links: Arc<Links>,
+        route: Option<Arc<Route>>,
+    ) -> Self {
+        if replica.status().configured == Position::ZERO {
+            links.dial_all();
+        }
+        let mut this = Self {
+            links,
+            route,
+            configuration: Arc::new(replica.configuration().clone()),
+            held: BTreeSet::new(),
+            changed: true,
+            sweep_at: None,
+        };
+        this.follow(Instant::ZERO);
+        this
+    }
+
+    /// Returns the configuration in force.
+    pub(crate) fn configuration(&self) -> Arc<Configuration> {
+        Arc::clone(&self.configuration)
+    }
+
+    pub(crate) fn on_configured(&mut self, configuration: Configuration) {
+        tracing::info!(members = %configuration, "configuration changed");
+        self.configuration = Arc::new(configuration);
+        self.changed = true;
+    }
+
+    /// Adjusts the links to the configuration, and later closes those to former members.
+    ///
+    /// Call it after the messages of the iteration are sent: one of them may tell a member that it was removed.
+    pub(crate) fn follow(&mut self, now: Instant) {
+        if std::mem::take(&mut self.changed) {
+            self.links
+                .follow(now, &mut self.held, self.configuration.members());
+            if let Some(route) = &self.route {
+                route.set_members(&self.held);
+            }
+            self.sweep_at = self.links.deadline();
+        }
+        if self.sweep_at.is_some_and(|at| at <= now) {
+            self.links.sweep(now);
+            self.sweep_at = self.links.deadline();
+        }
+    }
+
+    /// Returns the latest time for the next call of [`Self::follow`].
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.sweep_at
+    }
+}
+
+impl Drop for Members {
+    /// Lets a host close the links that only this log has needed.
+    fn drop(&mut self) {
+        self.links.follow(Instant::ZERO, &mut self.held, &[]);
+    }
+}

@@ -1,0 +1,199 @@
+//! Status that a member reports about itself.
+
+use std::sync::Arc;
+
+use quorate_core::{
+    Configuration, DiskSpace, Epoch, Health, Incarnation, Life, Mark, NodeId, Position, RoleKind,
+    SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
+};
+use quorate_journal::Durability;
+use tokio::sync::watch;
+
+use crate::log::node::Node;
+
+/// Status of a member, as of the last iteration of its event loop.
+///
+/// Values that cost more than a copy have methods of their own: see [`Node::digest`](crate::Node::digest) and
+/// [`Node::links`](crate::Node::links).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeStatus {
+    /// Id of this member.
+    pub id: NodeId,
+    /// Disk id: drawn at random when the directory was created.
+    pub incarnation: Incarnation,
+    /// Start number of the process.
+    pub life: Life,
+    /// Status of the log.
+    pub log: Status,
+    /// Configuration in force. Its log index is [`Status::configured`].
+    ///
+    /// The leader knows the progress of each member: see [`Node::peers`](crate::Node::peers).
+    pub configuration: Arc<Configuration>,
+    /// Last log index applied to the state.
+    pub applied: Position,
+    /// Newest snapshot on this member's disk.
+    pub snapshot: Option<SnapshotMeta>,
+    /// Status of the journal.
+    pub journal: JournalStatus,
+    /// Pending work, and messages lost since the start.
+    pub load: Load,
+    /// Number of changes of role, epoch or leader since the start.
+    pub leader_changes: u64,
+    /// Number of changes of a link's replication mode since the start.
+    pub link_changes: u64,
+    /// Measured health, and automatic leadership transfers.
+    pub health: HealthStatus,
+    /// Number of entries that this member applied and then lost since the start, because a promoted leader did not have
+    /// them. `None` if some were lost and their number is unknown.
+    pub entries_lost: Option<u64>,
+}
+
+/// Status of the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JournalStatus {
+    /// Durability of the journal. Performance figures mean little without it.
+    pub durability: Durability,
+    /// Journal sequence number of the last record written.
+    pub written: Mark,
+    /// Journal sequence number of the last durable record.
+    pub durable: Mark,
+    /// Payload bytes that were written and are not durable yet.
+    pub bytes_under_way: u64,
+    /// `false` if the disk is full. Entries are then accepted only for a while: see [`Node::disk_space`].
+    pub has_room: bool,
+}
+
+/// Health of a member as it measures itself, and its automatic leadership transfers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HealthStatus {
+    /// Measured values.
+    pub measured: Health,
+    /// Number of times this member automatically transferred leadership since the start.
+    pub hand_overs: u64,
+    /// New leader and reason of the last automatic transfer.
+    pub last: Option<(NodeId, TransferReason)>,
+}
+
+/// Pending requests of a member, and messages lost since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    /// Number of client commands whose outcome is unknown.
+    pub commands_open: usize,
+    /// Size of these commands, in bytes.
+    pub command_bytes_open: u64,
+    /// Number of pending reads.
+    pub reads_open: usize,
+    /// Committed bytes that are not applied yet.
+    pub backlog_bytes: u64,
+    /// Messages dropped because there was no connection, or its send queue was full.
+    pub parcels_lost: u64,
+    /// Received messages that could not be decoded.
+    pub parcels_malformed: u64,
+    /// Snapshot chunks not read for other members, because too many reads were queued.
+    pub pieces_refused: u64,
+}
+
+/// Leadership, as seen by one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    /// Role of this member.
+    pub role: RoleKind,
+    /// Highest epoch that it knows.
+    pub epoch: Epoch,
+    /// Leader of that epoch, if known.
+    pub leader: Option<NodeId>,
+}
+
+impl Leadership {
+    pub(crate) const fn of(status: &Status) -> Self {
+        Self {
+            role: status.role,
+            epoch: status.epoch,
+            leader: status.leader,
+        }
+    }
+}
+
+/// Parts of the status for which [`NodeStatus`] has no fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Storage {
+    pub(crate) space: DiskSpace,
+    pub(crate) fetch: Option<SnapshotFetch>,
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Returns whether this member's disk is full, or those of too many members.
+    ///
+    /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
+    /// member then refuses commands that [add data](StateMachine::adds_data), and takes others until three
+    /// quarters of the segment are used, or the log is full. Use them to remove data,
+    /// then order two [snapshots](Node::snapshot) with a command between them, which replace the files.
+    pub fn disk_space(&self) -> DiskSpace {
+        self.handle.storage.borrow().space
+    }
+
+    /// Returns the progress of the snapshot that this member fetches, if there is one.
+    pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
+        self.handle.storage.borrow().fetch
+    }
+}
+
+/// Publishes status and leadership to their watchers.
+#[derive(Debug)]
+pub(crate) struct StatusPublisher {
+    pub(crate) status: watch::Sender<NodeStatus>,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) storage: watch::Sender<Storage>,
+    leader_changes: u64,
+}
+
+impl StatusPublisher {
+    pub(crate) fn new(status: NodeStatus) -> Self {
+        let leadership = Leadership::of(&status.log);
+        Self {
+            status: watch::Sender::new(status),
+            leadership: watch::Sender::new(leadership),
+            storage: watch::Sender::default(),
+            leader_changes: 0,
+        }
+    }
+
+    pub(crate) fn publish_storage(&self, storage: Storage) {
+        if *self.storage.borrow() != storage {
+            self.storage.send_replace(storage);
+        }
+    }
+
+    /// Publishes `status`. Watchers are woken only if it has changed.
+    pub(crate) fn publish(&mut self, mut status: NodeStatus) {
+        let now = Leadership::of(&status.log);
+        let before = *self.leadership.borrow();
+        if before != now {
+            self.leader_changes += 1;
+            log_change(before, now);
+            self.leadership.send_replace(now);
+        }
+        status.leader_changes = self.leader_changes;
+        self.status.send_if_modified(|current| {
+            let changed = *current != status;
+            if changed {
+                *current = status;
+            }
+            changed
+        });
+    }
+}
+
+fn log_change(before: Leadership, now: Leadership) {
+    let Leadership {
+        role,
+        epoch,
+        leader,
+    } = now;
+    let leader = leader.map(NodeId::get);
+    if before.role == role {
+        tracing::debug!(%role, %epoch, leader, "leadership changed");
+    } else {
+        tracing::info!(%role, %epoch, leader, "role changed");
+    }
+}
