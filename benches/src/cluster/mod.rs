@@ -1,6 +1,7 @@
 //! Closed-loop clients of a cluster in one process.
 
 mod apart;
+mod logs;
 mod nodes;
 mod tally;
 
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 
 pub use self::apart::Apart;
+pub use self::logs::Logs;
 pub use self::nodes::{Links, Nodes};
 pub use self::tally::Tally;
 

@@ -30,6 +30,8 @@ pub struct Settings {
     /// `true` if the member founds nothing. An empty one is a learner of the voters that its log
     /// names, and any other goes on with the members that it knows. Default: `false`.
     pub joins: bool,
+    /// `false` if a sole founder founds at once although it `repairs`.
+    pub(crate) listens: bool,
 }
 
 impl Settings {
@@ -44,6 +46,7 @@ impl Settings {
             repairs: false,
             learns_cluster: false,
             joins: false,
+            listens: true,
         }
     }
 

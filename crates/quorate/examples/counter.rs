@@ -1,12 +1,9 @@
 //! Three members in one process replicate counters, and survive a restart.
 
-use std::collections::BTreeMap;
-use std::error::Error;
-use std::path::Path;
+use std::{collections::BTreeMap, error::Error, path::Path};
 
-use quorate::core::{ApplyContext, ClusterId, NodeId, ReadLevel, TypedStateMachine};
-use quorate::node::{Node, NodeConfig};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, ClusterId, Host, HostConfig, LogConfig, Node, NodeId};
+use quorate::{Raft, RaftConfig, ReadLevel, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 /// The replicated state: counters with names.
@@ -37,43 +34,35 @@ impl TypedStateMachine for Counters {
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Starts three members, each with a directory of its own, new or not.
-async fn start(dir: &Path) -> Result<Vec<Node<Counters>>, Box<dyn Error>> {
-    let mut members: Vec<Node<Counters>> = Vec::new();
+/// Starts three hosts, each with a directory of its own, new or not, and a log on them.
+async fn start(dir: &Path) -> Result<(Vec<Host>, Vec<Node<Counters>>), Box<dyn Error>> {
+    let (mut hosts, mut members) = (Vec::<Host>::new(), Vec::new());
     for id in VOTERS {
-        let config = NodeConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-        let raft = RaftConfig::for_voters(&VOTERS);
-        members.push(Node::start::<Raft>(config, raft, Counters::default).await?);
+        let earlier = VOTERS.into_iter().zip(hosts.iter().map(Host::address));
+        let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
+        let host = Host::start(config.peers(earlier).repair(true)).await?;
+        let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Counters::default);
+        members.push(host.found("counters", log).await?);
+        hosts.push(host);
     }
-    // Each member listens on a free port: tell the others.
-    for (id, member) in VOTERS.into_iter().zip(&members) {
-        for other in &members {
-            other.set_peer(id, member.address());
-        }
-    }
-    Ok(members)
+    Ok((hosts, members))
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let dir = std::env::temp_dir().join(format!("counters-{}", std::process::id()));
-    let members = start(&dir).await?;
-
-    // Any member takes commands. The reply comes once a majority has the command on disk.
-    let (name, amount) = ("visits".into(), 3);
-    let add = Command::Add { name, amount };
-    let visits = members[0].execute(&add).await?.reply;
-    println!("{visits} visits");
-    for member in &members {
-        member.stop().await;
-    }
-
-    // A linearizable read sees every acknowledged command, on any member, also after a restart.
-    let members = start(&dir).await?;
-    let read = members[2].read(ReadLevel::Linearizable, |counters, _| counters.0["visits"]);
-    assert_eq!(read.await?, visits);
-    for member in &members {
-        member.stop().await;
+    for expected in [3, 6] {
+        let (hosts, members) = start(&dir).await?;
+        // Any member takes commands. The reply comes once a majority has the command on disk.
+        let (name, amount) = ("visits".into(), 3);
+        members[0].execute(&Command::Add { name, amount }).await?;
+        // A linearizable read sees every acknowledged command, on any member, also after a restart.
+        let read = members[2].read(ReadLevel::Linearizable, |counters, _| counters.0["visits"]);
+        assert_eq!(read.await?, expected);
+        println!("{expected} visits");
+        for host in hosts {
+            host.stop().await;
+        }
     }
     Ok(std::fs::remove_dir_all(dir)?)
 }

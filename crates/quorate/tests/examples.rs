@@ -11,6 +11,8 @@ use quorate::core::{ReadLevel, encode_command};
 
 #[path = "../examples/client.rs"]
 mod client;
+#[path = "../examples/hosts.rs"]
+mod hosts;
 #[path = "../examples/http.rs"]
 mod http;
 #[path = "../examples/jobs/main.rs"]
@@ -32,6 +34,11 @@ fn a_client_that_is_no_member_calls_a_cluster() {
 #[test]
 fn a_job_queue_survives_a_kill_and_an_upgrade() {
     jobs::main().unwrap();
+}
+
+#[test]
+fn three_logs_with_three_protocols_get_a_fourth_host() {
+    hosts::main().unwrap();
 }
 
 #[test]

@@ -120,7 +120,10 @@ impl<D: Disk> Admission<D> {
             Duration::ZERO
         } else if present.len() + 1 < voters.len() {
             GRACE
-        } else if voters.len() == 1 && self.own.founds == Founds::WithAll {
+        } else if voters.len() == 1
+            && self.own.founds == Founds::WithAll
+            && self.start.settings.listens
+        {
             // Its cluster may have grown since.
             LISTENING
         } else {

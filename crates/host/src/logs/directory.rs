@@ -291,6 +291,7 @@ fn journal_config(config: JournalConfig) -> JournalConfig {
 
 fn log_settings(settings: &Settings) -> Settings {
     let mut settings = *settings;
+    settings.listens = settings.repairs;
     (settings.repairs, settings.may_create) = (true, true);
     settings.journal.durability = Durability::Fsync;
     settings

@@ -136,6 +136,8 @@ impl Host {
     /// have made this call, or a majority has and one of them calls [`Node::found`]. If the log runs elsewhere already, this host gets
     /// its data before it votes. So a program can make the same call at every start.
     ///
+    /// With [`HostConfig::repair`], a sole founder first listens for 5 s, because the log may have grown before its disk was lost.
+    ///
     /// # Errors
     /// [`HostError`].
     pub async fn found<S: StateMachine>(

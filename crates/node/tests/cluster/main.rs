@@ -8,6 +8,7 @@ mod founders;
 mod harness;
 mod histories;
 mod hooked;
+mod hosts;
 mod limits;
 mod membership;
 mod on_disk;

@@ -1,0 +1,58 @@
+//! 1, 16 and 256 logs on three hosts, beside as many logs of separate nodes. All write to disk, and run in this process.
+//!
+//! The benchmark creates its directories in the current one, or in `QUORATE_BENCH_DIR`.
+
+mod suite;
+
+use std::time::Duration;
+
+use quorate_benches::cluster::{Logs, closed_count};
+use quorate_benches::journal::directory;
+use quorate_benches::workloads::Workload;
+
+use self::suite::Suite;
+
+const PAYLOAD: usize = 256;
+
+fn main() {
+    let mut suite = Suite::new(Duration::from_secs(2));
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    // Those of a row run side by side, and take turns. 256 separate logs would slow down all others.
+    for (group, row, clients) in [
+        ("one log", &[("nodes", 1), ("hosts", 1)][..], &[1, 256][..]),
+        (
+            "16 logs",
+            &[("hosts", 1), ("hosts", 16), ("nodes", 16)],
+            &[256],
+        ),
+        ("256 logs", &[("hosts", 1), ("hosts", 256)], &[256]),
+        ("256 separate logs", &[("nodes", 256)], &[256]),
+    ] {
+        let running: Vec<_> = row
+            .iter()
+            .map(|(kind, count)| {
+                let dir = directory();
+                let logs = match *kind {
+                    "hosts" => runtime.block_on(Logs::on_hosts(*count, &dir)),
+                    _ => runtime.block_on(Logs::apart(*count, &dir)),
+                };
+                (format!("{count} on {kind}"), logs, dir)
+            })
+            .collect();
+        for &clients in clients {
+            let (commits, runtime) = (clients as u64, &runtime);
+            let workloads = running.iter().map(|(name, logs, _)| Workload {
+                name: name.clone(),
+                commits,
+                run: Box::new(move |iterations| {
+                    runtime.block_on(closed_count(logs, clients, PAYLOAD, iterations * commits))
+                }),
+            });
+            suite.compare(group, &format!("{clients} clients"), workloads.collect());
+        }
+        for (_, logs, _dir) in running {
+            runtime.block_on(logs.stop());
+        }
+    }
+    suite.finish();
+}

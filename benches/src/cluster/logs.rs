@@ -1,0 +1,123 @@
+//! Many Raft logs of three members in one process: on three hosts, or as separate nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{ClusterId, NodeId};
+use quorate_load::raw::calm;
+use quorate_node::{Host, HostConfig, LogConfig, Node, NodeConfig};
+use quorate_raft::{Raft, RaftConfig};
+use tempfile::TempDir;
+
+use super::nodes::leader;
+use super::{Service, Tally};
+
+const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Logs whose leaders take the commands in turn.
+#[derive(Clone, Debug)]
+pub struct Logs(Arc<Running>);
+
+#[derive(Debug)]
+struct Running {
+    hosts: Vec<Host>,
+    members: Vec<Vec<Node<Tally>>>,
+    leaders: Vec<Node<Tally>>,
+    next: AtomicUsize,
+}
+
+impl Logs {
+    /// Starts `count` logs on three hosts.
+    pub async fn on_hosts(count: usize, dir: &TempDir) -> Self {
+        let (mut hosts, mut members) = (Vec::<Host>::new(), vec![Vec::new(); count]);
+        for id in VOTERS {
+            let earlier = VOTERS.into_iter().zip(hosts.iter().map(Host::address));
+            let config = HostConfig::new(ClusterId(7), id, dir.path().join(id.to_string()));
+            let host = Host::start(config.peers(earlier))
+                .await
+                .expect("a host starts");
+            for (number, members) in members.iter_mut().enumerate() {
+                let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Tally::default);
+                members.push(
+                    host.found(&number.to_string(), log)
+                        .await
+                        .expect("a log opens"),
+                );
+            }
+            hosts.push(host);
+        }
+        Self::led(hosts, members, dir).await
+    }
+
+    /// Starts `count` logs of three separate nodes.
+    ///
+    /// More than 16 get small segments and ten times the timeouts. With the defaults, 256 need 9 GiB of disk, and more than two cores
+    /// for their heartbeats.
+    pub async fn apart(count: usize, dir: &TempDir) -> Self {
+        let mut members = vec![Vec::<Node<Tally>>::new(); count];
+        for (number, members) in members.iter_mut().enumerate() {
+            for id in VOTERS {
+                let mut config =
+                    NodeConfig::new(ClusterId(7), id, dir.path().join(format!("{number}-{id}")));
+                let mut raft = RaftConfig {
+                    seed: number as u64,
+                    ..RaftConfig::for_voters(&VOTERS)
+                };
+                if count > 16 {
+                    (
+                        config.journal.segment_bytes,
+                        config.journal.record_bytes_max,
+                    ) = (1 << 20, 1 << 19);
+                    (
+                        config.journal.reserve_bytes,
+                        config.replica.command_bytes_max,
+                    ) = (1 << 16, 1 << 16);
+                    raft.election_timeout *= 10;
+                    raft.heartbeat_interval *= 10;
+                }
+                let earlier = members.iter().map(|member| member.address().to_owned());
+                config.peers = VOTERS.into_iter().zip(earlier).collect();
+                let member = Node::start::<Raft>(config, raft, Tally::default).await;
+                members.push(member.expect("a member starts: 256 logs need `ulimit -n 20000`"));
+            }
+        }
+        Self::led(Vec::new(), members, dir).await
+    }
+
+    async fn led(hosts: Vec<Host>, members: Vec<Vec<Node<Tally>>>, dir: &TempDir) -> Self {
+        calm(dir.path()).await;
+        let mut leaders = Vec::new();
+        for members in &members {
+            leaders.push(leader(members).await);
+        }
+        Self(Arc::new(Running {
+            hosts,
+            members,
+            leaders,
+            next: AtomicUsize::new(0),
+        }))
+    }
+
+    /// Stops all logs.
+    pub async fn stop(self) {
+        for host in &self.0.hosts {
+            host.stop().await;
+        }
+        for member in self.0.members.iter().flatten() {
+            member.stop().await;
+        }
+    }
+}
+
+impl Service for Logs {
+    async fn commit(&self, command: Bytes) {
+        let Running { leaders, next, .. } = &*self.0;
+        let leader = &leaders[next.fetch_add(1, Ordering::Relaxed) % leaders.len()];
+        // Among many logs on few cores, one may elect another leader. That costs time, which counts.
+        while leader.propose(command.clone()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Logs beside others that are quiet, flooded, slow or without a quorum.
+
+use bytes::Bytes;
+use quorate_core::{ByteBudget, RequestError};
+
+use super::*;
+use crate::harness::STALLING;
+
+const ONE: NodeId = NodeId(1);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quiet_logs_hold_no_segments_and_keep_their_records() {
+    let mut hosts = Hosts::start(small_segments, &["busy", "quiet", "closed"]).await;
+    let written = [
+        hosts.increment("quiet", "x").await,
+        hosts.increment("closed", "x").await,
+    ];
+    hosts.log(ONE, "closed").stop().await;
+    hosts.running[&ONE]
+        .found("no-quorum", raft(&VOTERS))
+        .await
+        .unwrap();
+    let long = "x".repeat(4000).leak();
+    for _ in 0..250 {
+        hosts.increment("busy", long).await;
+    }
+    let logs = hosts.dir(ONE).join("logs");
+    let segments = || {
+        let names = std::fs::read_dir(&logs)
+            .unwrap()
+            .map(|file| file.unwrap().path());
+        names
+            .filter(|name| name.extension().is_some_and(|it| it == "segment"))
+            .count()
+    };
+    // Of the 16 that were written.
+    until(|| segments() <= 7).await;
+    assert!(!logs.join("_shared.0000000000000001.segment").exists());
+
+    for id in VOTERS {
+        hosts.stop_host(id).await;
+    }
+    for id in [ONE, NodeId(2)] {
+        hosts.start_host(id, &["quiet", "closed"]).await;
+    }
+    for (name, written) in ["quiet", "closed"].into_iter().zip(written) {
+        assert_eq!(count(&hosts.log(ONE, name), "x").await, written);
+    }
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn logs_that_would_each_fill_the_budget_share_it() {
+    const BUDGET: u64 = ByteBudget::MIN;
+    let dir = tempfile::tempdir().unwrap();
+    let host = Host::start(HostConfig::new(ClusterId(1), ONE, dir.path()).budget(BUDGET))
+        .await
+        .unwrap();
+    let (mut logs, command) = (Vec::new(), Bytes::from(vec![7; 512 << 10]));
+    for number in 0..12 {
+        logs.push(
+            host.found(&format!("full-{number}"), raft(&[ONE]))
+                .await
+                .unwrap(),
+        );
+    }
+    // Each stays below the 4 MiB after which it would take a snapshot by itself.
+    for log in &logs {
+        for _ in 0..7 {
+            within(async {
+                while log.propose(command.clone()).await.is_err() {
+                    sleep(Duration::from_millis(5)).await;
+                }
+            })
+            .await;
+        }
+    }
+    until(|| host.status().memory_bytes <= BUDGET / 4).await;
+    let held: u64 = logs.iter().map(|log| log.status().borrow().log.bytes).sum();
+    assert!(held < BUDGET / 2, "{held}");
+
+    // Without a quorum, commands stay pending. A log above its share takes no more of them.
+    let mut stuck = Vec::new();
+    for number in 0..12 {
+        stuck.push(
+            host.found(&format!("stuck-{number}"), raft(&VOTERS))
+                .await
+                .unwrap(),
+        );
+    }
+    let mut pending = Vec::new();
+    for log in stuck.iter().cycle().take(12 * 7) {
+        pending.push(log.propose(command.clone()));
+        log.inspect(|_, _| ()).await.unwrap();
+    }
+    assert!(matches!(
+        pending.pop().unwrap().await,
+        Err(RequestError::Overloaded { .. })
+    ));
+    let other = host.found("other", raft(&[ONE])).await.unwrap();
+    assert_eq!(within(other.propose("x".into())).await.unwrap().reply, 1);
+    host.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn other_logs_go_on_while_one_applies_a_slow_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = Host::start(HostConfig::new(ClusterId(1), ONE, dir.path()))
+        .await
+        .unwrap();
+    let slow = host.found("slow", raft(&[ONE])).await.unwrap();
+    let other = host.found("other", raft(&[ONE])).await.unwrap();
+    increment_surely(&slow, "x").await;
+    increment_surely(&other, "x").await;
+    let others = async {
+        for _ in 0..20 {
+            increment_surely(&other, "x").await;
+        }
+    };
+    tokio::select! {
+        _ = slow.propose(STALLING.into()) => panic!("the other log has waited for it"),
+        () = others => {}
+    }
+    host.stop().await;
+}
