@@ -218,7 +218,7 @@ mod tests {
             first_mark: Mark(6),
             first_link: 7,
         };
-        assert_eq!(encode(&head).len(), SIZE);
+        assert_eq!(encode(VERSION, &head).len(), SIZE);
         HeadFile::create(&disk, head).expect("create");
         for copy in 0..2u64 {
             for byte in 0..SIZE as u64 {

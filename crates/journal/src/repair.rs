@@ -288,7 +288,9 @@ fn fields_of<D: Disk>(disk: &D, format: &Format) -> Result<Option<Vec<u8>>, Jour
 mod tests {
     use std::io::IoSlice;
 
-    use quorate_core::{ClusterId, Durability, Epoch, Founders, Incarnation, NodeId, Position};
+    use quorate_core::{
+        ClusterId, Durability, Epoch, Founders, Incarnation, Mark, NodeId, Position,
+    };
 
     use smallvec::SmallVec;
 
