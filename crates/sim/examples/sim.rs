@@ -100,7 +100,7 @@ enum Log {
     PaxosLinked,
     /// Primary-backup.
     PrimaryBackup,
-    /// Primary-backup with the levels `none`, `one` and `all`, and promotions by force.
+    /// Primary-backup with all four levels, and promotions by force.
     PrimaryBackupLevels,
     /// Primary-backup in push mode.
     PrimaryBackupPush,

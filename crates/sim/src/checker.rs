@@ -8,6 +8,7 @@ mod choices;
 mod disks;
 mod feed;
 mod freshness;
+mod levels;
 mod log_times;
 mod losses;
 mod members;
@@ -58,30 +59,17 @@ impl Checkers {
         guarantee: Guarantee,
     ) -> Self {
         let disk = |host| DiskView::new(host, rules.chained);
+        let losses = Losses::new(hosts, guarantee);
         Self {
             rules,
-            members: Members::new((hosts, members, voters), rules),
+            members: Members::new((hosts, members, voters), rules, losses.is_some()),
             disks: (0..hosts).map(disk).collect(),
             choices: Choices::new(rules, Camp::founders(voters, rules.choosing)),
             applied: Applied::default(),
             states: States::new(hosts),
             opinions: Opinions::new(hosts),
-            losses: Losses::new(hosts, guarantee),
+            losses,
         }
-    }
-
-    /// Returns `true` if committed entries may be lost.
-    pub(crate) const fn is_lossy(&self) -> bool {
-        self.losses.is_some()
-    }
-
-    /// A member reports that committed entries up to `last` are lost. False: nothing may be lost.
-    pub(crate) fn on_lost(&mut self, host: usize, last: Position) -> bool {
-        let Some(losses) = &mut self.losses else {
-            return false;
-        };
-        losses.on_lost(host, last);
-        true
     }
 
     /// Checks a record that was passed to the journal. `payload` is its hash.
@@ -105,7 +93,8 @@ impl Checkers {
                         self.choices.on_configured(*at, *epoch, Camp::of(all));
                     }
                     self.choices.on_proposed(*first, values)?;
-                    if let Some(losses) = &self.losses {
+                    if let Some(losses) = &mut self.losses {
+                        losses.has_changed |= !configured.is_empty();
                         losses.on_written(host, *first, values)?;
                     }
                 }
@@ -113,8 +102,15 @@ impl Checkers {
                 Said::Learned { first, values } => self.choices.on_learned(host, *first, values)?,
                 Said::Promise { .. } | Said::Base { .. } => {}
             }
-            let own = |epoch| self.choices.has_chosen_in(epoch);
-            let committed = self.choices.committed();
+            // If commits can be lost, a leader can only rely on its own.
+            let last = self.losses.as_ref().map(|losses| losses.last_commit(host));
+            let own = |epoch| match last {
+                Some(last) => last.is_some_and(|(_, value)| value.epoch == epoch),
+                None => self.choices.has_chosen_in(epoch),
+            };
+            let committed = last
+                .flatten()
+                .map_or(self.choices.committed(), |(at, _)| at);
             self.members.on_persist(host, said, own, committed)?;
         }
         self.disks[host].on_persist(mark, payload, said)
@@ -232,9 +228,8 @@ impl Checkers {
         if !self.members.may_lead(host) {
             return Err(no_vote(host, "leads"));
         }
-        if let Some(losses) = &mut self.losses {
-            let disk = &self.disks[host];
-            return losses.on_leader(host, epoch, |at, value| disk.will_have(at, value));
+        if self.is_lossy() {
+            return self.judge_appointment(host, epoch);
         }
         let votes = having(&self.disks, |disk| disk.voted(epoch, host));
         let camp = self.members.in_force(host).sized(self.rules.electing);
@@ -262,8 +257,11 @@ impl Checkers {
 
     /// Checks entries that a member in epoch `now` reports as committed.
     pub(crate) fn on_commit(&mut self, host: usize, now: Epoch, run: &Committed) -> Verdict {
-        if let Some(losses) = &mut self.losses {
-            return losses.on_commit(host, now, run);
+        if self.is_lossy() {
+            if let Some(configuration) = run.batch.configured() {
+                self.members.on_chosen(run.first, &configuration);
+            }
+            return self.judge_level(host, now, run);
         }
         let camp = self.members.in_force(host).sized(self.rules.choosing);
         self.choices

@@ -85,6 +85,24 @@ pub trait Protocol {
         Guarantee::Kept
     }
 
+    /// Changes a config so that the leader's disk alone acknowledges ([`Guarantee::LostByPromotion`]).
+    ///
+    /// After a loss by force, too few members may be left to acknowledge anything. So the operator
+    /// restarts all of them with such a config when the faults end.
+    fn weaken(&self, _config: &mut <Self::Log as ReplicatedLog>::Config) {}
+
+    /// Returns the round that an operator gives to `Input::Promote` for this epoch.
+    fn appointment(&self, epoch: Epoch) -> u64 {
+        epoch.round
+    }
+
+    /// Returns the number of messages that the log has ignored because no correct member sends them.
+    ///
+    /// Anything but zero fails the run.
+    fn anomalies(&self, _log: &Self::Log) -> u64 {
+        0
+    }
+
     /// Returns the rare state that this message shows, which must be one of [`rare`](Self::rare).
     fn mark_message(
         &self,
@@ -129,6 +147,11 @@ pub enum Guarantee {
     LostByPromotion,
     /// Entries are lost if a member without them is promoted, or if the leader restarts.
     LostByRestart,
+    /// A quorum acknowledges. Entries are lost only by a forced promotion.
+    LostByForce,
+    /// All voters acknowledge. Entries are lost only by the forced promotion of a member that has
+    /// no vote, or that is in a joint configuration.
+    LostByForceInChange,
 }
 
 /// Rules that differ between protocols.

@@ -32,9 +32,7 @@ use crate::host::{Errand, Host, Process};
 use crate::network::Network;
 use crate::tap::{TappedLog, TappedMachine};
 use crate::trace::Trace;
-use crate::{
-    Cluster, ExtendedPlan, ExtraFault, Guarantee, Moment, Plan, Protocol, Rules, Workload,
-};
+use crate::{Cluster, ExtendedPlan, ExtraFault, Moment, Plan, Protocol, Rules, Workload};
 
 use old_disk::OldDisk;
 use operator::Operator;
@@ -206,7 +204,7 @@ impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
             trace: Trace::new(readable),
             operator: protocol
                 .is_appointed()
-                .then(|| Operator::new(plan, guarantee != Guarantee::Kept)),
+                .then(|| Operator::new(plan, guarantee)),
             survival: vec![Survival::Sectors; plan.hosts()],
             rng,
             struck: BTreeMap::new(),

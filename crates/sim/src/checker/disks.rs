@@ -334,6 +334,12 @@ impl DiskView {
         self.votes.get(&epoch) == Some(&NodeId(host as u64 + 1))
     }
 
+    /// Returns the last epoch before `epoch` in which this member has voted.
+    pub(super) fn last_vote_before(&self, epoch: Epoch) -> Option<Epoch> {
+        let last = self.votes.range(..epoch).next_back();
+        last.map(|(epoch, _)| *epoch)
+    }
+
     fn at(&self, at: Position) -> Option<Held> {
         let index = at.0.checked_sub(self.base.0 + 1)?;
         self.slots.get(index as usize).copied().flatten()

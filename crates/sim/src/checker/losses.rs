@@ -12,7 +12,13 @@ use super::{Shown, Verdict, Violation};
 use crate::Guarantee;
 
 pub(super) struct Losses {
-    guarantee: Guarantee,
+    pub(super) guarantee: Guarantee,
+    /// Epochs whose leaders an operator has promoted. `true` if by force.
+    promoted: BTreeMap<Epoch, bool>,
+    /// Highest epoch of a forced leader that the guarantee allows to lack entries.
+    forced: Option<Epoch>,
+    /// `true` once a configuration has been written.
+    pub(super) has_changed: bool,
     /// Committed values at each position. `true` if the value may be lost.
     committed: BTreeMap<Position, Vec<(Value, bool)>>,
     /// Latest leader.
@@ -32,12 +38,12 @@ struct Own {
 
 impl Losses {
     pub(super) fn new(hosts: usize, guarantee: Guarantee) -> Option<Self> {
-        let loses = match guarantee {
-            Guarantee::Kept | Guarantee::KeptByForce => false,
-            Guarantee::LostByPromotion | Guarantee::LostByRestart => true,
-        };
+        let loses = !matches!(guarantee, Guarantee::Kept | Guarantee::KeptByForce);
         loses.then(|| Self {
             guarantee,
+            promoted: BTreeMap::new(),
+            forced: None,
+            has_changed: false,
             committed: BTreeMap::new(),
             newest: None,
             members: (0..hosts).map(|_| Own::default()).collect(),
@@ -55,26 +61,79 @@ impl Losses {
         self.members[host] = Own::default();
     }
 
+    /// Returns the last entry that a member has committed since its start.
+    pub(super) fn last_commit(&self, host: usize) -> Option<(Position, Value)> {
+        let last = self.members[host].committed.last_key_value();
+        last.map(|(at, value)| (*at, *value))
+    }
+
+    pub(super) fn on_promoted(&mut self, epoch: Epoch, forced: bool) {
+        self.promoted.insert(epoch, forced);
+    }
+
+    pub(super) fn is_forced(&self, epoch: Epoch) -> bool {
+        self.promoted.get(&epoch) == Some(&true)
+    }
+
+    /// Returns `true` if `epoch` is the latest with a leader, and no operator has promoted that one.
+    pub(super) fn is_unpromoted_and_newest(&self, epoch: Epoch) -> bool {
+        let is_newest = self.newest.is_some_and(|(newest, _)| newest == epoch);
+        is_newest && !self.promoted.contains_key(&epoch)
+    }
+
+    /// Returns `true` if committed entries may have been lost by now.
+    pub(super) const fn may_have_lost(&self) -> bool {
+        self.forced.is_some() || self.any_leader_may_lack()
+    }
+
+    /// Returns `true` if also a leader that is not forced may lack committed entries.
+    const fn any_leader_may_lack(&self) -> bool {
+        match self.guarantee {
+            Guarantee::Kept | Guarantee::KeptByForce => false,
+            // A forced leader may not know of a change. Then two quorums need not overlap any more.
+            Guarantee::LostByForce => self.forced.is_some() && self.has_changed,
+            Guarantee::LostByForceInChange => self.forced.is_some(),
+            Guarantee::LostByPromotion | Guarantee::LostByRestart => true,
+        }
+    }
+
+    /// Returns `true` if a leader after `epoch` may lack what is committed in `epoch` from now on.
+    pub(super) fn is_deposed(&self, epoch: Epoch) -> bool {
+        let newest = self.newest.map(|(newest, _)| newest);
+        let lacking = newest.filter(|_| self.any_leader_may_lack());
+        lacking.max(self.forced) > Some(epoch)
+    }
+
     /// Checks a new leader, whose log `holds` some of the committed entries.
     pub(super) fn on_leader(
         &mut self,
         host: usize,
         epoch: Epoch,
+        is_settled_voter: bool,
         holds: impl Fn(Position, Value) -> bool,
     ) -> Verdict {
-        if self.newest.is_some_and(|(newest, _)| epoch < newest) {
+        let is_excused = self.is_forced(epoch)
+            && match self.guarantee {
+                Guarantee::LostByForce => true,
+                Guarantee::LostByForceInChange => !is_settled_voter,
+                _ => false,
+            };
+        if is_excused {
+            // Also if a later leader is there already: this one's log may still win a promotion.
+            self.forced = self.forced.max(Some(epoch));
+        } else if self.newest.is_some_and(|(newest, _)| epoch < newest) {
             return Ok(());
         }
         let stays = self.newest.is_some_and(|(_, leader)| leader == host);
-        self.newest = Some((epoch, host));
-        let may_lack = match self.guarantee {
-            Guarantee::Kept | Guarantee::KeptByForce => false,
-            Guarantee::LostByPromotion => !stays,
-            Guarantee::LostByRestart => true,
-        };
+        self.newest = self.newest.max(Some((epoch, host)));
+        let keeps_own = stays && self.guarantee != Guarantee::LostByRestart;
+        let may_lack = is_excused || self.any_leader_may_lack() && !keeps_own;
         for (at, entries) in &mut self.committed {
+            // A snapshot seems to hold every value that was ever committed at a position.
+            let held = entries.iter().filter(|(value, _)| holds(*at, *value));
+            let is_unknown = may_lack && entries.len() > 1 && held.count() > 1;
             for (value, lost) in entries.iter_mut().filter(|(_, lost)| !lost) {
-                if holds(*at, *value) {
+                if holds(*at, *value) && !is_unknown {
                     continue;
                 }
                 if !may_lack {
@@ -87,10 +146,17 @@ impl Losses {
         Ok(())
     }
 
-    /// Checks entries that a member in epoch `now` reports as committed.
-    pub(super) fn on_commit(&mut self, host: usize, now: Epoch, run: &Committed) -> Verdict {
-        let deposed = self.newest.is_some_and(|(newest, _)| now < newest);
+    /// Checks entries that a member in epoch `now` reports as committed. Returns the last of them
+    /// that no member has committed before.
+    pub(super) fn on_commit(
+        &mut self,
+        host: usize,
+        now: Epoch,
+        run: &Committed,
+    ) -> Result<Option<(Position, Value)>, Violation> {
+        let deposed = self.is_deposed(now);
         let own = &mut self.members[host];
+        let mut new = None;
         for (value, at) in values(run.epoch, &run.batch).zip(run.first.0..) {
             let at = Position(at);
             let last = own.committed.last_key_value();
@@ -108,8 +174,9 @@ impl Losses {
                 return Err(Violation::new("only what may be lost is lost", what));
             }
             entries.push((value, deposed));
+            new = Some((at, value));
         }
-        Ok(())
+        Ok(new)
     }
 
     /// Records a member's report that committed entries up to `last` are lost.

@@ -45,6 +45,10 @@ pub(super) struct Members {
     acting: Vec<Position>,
     /// All hosts that are voters in any configuration.
     voters: u16,
+    /// If commits can be lost: the configuration that each host has last written or reported.
+    ///
+    /// A snapshot may then contain any configuration that was ever committed at a position.
+    latest: Option<Vec<Option<(Position, Known)>>>,
     pub(super) marks: BTreeSet<&'static str>,
 }
 
@@ -92,6 +96,16 @@ impl Camp {
         }
     }
 
+    /// Returns `true` if `yes` includes all voters.
+    pub(super) const fn is_unanimous(self, yes: u16) -> bool {
+        (self.incoming | self.outgoing) & !yes == 0
+    }
+
+    /// Returns `true` if `host` is a voter, and the voters do not change.
+    pub(super) const fn is_settled_voter(self, host: usize) -> bool {
+        self.outgoing == 0 && self.incoming >> host & 1 == 1
+    }
+
     /// Returns `true` if both have the same voters.
     pub(super) const fn has_the_voters_of(self, other: Self) -> bool {
         self.incoming == other.incoming
@@ -111,7 +125,11 @@ impl Camp {
 impl Members {
     /// Creates the state for `hosts` hosts. The first `members` of them are members, and the first `voters` of those are
     /// voters.
-    pub(super) fn new((hosts, members, voters): (usize, usize, usize), rules: Rules) -> Self {
+    pub(super) fn new(
+        (hosts, members, voters): (usize, usize, usize),
+        rules: Rules,
+        is_lossy: bool,
+    ) -> Self {
         let founders = Camp::founders(voters, rules.electing);
         let mut founding = vec![founders; members];
         founding.resize(hosts, Camp::default());
@@ -124,6 +142,7 @@ impl Members {
             base: vec![Position::ZERO; hosts],
             acting: vec![Position::ZERO; hosts],
             voters: founders.incoming,
+            latest: is_lossy.then(|| vec![None; hosts]),
             marks: BTreeSet::new(),
         }
     }
@@ -145,6 +164,10 @@ impl Members {
         knows || self.voters >> host & 1 == 1
     }
 
+    pub(super) const fn allow_to_lead(&mut self, host: usize) {
+        self.voters |= 1 << host;
+    }
+
     /// Returns the configuration in force for a host: the last in its log, its snapshot or its config.
     ///
     /// If positions are decided one by one, it is the last that the host has seen chosen.
@@ -158,6 +181,9 @@ impl Members {
     }
 
     fn last_of(&self, host: usize) -> Option<(Position, &Known)> {
+        if let Some(latest) = &self.latest {
+            return latest[host].as_ref().map(|(at, known)| (*at, known));
+        }
         let written = self.written[host].last_key_value();
         let written = written.and_then(|(at, epoch)| {
             let known = self.proposed.get(&(*at, *epoch))?;
@@ -272,6 +298,9 @@ impl Members {
                         .or_insert_with(known)
                         .camp;
                     self.voters |= camp.incoming | camp.outgoing;
+                    if let Some(latest) = &mut self.latest {
+                        latest[host] = Some((*at, known()));
+                    }
                 }
                 if replaced
                     .iter()
@@ -326,6 +355,10 @@ impl Members {
 
     /// Records a chosen configuration.
     pub(super) fn on_chosen(&mut self, at: Position, all: &Configuration) {
+        if self.latest.is_some() && !all.is_joint() {
+            // It may replace one that was lost.
+            self.chosen.remove(&at);
+        }
         self.chosen.entry(at).or_insert_with(|| Known {
             camp: Camp::of(all),
             all: all.clone(),
@@ -345,6 +378,10 @@ impl Members {
         let written = written.filter(|_| self.chained);
         let chosen = self.chosen.get(&at);
         let known = written.or(chosen.filter(|_| !self.chained || at <= self.base[host]));
+        let known = match &self.latest {
+            Some(_) => self.proposed_at(at).find(|known| known.all == *shown),
+            None => known,
+        };
         let fits = match known {
             Some(known) => known.all == *shown,
             None => {
@@ -352,6 +389,10 @@ impl Members {
             }
         };
         if fits {
+            let known = known.filter(|_| self.latest.is_some()).cloned();
+            if let Some(latest) = &mut self.latest {
+                latest[host] = known.map(|known| (at, known));
+            }
             self.acting[host] = at;
             return Ok(());
         }
@@ -363,6 +404,11 @@ impl Members {
             "equal configurations at equal positions",
             what,
         ))
+    }
+
+    fn proposed_at(&self, at: Position) -> impl Iterator<Item = &Known> {
+        let all = (at, Epoch::default())..(at.next(), Epoch::default());
+        self.proposed.range(all).map(|(_, known)| known)
     }
 
     /// Checks that a change which was reported as complete is chosen.
@@ -381,6 +427,12 @@ impl Members {
     /// If positions are decided one by one, a member that knows only an earlier configuration asks the voters of that one. A
     /// member that is down may know less after its start than it has shown.
     pub(super) fn can_decide(&self, with: u16, running: u16) -> bool {
+        let is_quorum = |camp: Camp| camp.decides(with) && camp.coming & !with == 0;
+        if self.latest.is_some() {
+            // A promotion can bring back any configuration.
+            let proposed = self.proposed.values().map(|known| known.camp);
+            return proposed.chain([self.founding[0]]).all(is_quorum);
+        }
         let stays = |host: &usize| (with & running) >> host & 1 == 1;
         let staying = (0..self.acting.len()).filter(stays);
         let known = staying.map(|host| self.acting[host]).max();
@@ -397,7 +449,6 @@ impl Members {
         let later = written.filter(|(at, _)| **at > last);
         let later = later.filter_map(|(at, epoch)| self.proposed.get(&(*at, *epoch)));
         let later = later.map(|known| known.camp);
-        let mut camps = later.chain(chosen).chain(founders);
-        camps.all(|camp| camp.decides(with) && camp.coming & !with == 0)
+        later.chain(chosen).chain(founders).all(is_quorum)
     }
 }

@@ -102,6 +102,10 @@ impl States {
             .is_some_and(|(leader, _)| *leader == host)
     }
 
+    pub(super) fn has_campaigned(&self, host: usize, epoch: Epoch) -> bool {
+        self.candidates.contains_key(&(epoch, host))
+    }
+
     pub(super) fn on_candidate(&mut self, host: usize, epoch: Epoch) -> Verdict {
         let life = self.members[host].life;
         let first = *self.candidates.entry((epoch, host)).or_insert(life);

@@ -18,28 +18,27 @@ use quorate_primary_backup::{
 /// Primary-backup with the limits drawn for a run.
 #[derive(Clone, Copy, Debug)]
 pub struct PrimaryBackupProtocol {
-    /// `true` for the levels `none`, `one` and `all`, and forced promotions.
+    /// `true` for all four levels, and forced promotions.
     levels: bool,
 }
 
 /// Variant with acknowledgement by a quorum and without forced promotions.
 pub const PRIMARY_BACKUP: PrimaryBackupProtocol = PrimaryBackupProtocol { levels: false };
-/// Variant with the levels `none`, `one` and `all`, and forced promotions.
-///
-/// With the level `quorum`, members may be unable to continue after a forced promotion until an operator changes the level.
-/// So that combination is left out.
+/// Variant with all four levels, forced promotions, and promotions of a given round.
 pub const PRIMARY_BACKUP_LEVELS: PrimaryBackupProtocol = PrimaryBackupProtocol { levels: true };
 
 impl PrimaryBackupProtocol {
     fn level(self, cluster: &Cluster) -> WriteAck {
-        let drawn = Rng::new(cluster.seed ^ 0x6c65_7665_6c00).below(3);
+        let drawn = Rng::new(cluster.seed ^ 0x6c65_7665_6c00).below(5);
         let whole = cluster.left == cluster.members.len();
         match drawn {
             _ if !self.levels => WriteAck::Quorum,
             0 => WriteAck::None,
-            // With this level, writes stop as soon as one member is down.
-            1 if whole => WriteAck::All,
-            _ => WriteAck::One,
+            // With this level, writes stop as soon as one member is down. If members change, the
+            // operator lowers it then.
+            1 if whole || cluster.changes => WriteAck::All,
+            1 | 2 => WriteAck::One,
+            _ => WriteAck::Quorum,
         }
     }
 }
@@ -89,12 +88,12 @@ impl Protocol for PrimaryBackupProtocol {
         let majorities = Rules::majorities(cluster.members.len(), true);
         match self.level(cluster) {
             // A forced promotion needs no other member.
-            WriteAck::All => Rules {
+            WriteAck::All if !cluster.changes => Rules {
                 electing: 1,
                 choosing: cluster.members.len(),
                 ..majorities
             },
-            WriteAck::None | WriteAck::One | WriteAck::Quorum => majorities,
+            _ => majorities,
         }
     }
 
@@ -102,9 +101,24 @@ impl Protocol for PrimaryBackupProtocol {
         match self.level(cluster) {
             WriteAck::None => Guarantee::LostByRestart,
             WriteAck::One => Guarantee::LostByPromotion,
+            WriteAck::Quorum if self.levels => Guarantee::LostByForce,
             WriteAck::Quorum => Guarantee::Kept,
+            WriteAck::All if cluster.changes => Guarantee::LostByForceInChange,
             WriteAck::All => Guarantee::KeptByForce,
         }
+    }
+
+    fn weaken(&self, config: &mut PrimaryBackupConfig) {
+        config.write_ack = WriteAck::One;
+    }
+
+    fn appointment(&self, epoch: Epoch) -> u64 {
+        appointment(epoch)
+    }
+
+    fn anomalies(&self, log: &PrimaryBackup) -> u64 {
+        // A member that returns with less than it had confirmed is no correct member.
+        if self.readmits() { 0 } else { log.anomalies() }
     }
 
     fn is_appointed(&self) -> bool {
@@ -116,7 +130,7 @@ impl Protocol for PrimaryBackupProtocol {
     }
 
     fn changes_members(&self) -> bool {
-        !self.levels
+        true
     }
 
     fn transfers(&self) -> bool {
@@ -230,6 +244,11 @@ impl Protocol for PrimaryBackupProtocol {
         let levels = [
             "a member reported that committed entries are lost",
             "a member was promoted by force",
+            "a member without a vote was promoted by force",
+            "the operator lowered the level",
+            "a configuration that was not chosen went",
+            "a configuration came with a snapshot",
+            "another leader completed a change of members",
         ];
         let more: &[_] = if self.levels { &levels } else { JOINT };
         [&own, PROMOTIONS, more].concat()

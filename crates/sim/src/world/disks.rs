@@ -251,14 +251,15 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         } else {
             cluster
         };
+        let is_weak = self.operator.as_ref().is_some_and(|one| one.has_weakened);
         let log = |life| {
-            let cluster = cluster.clone();
-            protocol.config(&Member {
+            let member = Member {
                 id,
                 life,
                 seed,
-                cluster,
-            })
+                cluster: cluster.clone(),
+            };
+            log_config(protocol, &member, is_weak)
         };
         let config = StartConfig {
             id,
@@ -349,4 +350,17 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.kick(host);
         Ok(())
     }
+}
+
+/// Returns the config of a member's log. It `is_weak` once the operator has lowered the level.
+fn log_config<P: Protocol>(
+    protocol: &P,
+    member: &Member,
+    is_weak: bool,
+) -> <P::Log as ReplicatedLog>::Config {
+    let mut config = protocol.config(member);
+    if is_weak {
+        protocol.weaken(&mut config);
+    }
+    config
 }

@@ -232,7 +232,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 .mark("a bounded read was answered by an earlier round");
         }
         self.checkers.on_read(host, applied)?;
-        if !self.checkers.is_lossy() {
+        if !self.checkers.may_have_lost() {
             self.freshness.on_answer(request, applied, stamp)?;
         }
         self.crowd.on_glimpse(request, applied, output.clone());

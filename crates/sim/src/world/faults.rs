@@ -137,10 +137,11 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.stranded = self.plan.changes && !self.checkers.can_decide(self.core, u16::MAX);
         if self.stranded {
             self.trace.mark("an operator left no quorum of sound disks");
-        } else if self.plan.bare {
+        } else if self.plan.bare && !self.checkers.is_lossy() {
             self.shrink_core();
         }
         self.network.isolate(self.now, self.core);
+        self.weaken_if_needed();
         for host in 0..self.hosts.len() {
             self.drift(host, 0);
             let machine = &mut self.hosts[host];

@@ -2,13 +2,12 @@
 //!
 //! It regularly checks if there is a leader. If there has been none for a while, it promotes running members until one
 //! leads. It forces promotions only if the protocol's [`Guarantee`] defines what that may lose.
-//!
-//! [`Guarantee`]: crate::Guarantee
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::{
-    Configuration, LeadershipError, NodeId, Rejection, Report, Rng, RoleKind, Status, Ticket,
+    Configuration, Epoch, LeadershipError, NodeId, Rejection, Report, Rng, RoleKind, Status, Ticket,
 };
 
 use super::orders::is_order;
@@ -16,7 +15,7 @@ use super::phases::Phase;
 use super::{Happening, World};
 use crate::campaign::PROMOTIONS;
 use crate::checker::{Verdict, Violation};
-use crate::{Moment, Plan, Protocol, Workload};
+use crate::{ExtraFaultKind, Guarantee, Moment, Plan, Protocol, Workload};
 
 pub(super) struct Operator {
     rng: Rng,
@@ -34,10 +33,15 @@ pub(super) struct Operator {
     unanswered: Option<usize>,
     /// Number of promotions.
     orders: u64,
+    guarantee: Guarantee,
     /// `true` if it forces some promotions.
     forces: bool,
     /// Request ids of forced promotions.
     forced: Vec<Ticket>,
+    /// Promotions without an answer: the member, and the number of its start.
+    open: BTreeMap<Ticket, (usize, u64)>,
+    /// `true` once members start with [`Protocol::weaken`].
+    pub(super) has_weakened: bool,
     /// Members that cannot lead because their states contain lost entries, one bit each.
     diverged: u16,
     /// Members that were refused because another has more entries, and that one.
@@ -47,13 +51,22 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(plan: &Plan, forces: bool) -> Self {
+    pub(super) fn new(plan: &Plan, guarantee: Guarantee) -> Self {
         // With separate random numbers, runs of other protocols do not depend on the operator.
         let mut rng = Rng::new(plan.seed ^ 0x6f70_6572_6174_6f72);
         // With long links, it takes longer to notice a new leader.
         let timeout = plan.patience();
         let patience = rng.duration(timeout, 3 * timeout);
+        let forces = match guarantee {
+            Guarantee::Kept => false,
+            // Without force, the members must recover at their own level.
+            Guarantee::LostByForceInChange => rng.one_in(2),
+            _ => true,
+        };
         Self {
+            guarantee,
+            open: BTreeMap::new(),
+            has_weakened: false,
             every: rng.duration(timeout / 8, timeout / 2),
             patience,
             waits: timeout + patience,
@@ -165,8 +178,14 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         };
         let next = self.now.after(operator.every);
         // Forces a promotion from time to time, even if there is a leader.
-        let force = operator.forces && !in_need && operator.rng.one_in(50) && !voting.is_empty();
-        let forced = force.then(|| voting[operator.rng.below(voting.len() as u64) as usize]);
+        let lossy = self.checkers.is_lossy();
+        let targets = if lossy { &sight } else { &voting };
+        let force = operator.forces && !in_need && operator.rng.one_in(50) && !targets.is_empty();
+        // The restart that lowers the level would not get past damaged snapshots.
+        let mut kinds = self.extra.iter().map(|fault| &fault.kind);
+        let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
+        let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
+        let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, host| all | 1 << host);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
         let chosen = if led || dead_end {
@@ -204,6 +223,38 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         }
     }
 
+    /// Restarts all members at a lower level if too few of them may be able to acknowledge
+    /// (docs/primary-backup.md). The caller starts them again.
+    pub(super) fn weaken_if_needed(&mut self) {
+        let is_whole = (0..self.hosts.len()).all(|host| self.is_core(host));
+        let Some(operator) = &mut self.operator else {
+            return;
+        };
+        let has_forced = !operator.forced.is_empty();
+        operator.has_weakened = match operator.guarantee {
+            Guarantee::LostByForce => has_forced,
+            Guarantee::LostByForceInChange => has_forced || !is_whole,
+            _ => false,
+        };
+        if operator.has_weakened {
+            self.trace.mark("the operator lowered the level");
+            for host in &mut self.hosts {
+                host.kill();
+            }
+            self.checkers.on_weakened();
+        }
+    }
+
+    /// Checks that a member has answered every promotion since its start.
+    pub(super) fn has_answered(&self, host: usize) -> Verdict {
+        let mut open = self.operator.iter().flat_map(|operator| &operator.open);
+        let Some((ticket, _)) = open.find(|(_, of)| **of == (host, self.hosts[host].run)) else {
+            return Ok(());
+        };
+        let what = format!("member {}: order {ticket}", host + 1);
+        Err(Violation::new("every promotion is answered", what))
+    }
+
     /// Returns the states of all members that run and can be reached.
     fn in_sight(&self) -> Vec<Sight<'_>> {
         let hosts = self.hosts.iter().enumerate();
@@ -226,8 +277,20 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         };
         operator.orders += 1;
         let ticket = Ticket(operator.orders);
-        if force {
-            operator.forced.push(ticket);
+        // A paused member may get the order when it is too late to lower the level.
+        let force = force && (self.phase == Phase::Faults || self.checkers.may_have_lost());
+        let mut round = None;
+        if let Some(process) = &self.hosts[host].process {
+            operator.open.insert(ticket, (host, self.hosts[host].run));
+            if force {
+                operator.forced.push(ticket);
+                self.checkers.on_force_ordered(host);
+            }
+            // The round may be over, or be sought by another member, too.
+            if operator.forces && self.phase == Phase::Faults && operator.rng.one_in(3) {
+                let known = self.protocol.appointment(process.replica.status().epoch);
+                round = Some(known + operator.rng.below(3));
+            }
         }
         self.trace.hash([self.now.0, host as u64, ticket.0]);
         self.trace.line(self.now, Some(host), || {
@@ -235,7 +298,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             format!("is to be promoted{how}, order {ticket}")
         });
         self.turn(host, |process, clock, out| {
-            process.replica.promote(clock, ticket, (None, force), out);
+            process.replica.promote(clock, ticket, (round, force), out);
         })
     }
 
@@ -243,14 +306,15 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     pub(super) fn on_report(&mut self, host: usize, report: &Report) -> Verdict {
         self.trace
             .line(self.now, Some(host), || format!("{report:?}"));
+        if let Some(operator) = &mut self.operator
+            && let Report::Promoted { ticket, .. }
+            | Report::Declined { ticket, .. }
+            | Report::Undecided { ticket } = report
+        {
+            operator.open.remove(ticket);
+        }
         match report {
-            Report::Promoted { ticket, .. } => {
-                self.trace.mark(PROMOTIONS[0]);
-                let operator = self.operator.as_ref();
-                if operator.is_some_and(|operator| operator.forced.contains(ticket)) {
-                    self.trace.mark("a member was promoted by force");
-                }
-            }
+            Report::Promoted { ticket, epoch, .. } => self.on_promoted(host, *ticket, *epoch),
             Report::Declined { ticket, why } if is_order(*ticket) => {
                 self.on_declined(*ticket, why);
             }
@@ -271,6 +335,21 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             }
         }
         Ok(())
+    }
+
+    fn on_promoted(&mut self, host: usize, ticket: Ticket, epoch: Epoch) {
+        self.trace.mark(PROMOTIONS[0]);
+        let operator = self.operator.as_ref();
+        let forced = operator.is_some_and(|operator| operator.forced.contains(&ticket));
+        self.checkers.on_promoted(epoch, forced);
+        if forced {
+            self.trace.mark("a member was promoted by force");
+            let members = self.configuration_of(host);
+            if members.is_some_and(|members| !members.votes(NodeId(host as u64 + 1))) {
+                self.trace
+                    .mark("a member without a vote was promoted by force");
+            }
+        }
     }
 
     fn on_refusal(&mut self, host: usize, why: &Rejection) {
@@ -299,6 +378,11 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 (*why == Rejection::Unfit(LeadershipError::NoQuorum)).then_some(host);
             operator.due = operator.due.map(|due| due.min(self.now));
             operator.diverged |= u16::from(diverged) << host;
+            // If the voters have diverged, a member without a vote may be all that is left.
+            let has_no_vote = matches!(why, Rejection::Unfit(LeadershipError::NoVote(_)));
+            if has_no_vote && operator.diverged != 0 && self.phase != Phase::Faults {
+                self.order_promotion(host, true);
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use quorate_core::{
     Position, Rejection, Rng, RoleKind, Ticket, VotingRole,
 };
 
+use super::phases::Phase;
 use super::{Happening, World};
 use crate::checker::{Verdict, Violation};
 use crate::{Act, Cluster, MEMBERS_MAX, Protocol, Workload};
@@ -58,9 +59,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
 
     pub(super) fn leaders(&self) -> impl Iterator<Item = (Epoch, usize)> {
         let hosts = self.hosts.iter().enumerate();
-        hosts.filter_map(|(host, machine)| {
+        // A primary that needs no quorum also leads while it is cut off for good.
+        let is_ending = self.checkers.is_lossy() && self.phase != Phase::Faults;
+        hosts.filter_map(move |(host, machine)| {
             let status = machine.process.as_ref()?.replica.status();
-            (status.role == RoleKind::Leader).then_some((status.epoch, host))
+            let counts = !is_ending || self.is_core(host);
+            (counts && status.role == RoleKind::Leader).then_some((status.epoch, host))
         })
     }
 
@@ -335,7 +339,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         // A member that led itself cannot be its own successor. One that forwarded the request can.
         let led = !matches!(order, Some(Order::Transfer { led: false }));
         if leads && !(led && to == NodeId(host as u64 + 1)) {
-            return Ok(());
+            // The report of a forwarded order comes from a member that has transferred nothing.
+            return if led {
+                self.checkers.on_transferred(host, to, epoch)
+            } else {
+                Ok(())
+            };
         }
         let what = format!("member {} says that {to} leads {epoch}", host + 1);
         Err(Violation::new("who is said to have taken over leads", what))

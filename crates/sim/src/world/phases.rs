@@ -252,6 +252,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 return Err(Violation::new("all are caught up (L3)", what));
             };
             self.has_what_was_ordered(host)?;
+            self.has_answered(host)?;
             let replica = &process.replica;
             let status = replica.status();
             let state = (replica.applied(), status.committed);

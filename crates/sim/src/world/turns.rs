@@ -55,6 +55,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.judge_commits(host)?;
         self.follow_participation(host)?;
         self.judge_budgets(host)?;
+        self.judge_anomalies(host)?;
         self.judge_reserve(host)?;
         self.follow_repair(host);
         self.follow_switch(host);
@@ -69,7 +70,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         }
         let configured = replica.status().configured;
         let moved = self.hosts[host].configured != Some(configured);
-        if moved {
+        // A snapshot may replace a lost configuration by another one at the same position.
+        if moved || self.checkers.is_lossy() {
             self.checkers
                 .on_configured(host, configured, replica.configuration())?;
         }
@@ -149,6 +151,18 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         if before.is_some() && differs.is_none() {
             self.trace.mark("a state that differed was rebuilt");
         }
+    }
+
+    fn judge_anomalies(&self, host: usize) -> Verdict {
+        let process = self.hosts[host].process.as_ref();
+        if process.is_none_or(|process| self.protocol.anomalies(process.replica.log().log()) == 0) {
+            return Ok(());
+        }
+        let what = format!("member {} has ignored a message", host + 1);
+        Err(Violation::new(
+            "no member sends an impossible message",
+            what,
+        ))
     }
 
     /// Checks that a member's queues respect the limits of its config (law 7 of
