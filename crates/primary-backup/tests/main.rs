@@ -7,7 +7,6 @@
 
 mod hostile;
 mod limits;
-mod network;
 mod old_disk;
 mod restore;
 mod scripts;

@@ -56,25 +56,11 @@ impl Image {
         }
     }
 
-    pub fn last(&self) -> Point {
-        Point {
-            position: self.base.position.plus(self.entries.len() as u64),
-            epoch: self
-                .entries
-                .last()
-                .map_or(self.base.epoch, |(epoch, _)| *epoch),
-        }
-    }
-
     pub fn epoch_at(&self, position: Position) -> Option<Epoch> {
         if position == self.base.position {
             return Some(self.base.epoch);
         }
         self.entry(position).map(|(epoch, _)| epoch)
-    }
-
-    pub fn hash_at(&self, position: Position) -> Option<u64> {
-        self.entry(position).map(|(_, hash)| hash)
     }
 
     fn entry(&self, position: Position) -> Option<(Epoch, u64)> {
@@ -98,7 +84,7 @@ impl Image {
 }
 
 /// Applies a record to the configurations in a log.
-pub fn reconfigure(configured: &mut Vec<Configured>, record: &Record) {
+fn reconfigure(configured: &mut Vec<Configured>, record: &Record) {
     match record {
         Record::Epoch(_) => {}
         Record::Append { prev, runs } => {

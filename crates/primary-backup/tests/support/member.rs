@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::{
-    Committed, Configuration, Epoch, Input, Instant, Mark, Outbox, Output, PersistedState,
-    Position, ReplicatedLog, RestoreError, SnapshotMeta, decode, encode,
+    Committed, Epoch, Input, Instant, Mark, Outbox, Output, PersistedState, Position,
+    ReplicatedLog, RestoreError, SnapshotMeta, decode, encode,
 };
 use quorate_primary_backup::{Configured, Message, PrimaryBackup, PrimaryBackupConfig, Record};
 
@@ -93,8 +93,6 @@ pub struct Member {
     pub state: State,
     /// Position that the next snapshot must include, if the log has requested one.
     pub wanted: Option<Position>,
-    /// Configurations in the log before the last step.
-    pub before: Vec<Configured>,
 }
 
 impl Member {
@@ -110,14 +108,7 @@ impl Member {
             snapshots: Vec::new(),
             state: State::default(),
             wanted: None,
-            before: Vec::new(),
         }
-    }
-
-    /// Returns the configuration that the written records describe.
-    pub fn configuration(&self) -> Configuration {
-        let last = self.written.configured.last();
-        last.map_or(self.config.founding(), |last| last.configuration.clone())
     }
 
     pub fn id(&self) -> u64 {
@@ -172,7 +163,6 @@ impl Member {
     /// Runs one step, applies its effects on disk and state machine, and returns all outputs.
     pub fn step(&mut self, now: Instant, input: Input<Message>) -> Vec<Out> {
         let log = self.log.as_mut().expect("only a running member steps");
-        self.before.clone_from(&self.written.configured);
         let mut outbox = Outbox::new();
         log.step(now, input, &mut outbox);
         let outputs: Vec<_> = outbox.drain().collect();
