@@ -63,18 +63,19 @@ fn script(name: &str, path: &'static str) -> Step {
 }
 
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
-/// that are new.
-const SIMULATED: [(&str, u64, u64); 6] = [
-    ("raft", 2000, 500),
-    ("paxos", 2000, 500),
+/// that are new. The seeds that stay also find every mutant of their log (`crates/sim/mutants/README.md`).
+const SIMULATED: [(&str, u64, u64); 7] = [
+    ("raft", 1250, 500),
+    ("paxos", 750, 500),
     ("primary-backup", 500, 200),
+    ("primary-backup-levels", 250, 200),
     ("raft-linked", 500, 250),
     ("paxos-linked", 500, 250),
     ("primary-backup-linked", 500, 200),
 ];
 /// Logs that few seeds are enough for, because the steps above run the same code.
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
-    primary-backup-mixed,primary-backup-levels";
+    primary-backup-mixed";
 /// The logs whose traces are compared between builds.
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
@@ -85,10 +86,10 @@ fn is_ci() -> bool {
     std::env::var_os("CI").is_some_and(|ci| ci == "true")
 }
 
-/// Checks of the code and all tests.
+/// Checks of the code and all tests. One of the tests checks the rules of `cargo xtask tidy`.
 fn checks(seed: u32) -> Vec<Step> {
-    // Of the examples, those that run below. Clippy checks the others.
-    const EXAMPLES: &str = "build --workspace --example counter --example embed --example mutants";
+    // Of the examples, those that run below. Clippy checks the others, and `counter` runs as a doctest.
+    const EXAMPLES: &str = "build --workspace --example embed --example mutants";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
@@ -104,38 +105,43 @@ fn checks(seed: u32) -> Vec<Step> {
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
-        step("tidy", "xtask tidy"),
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("processes as on macOS", PS).needs(&[needs::PS]),
         step("doctests", "test --workspace --doc"),
         script("packages", "crates/quorate/tests/packages.sh").needs(&[needs::PACKAGING]),
         step("examples", EXAMPLES),
-        built("example counter", "examples/counter", ""),
         built("example embed", "examples/embed", ""),
         built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
         step("documentation", DOCS).env("RUSTDOCFLAGS", deny),
     ]
 }
 
-/// Runs of the simulator, and loom, which uses no less of the processors.
+/// Runs of the simulator, which use all processors.
 fn simulations(seed: u32) -> Vec<Step> {
     let steps = SIMULATED.iter().flat_map(|one| simulation(*one, seed));
     let all = SIMULATED.map(|(log, ..)| log).join(",");
     let modes = format!("xtask sim --log {MODES} --seeds 40");
-    let damaged = format!("xtask sim --log {all},{MODES} --seeds 40 --unsafe-disks");
-    // The ballots of the three bids share a round.
-    let bids = "xtask explore --log paxos --bids 1,2,3 --proposals 1 --crashes 0 --no-refusals";
+    // The linked logs draw all modes.
+    let damaged = format!("xtask sim --log {all} --seeds 40 --unsafe-disks");
     let others = [
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
-        ("every order of three bids", bids),
-        ("logs and a model", "xtask sim --differential --seeds 40"),
-        ("loom", "xtask loom"),
     ];
     steps
         .chain(others.map(|(name, line)| step(name, line)))
         .collect()
+}
+
+/// Checks that use one processor. After the simulations, they would leave the others idle.
+fn serial_checks() -> Vec<Step> {
+    // The ballots of the three bids share a round.
+    let bids = "xtask explore --log paxos --bids 1,2,3 --proposals 1 --crashes 0 --no-refusals";
+    vec![
+        step("loom", "xtask loom"),
+        step("every order of three bids", bids),
+        step("logs and a model", "xtask sim --differential --seeds 40"),
+    ]
 }
 
 /// The simulator on seeds that stay, and on some from `from` on, which are new with each commit.
@@ -211,6 +217,7 @@ fn run_all() -> Result<()> {
     let mut lanes = vec![
         Beside::start("simulations", |output| simulate(simulations, output))?,
         Beside::start("cross", |output| run_lane(2, cross, output))?,
+        Beside::start("serial", |output| run_lane(3, serial_checks(), output))?,
     ];
     let mut table_beside = Table::new();
     for step in steps {
