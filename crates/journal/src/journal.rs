@@ -181,6 +181,20 @@ impl<D: Disk> Journal<D> {
         }
     }
 
+    /// Lets a journal that never had a record begin with record `first`, as if those before it were reclaimed.
+    ///
+    /// # Errors
+    /// As [`sync`](Self::sync).
+    pub fn begin_at(&mut self, first: Mark) -> Result<(), JournalError> {
+        assert_eq!(self.last(), Mark::ZERO, "the journal has begun");
+        self.head.store(Head {
+            first_mark: first,
+            ..self.head.head
+        })?;
+        (self.cursor.next, self.synced, self.acknowledged) = (first, first.prev(), first.prev());
+        Ok(())
+    }
+
     /// Returns `true` if the current segment fills faster than the spare one is made, so that
     /// [`make_room`](Self::make_room) is urgent.
     pub fn is_late(&self) -> bool {

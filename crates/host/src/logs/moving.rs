@@ -104,8 +104,9 @@ impl<D: Disk> LogDirectory<D> {
         let records = self.read(head.stream)?;
         let (mut journal, _) = Journal::open(target.clone(), same, settings.journal)?;
         journal.allow_large_records();
-        // A new journal begins with record 1. No record names another by its number.
-        for (mark, (_, head)) in (1..).map(Mark).zip(records) {
+        // A protocol takes record 1 for the first that it ever wrote.
+        journal.begin_at(records.first().map_or(Mark(1), |(mark, _)| *mark))?;
+        for (mark, head) in records {
             journal.append(&JournalRecord {
                 mark,
                 head,
