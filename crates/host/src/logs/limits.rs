@@ -23,9 +23,11 @@ impl Pressure {
     /// Logs refuse from half of the budget on. The other half is for those that are below their share then.
     pub fn of(own: u64, (all, logs): (u64, u64), budget: u64) -> Self {
         let exceeds = |limit: u64| logs > 1 && all > limit && own > limit / logs;
+        let refuses = exceeds(budget / 2);
         Self {
-            shrinks: exceeds(budget / 4).then(|| budget / 8 / logs),
-            refuses: exceeds(budget / 2),
+            // A member that died while it fetched a snapshot must not keep the log refusing.
+            shrinks: exceeds(budget / 4).then(|| if refuses { 0 } else { budget / 8 / logs }),
+            refuses,
         }
     }
 
@@ -78,7 +80,7 @@ mod tests {
         assert_eq!(of(101, 401, 4), (Some(50), false));
         assert_eq!(of(100, 1500, 4), (None, false));
         assert_eq!(of(200, 1500, 4), (Some(50), false));
-        assert_eq!(of(201, 801, 4), (Some(50), true));
+        assert_eq!(of(201, 801, 4), (Some(0), true));
         assert_eq!(
             of(1000, 1000, 1),
             (None, false),

@@ -111,14 +111,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         self.panics.initial = None;
+        self.settle_receivers(now);
+        if let Some(upto) = self.snapshots.on_stored(snapshot) {
+            self.compact(now, (upto, snapshot), out);
+        }
+    }
+
+    /// Stops keeping snapshots for members that have caught up or are silent.
+    fn settle_receivers(&mut self, now: Instant) {
         let (leads, peers) = (self.leads(), self.log.peers());
         self.serving.settle(now, leads, |id, position| {
             let mut peers = peers.iter();
             peers.any(|peer| peer.id == id && peer.matched >= position)
         });
-        if let Some(upto) = self.snapshots.on_stored(snapshot) {
-            self.compact(now, (upto, snapshot), out);
-        }
     }
 
     /// Compacts a nearly full log at once.
@@ -145,7 +150,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Frees the entries that the newest snapshot includes, because other logs need the memory. Requests another snapshot if
     /// at least `bytes` were applied since that one.
     ///
-    /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier.
+    /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier. If `bytes`
+    /// is zero, the log also drops the entries that it has kept for a member that fetches an older snapshot.
     pub fn shrink_log(&mut self, now: Instant, bytes: u64, out: &mut Effects<L, S>) {
         if self.condition.is_loading() {
             return;
@@ -156,7 +162,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .newest()
             .filter(|newest| newest.position > compacted)
         {
-            self.compact(now, (newest.position, newest), out);
+            let (upto, snapshot) = (newest.position, newest);
+            if bytes == 0 && !self.is_rebuilding() && !self.comparison.is_undecided() {
+                self.step_log(now, Input::Compact { upto, snapshot }, out);
+            } else {
+                // A log without further commands stores no snapshot, which would do this.
+                self.settle_receivers(now);
+                self.compact(now, (upto, snapshot), out);
+            }
         }
         if self.snapshots.applied_since() >= bytes {
             self.snapshots.hasten(self.state.applied);
