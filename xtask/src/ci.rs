@@ -76,6 +76,8 @@ const SIMULATED: [(&str, u64, u64); 7] = [
 /// Logs that few seeds are enough for, because the steps above run the same code.
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
     primary-backup-mixed";
+/// Hosts with several logs, on seeds that reach every rare state.
+const HOSTS: &str = "xtask sim --log hosts --seeds 300 --coverage";
 /// The logs whose traces are compared between builds.
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
@@ -127,6 +129,7 @@ fn simulations(seed: u32) -> Vec<Step> {
     let others = [
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
+        ("simulation of hosts", HOSTS),
     ];
     steps
         .chain(others.map(|(name, line)| step(name, line)))

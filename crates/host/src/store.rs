@@ -118,9 +118,14 @@ impl<D: Disk> Store<D> {
         self.shared.as_ref().map(|shared| shared.stream)
     }
 
+    /// Returns the records that a log of a host has found in the shared journal.
+    pub fn shared_records(&self) -> &[(Mark, Bytes)] {
+        self.shared.as_ref().map_or(&[], |shared| &shared.records)
+    }
+
     /// Returns the last record, or zero.
     fn last(&self) -> Mark {
-        let shared = self.shared.as_ref().and_then(|all| all.records.last());
+        let shared = self.shared_records().last();
         let own = self.recovery().map(|found| found.last);
         own.or(shared.map(|(mark, _)| *mark)).unwrap_or_default()
     }

@@ -3,6 +3,7 @@
 //! ```text
 //! cargo xtask sim --log raft --seeds 1000
 //! cargo xtask sim --log raft --replay 42 --trace
+//! cargo xtask sim --log hosts --seeds 1000
 //! cargo xtask sim --differential --seeds 200
 //! ```
 
@@ -110,6 +111,8 @@ enum Log {
     PrimaryBackupMixed,
     /// Primary-backup with a random mode for each member.
     PrimaryBackupLinked,
+    /// Hosts that each run several logs of different protocols.
+    Hosts,
 }
 
 fn main() -> ExitCode {
@@ -136,6 +139,9 @@ impl Log {
 }
 
 fn protocol(name: &str) -> &'static dyn AnyProtocol {
+    if name == protocols::HOSTS.name() {
+        return &protocols::HOSTS;
+    }
     protocols::named(name).expect("the library has every protocol that is offered here")
 }
 
@@ -284,7 +290,8 @@ fn told(report: &Report, arguments: &Arguments, log: &str, kept: Option<&str>) -
 /// Returns the flags that a plan depends on, in addition to the seed.
 fn flags(arguments: &Arguments, kept: Option<&str>) -> String {
     let flags = [
-        kept.map(|kept| format!(" --keep {kept}")),
+        kept.filter(|kept| !kept.is_empty())
+            .map(|kept| format!(" --keep {kept}")),
         arguments.nodes.map(|nodes| format!(" --nodes {nodes}")),
         arguments
             .minutes

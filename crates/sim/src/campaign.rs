@@ -84,6 +84,19 @@ impl Campaign {
         workload: impl Fn(u64) -> W + Sync,
         progress: impl Fn(&Summary) + Sync,
     ) -> Summary {
+        let run = |seed| {
+            let plan = ExtendedPlan::draw_for(protocol, seed, &self.options);
+            plan.run(protocol, &workload(seed), false)
+        };
+        self.run_each(&run, &progress)
+    }
+
+    /// Calls `run` for all seeds.
+    pub(crate) fn run_each(
+        &self,
+        run: &(dyn Fn(u64) -> Report + Sync),
+        progress: &(dyn Fn(&Summary) + Sync),
+    ) -> Summary {
         let next = AtomicU64::new(self.from);
         let stop = AtomicBool::new(false);
         let summary = Mutex::new(Summary::default());
@@ -93,8 +106,7 @@ impl Campaign {
                 if seed >= self.from.saturating_add(self.seeds) {
                     break;
                 }
-                let plan = ExtendedPlan::draw_for(protocol, seed, &self.options);
-                let report = plan.run(protocol, &workload(seed), false);
+                let report = run(seed);
                 let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
                 summary.add(report);
                 progress(&summary);

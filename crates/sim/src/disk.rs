@@ -9,6 +9,7 @@ use std::io::{self, IoSlice};
 use std::rc::Rc;
 
 use quorate_core::Rng;
+use quorate_host::LogDisk;
 use quorate_journal::{Disk, DiskFile};
 
 pub use medium::Survival;
@@ -66,6 +67,8 @@ impl Rot {
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     medium: Rc<RefCell<Medium>>,
+    /// Set if this shows only the files of one log of a host.
+    view: Option<Rc<LogDisk<Self>>>,
 }
 
 /// Content of a disk at some time.
@@ -83,6 +86,16 @@ impl SimDisk {
     pub(crate) fn new(rng: Rng) -> Self {
         Self {
             medium: Rc::new(RefCell::new(Medium::new(rng))),
+            view: None,
+        }
+    }
+
+    /// Gives the files of a log on this disk the type of a whole one, so that the code of a member is compiled once.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    pub(crate) fn showing(&self, view: LogDisk<Self>) -> Self {
+        Self {
+            medium: Rc::clone(&self.medium),
+            view: Some(Rc::new(view)),
         }
     }
 
@@ -139,11 +152,27 @@ impl SimDisk {
         self.medium.borrow().used()
     }
 
+    /// Returns the size of the files whose names begin and end so, in bytes.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    pub(crate) fn used_by(&self, prefix: &str, suffix: &str) -> u64 {
+        let medium = self.medium.borrow();
+        let names = medium.names.iter();
+        let chosen = names.filter(|(name, _)| name.starts_with(prefix) && name.ends_with(suffix));
+        chosen
+            .map(|(_, inode)| medium.cached(*inode).len() as u64)
+            .sum()
+    }
+
     /// Corrupts any file and returns a description. `None` if no file is old enough.
     ///
     /// The second half of a segment and its last write stay intact.
     pub(crate) fn rot(&self, rot: Rot, rng: &mut Rng) -> Option<String> {
-        self.medium.borrow_mut().rot(rot, rng)
+        self.rot_in("", rot, rng)
+    }
+
+    /// Corrupts a file whose name begins with `prefix`, as [`Self::rot`] does.
+    pub(crate) fn rot_in(&self, prefix: &str, rot: Rot, rng: &mut Rng) -> Option<String> {
+        self.medium.borrow_mut().rot(prefix, rot, rng)
     }
 
     /// Notes where the next records are written, for [`Self::rot_watched`].
@@ -202,6 +231,9 @@ impl Disk for SimDisk {
     type File = SimFile;
 
     fn create(&self, name: &str, bytes: u64) -> io::Result<SimFile> {
+        if let Some(view) = &self.view {
+            return view.create(name, bytes);
+        }
         let mut medium = self.medium.borrow_mut();
         let fate = medium.call()?;
         fate.before()?;
@@ -212,6 +244,9 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<SimFile> {
+        if let Some(view) = &self.view {
+            return view.open(name);
+        }
         let mut medium = self.medium.borrow_mut();
         medium.call()?.always()?;
         let inode = medium.inode(name)?;
@@ -220,12 +255,18 @@ impl Disk for SimDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
+        if let Some(view) = &self.view {
+            return view.list();
+        }
         let mut medium = self.medium.borrow_mut();
         medium.call()?.always()?;
         Ok(medium.names())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        if let Some(view) = &self.view {
+            return view.rename(from, to);
+        }
         let mut medium = self.medium.borrow_mut();
         let fate = medium.call()?;
         fate.before()?;
@@ -234,6 +275,9 @@ impl Disk for SimDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        if let Some(view) = &self.view {
+            return view.remove(name);
+        }
         let mut medium = self.medium.borrow_mut();
         let fate = medium.call()?;
         fate.before()?;

@@ -1,8 +1,8 @@
 //! A simulated host: a disk, two clocks, and a process if one is running.
 
-mod start;
-mod store;
-mod writer;
+pub(crate) mod start;
+pub(crate) mod store;
+pub(crate) mod writer;
 
 use std::collections::VecDeque;
 
@@ -12,9 +12,7 @@ use quorate_core::{
     SnapshotStream, StateMachine,
 };
 use quorate_host::{Admission, Failure, Recovered, RecoveryError};
-use quorate_journal::{
-    Journal, JournalError, JournalRecord, Keep, SnapshotError, SnapshotReceiver, SnapshotStore,
-};
+use quorate_journal::{Journal, JournalError, JournalRecord, Keep, SnapshotError};
 
 use crate::Moment;
 use crate::clock::MemberClock;
@@ -23,7 +21,7 @@ use crate::plan::Loss;
 use crate::tap::{TappedLog, TappedMachine, TappedSnapshot};
 
 pub(crate) use start::{StartConfig, Started};
-pub(crate) use store::Back;
+pub(crate) use store::{Back, SnapshotFiles};
 pub(crate) use writer::Written;
 
 /// Loss of data that the member had confirmed.
@@ -87,8 +85,7 @@ pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) replica: Replica<TappedLog<L>, TappedMachine<S>>,
     pub(crate) admission: Admission<SimDisk>,
     pub(crate) journal: Journal<SimDisk>,
-    pub(crate) snapshots: SnapshotStore<SimDisk>,
-    pub(crate) session_limits: SessionLimits,
+    pub(crate) snapshots: SnapshotFiles<S>,
     pub(crate) queue: VecDeque<JournalRecord>,
     /// `true` while the journal writes or syncs.
     pub(crate) busy: bool,
@@ -96,8 +93,6 @@ pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) room: bool,
     /// Highest durable mark that the replica knows.
     pub(crate) told: Mark,
-    pub(crate) taking: Option<Taking<S>>,
-    pub(crate) incoming: Option<SnapshotReceiver<SimDisk>>,
     /// `true` if committed entries wait to be applied in a later event.
     pub(crate) applying: bool,
     /// End of the last snapshot task. One thread executes them in order.
@@ -120,15 +115,12 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
             replica: member.replica,
             admission: member.admission,
             journal: member.journal.expect("every member has a journal"),
-            snapshots: member.snapshots,
-            session_limits,
+            snapshots: SnapshotFiles::new(member.snapshots, session_limits),
             queue: VecDeque::new(),
             busy: false,
             reclaim: None,
             room: true,
             told: member.durable,
-            taking: None,
-            incoming: None,
             applying: false,
             errands: Moment::START,
             written: 0,

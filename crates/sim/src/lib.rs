@@ -45,6 +45,8 @@ mod disk;
 pub mod explore;
 mod histories;
 mod host;
+#[cfg(all(feature = "protocols", not(test)))]
+mod hosts;
 mod ledger;
 pub mod linearizability;
 pub mod mutants;

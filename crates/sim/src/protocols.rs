@@ -13,6 +13,7 @@ mod raft_model;
 
 use quorate_core::ReplicationMode::{Mixed, Pull, Push};
 
+pub use crate::hosts::{HOSTS, Hosts};
 pub use linked::LinkedProtocol;
 pub use paxos::PaxosProtocol;
 pub use paxos_model::PaxosModel;

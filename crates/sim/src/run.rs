@@ -107,7 +107,7 @@ fn finish<P: Protocol, W: Workload>(seed: u64, mut world: World<'_, P, W>) -> Re
     }
 }
 
-fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
+pub(crate) fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic
         .downcast_ref::<String>()
         .cloned()

@@ -15,11 +15,11 @@ struct Candidate {
 
 impl Medium {
     /// Implements [`SimDisk::rot`](super::SimDisk::rot).
-    pub(super) fn rot(&mut self, rot: Rot, rng: &mut Rng) -> Option<String> {
+    pub(super) fn rot(&mut self, prefix: &str, rot: Rot, rng: &mut Rng) -> Option<String> {
         let segments = rot == Rot::Old || rng.one_in(2);
-        let mut candidates = self.candidates(segments);
+        let mut candidates = self.candidates(prefix, segments);
         if candidates.is_empty() && rot != Rot::Old {
-            candidates = self.candidates(!segments);
+            candidates = self.candidates(prefix, !segments);
         }
         if rot == Rot::Old {
             // No other file on this disk shows what the newest segment held last, so its loss could not be noticed.
@@ -83,8 +83,8 @@ impl Medium {
         file.cached[at] ^= 1;
     }
 
-    /// Returns all segments, or all other complete files.
-    fn candidates(&self, segments: bool) -> Vec<Candidate> {
+    /// Returns all segments, or all other complete files, whose names begin with `prefix`.
+    fn candidates(&self, prefix: &str, segments: bool) -> Vec<Candidate> {
         let candidate = |(name, inode): (&String, &usize)| {
             let file = &self.inodes[*inode];
             let end = file.durable.iter().rposition(|byte| *byte != 0)? + 1;
@@ -98,7 +98,7 @@ impl Medium {
             let fits = to > from + if segments { 2 * SECTOR } else { 0 };
             let ending = name.rsplit_once('.').map_or("", |(_, ending)| ending);
             let kind = (ending == "segment") == segments && ending != "tmp";
-            (kind && fits).then(|| Candidate {
+            (kind && fits && name.starts_with(prefix)).then(|| Candidate {
                 name: name.clone(),
                 inode: *inode,
                 from,

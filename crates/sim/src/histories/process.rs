@@ -185,7 +185,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
                 let durable = |upto| Event::Durable { upto };
                 synced.map(|written| written.synced.map(durable).into_iter().collect())
             }
-            Own::Errand(errand) => match process.run_errand(errand) {
+            Own::Errand(errand) => match process.snapshots.run_errand(errand) {
                 Ok(Back::Events(events)) => Ok(events),
                 Ok(Back::Loaded(state)) => {
                     return self.turn(at, |replica, _, out| replica.loaded(*state, out));
@@ -272,7 +272,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
                 }
                 Effect::Send { to, parcel } => self.send_message(at, clock, to, &parcel),
                 effect => {
-                    if let Some((_, errand)) = process.errand_of(effect) {
+                    if let Some((_, errand)) = process.snapshots.errand_of(effect) {
                         self.own(at, Duration::from_micros(500), Own::Errand(errand));
                     }
                 }

@@ -22,7 +22,7 @@ const CLUSTER: ClusterId = ClusterId(0x51);
 /// Segment size. It is small, so that a run uses several segments.
 const SEGMENT_BYTES: u64 = 64 << 10;
 
-fn settings(id: NodeId) -> Settings {
+pub(crate) fn settings(id: NodeId) -> Settings {
     let journal = JournalConfig {
         segment_bytes: SEGMENT_BYTES,
         record_bytes_max: SEGMENT_BYTES / 2,
@@ -168,7 +168,7 @@ fn read<R: quorate_core::Record>(
     recovery.records().map(|record| decoded(record?)).collect()
 }
 
-fn replica_config(id: NodeId, plan: &Plan) -> ReplicaConfig {
+pub(crate) fn replica_config(id: NodeId, plan: &Plan) -> ReplicaConfig {
     let around = &plan.around;
     ReplicaConfig {
         request_timeout: around.request_timeout,

@@ -6,7 +6,7 @@ use quorate_core::{
 };
 use quorate_journal::{SnapshotError, SnapshotReceiver, SnapshotStore};
 
-use super::{Errand, Exit, Process, Taking};
+use super::{Errand, Exit, Taking};
 use crate::disk::SimDisk;
 use crate::tap::{TappedLog, TappedMachine};
 
@@ -18,9 +18,26 @@ pub(crate) enum Back<M, S: StateMachine> {
     Loaded(Box<Restored<TappedMachine<S>>>),
 }
 
-impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
+/// Snapshots of a running member, and those that it is writing.
+pub(crate) struct SnapshotFiles<S: StateMachine> {
+    pub(crate) store: SnapshotStore<SimDisk>,
+    session_limits: SessionLimits,
+    taking: Option<Taking<S>>,
+    incoming: Option<SnapshotReceiver<SimDisk>>,
+}
+
+impl<S: StateMachine> SnapshotFiles<S> {
+    pub(crate) const fn new(store: SnapshotStore<SimDisk>, session_limits: SessionLimits) -> Self {
+        Self {
+            store,
+            session_limits,
+            taking: None,
+            incoming: None,
+        }
+    }
+
     /// Returns the task that an effect asks for, and the longest time that it takes in microseconds.
-    pub(crate) fn errand_of(
+    pub(crate) fn errand_of<L: ReplicatedLog>(
         &mut self,
         effect: Effect<TappedLog<L>, TappedMachine<S>>,
     ) -> Option<(u64, Errand)> {
@@ -31,7 +48,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
                 image,
                 held,
             } => {
-                self.snapshots.hold(held);
+                self.store.hold(held);
                 self.taking = Some(Taking {
                     position,
                     epoch,
@@ -71,7 +88,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
         })
     }
 
-    pub(crate) fn run_errand(&mut self, errand: Errand) -> Result<Back<L::Message, S>, Exit> {
+    pub(crate) fn run_errand<M>(&mut self, errand: Errand) -> Result<Back<M, S>, Exit> {
         let event = match errand {
             Errand::Take => self.take()?,
             Errand::Read {
@@ -80,9 +97,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
                 offset,
                 length,
             } => {
-                let piece = self
-                    .snapshots
-                    .read_chunk(&snapshot, offset, length as usize);
+                let piece = self.store.read_chunk(&snapshot, offset, length as usize);
                 let data = match piece {
                     Err(error) if error.is_fatal() => return Err(error.into()),
                     piece => piece.ok().filter(|data| !data.is_empty()),
@@ -103,7 +118,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
                 return self.store(snapshot, offset, &data).map(Back::Events);
             }
             Errand::Load(snapshot) => {
-                let state = load(&self.snapshots, snapshot, self.session_limits)?;
+                let state = load(&self.store, snapshot, self.session_limits)?;
                 let state = state.map_err(|error| Exit::Refused(error.to_string(), None))?;
                 return Ok(Back::Loaded(Box::new(state)));
             }
@@ -111,25 +126,25 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
         Ok(Back::Events(vec![event]))
     }
 
-    fn take(&mut self) -> Result<Event<L::Message>, Exit> {
+    fn take<M>(&mut self) -> Result<Event<M>, Exit> {
         let Some(taking) = self.taking.take() else {
             return Ok(Event::SnapshotFailed);
         };
-        match write(&self.snapshots, taking) {
+        match write(&self.store, taking) {
             Ok(snapshot) => Ok(Event::SnapshotStored { snapshot }),
             Err(error) if error.is_fatal() => Err(error.into()),
             Err(_) => Ok(Event::SnapshotFailed),
         }
     }
 
-    fn receive(&mut self, snapshot: SnapshotMeta) -> Result<Event<L::Message>, Exit> {
+    fn receive<M>(&mut self, snapshot: SnapshotMeta) -> Result<Event<M>, Exit> {
         if self
             .incoming
             .as_ref()
             .is_none_or(|incoming| incoming.meta() != snapshot)
         {
             self.incoming = None;
-            match self.snapshots.receive(snapshot) {
+            match self.store.receive(snapshot) {
                 Ok(incoming) => self.incoming = Some(incoming),
                 Err(error) if error.is_fatal() => return Err(error.into()),
                 Err(_) => return Ok(Event::FetchFailed { snapshot }),
@@ -142,12 +157,12 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
         Ok(Event::Received { snapshot, upto })
     }
 
-    fn store(
+    fn store<M>(
         &mut self,
         snapshot: SnapshotMeta,
         offset: u64,
         data: &[u8],
-    ) -> Result<Vec<Event<L::Message>>, Exit> {
+    ) -> Result<Vec<Event<M>>, Exit> {
         let Some(incoming) = self.incoming.as_mut().filter(|one| one.meta() == snapshot) else {
             return Ok(Vec::new());
         };

@@ -78,7 +78,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
 }
 
 /// Returns `None` if the disk is full. The caller tries again later.
-fn when_room<T>(outcome: Result<T, JournalError>) -> Result<Option<T>, Exit> {
+pub(crate) fn when_room<T>(outcome: Result<T, JournalError>) -> Result<Option<T>, Exit> {
     match outcome {
         Err(JournalError::NoRoom { .. }) => Ok(None),
         outcome => Ok(Some(outcome?)),

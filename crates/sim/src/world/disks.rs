@@ -140,7 +140,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let Some(process) = &mut self.hosts[host].process else {
             return Ok(());
         };
-        let outcome = process.run_errand(errand);
+        let outcome = process.snapshots.run_errand(errand);
         match self.hosts[host].unless_dead(outcome) {
             Ok(Back::Events(events)) => {
                 for event in events {
@@ -168,7 +168,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     fn on_fetched(&mut self, host: usize, snapshot: &SnapshotMeta) -> Verdict {
         self.trace.mark("a snapshot was fetched");
         let process = self.hosts[host].process.as_ref();
-        let begin = process.and_then(|process| process.snapshots.read_chunk(snapshot, 0, 12).ok());
+        let begin =
+            process.and_then(|process| process.snapshots.store.read_chunk(snapshot, 0, 12).ok());
         // Three empty frames stand before several snapshots.
         if begin.is_some_and(|begin| begin[..] == [0; 12]) {
             self.trace

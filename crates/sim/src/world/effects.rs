@@ -207,7 +207,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             _ => {}
         }
         let process = self.hosts[host].process.as_mut();
-        if let Some((micros, errand)) = process.and_then(|process| process.errand_of(effect)) {
+        if let Some((micros, errand)) =
+            process.and_then(|process| process.snapshots.errand_of(effect))
+        {
             self.errand(host, micros, errand);
         }
     }
