@@ -1,7 +1,8 @@
 //! A leader's view of one acceptor, and the messages to it.
 //!
 //! New slots are sent in order, as far as the window allows, and answers may come in any order. A slot that the acceptor lacks
-//! although later ones were sent counts as lost after two heartbeats. Only lost slots are sent again, one message at a time.
+//! although later ones were sent counts as lost after two heartbeats. Only lost slots are sent again, one gap at a
+//! time, in a window that doubles with every round trip.
 
 use quorate_core::parts::{Flight, RoundTrips, SendCredit};
 use quorate_core::{
@@ -50,8 +51,20 @@ struct Sending {
     stuck: Option<Instant>,
     /// Slots before this one are sent again as soon as they turn out to be missing.
     repair: Position,
+    /// The gap that is being sent again.
+    gap: Option<Gap>,
     /// The snapshot offered instead of deleted slots, and when.
     offer: Option<(Offer, Instant)>,
+}
+
+/// Consecutive lost slots that are being sent again.
+#[derive(Clone, Debug)]
+struct Gap {
+    /// The first slot that was not sent again yet.
+    next: Position,
+    /// The first slot after the gap.
+    end: Position,
+    window: Window,
 }
 
 /// The leader's state, as messages need it.
@@ -64,6 +77,23 @@ pub(crate) struct View<'a> {
     pub(crate) ballot: Ballot,
     pub(crate) newest: Option<&'a Offer>,
     pub(crate) now: Instant,
+}
+
+impl Sending {
+    /// Removes and returns the gap that is being sent again, or a new one if the first missing slot is lost.
+    fn take_gap(&mut self, in_transit: Option<Position>, view: &View<'_>) -> Option<Gap> {
+        let (next, end) = self.lacks;
+        // On a full link, a second copy of what is still on its way would delay everything else.
+        let end = in_transit.map_or(end, |in_transit| end.min(in_transit));
+        let is_lost = next < self.repair && self.stuck.is_none() && next < end;
+        self.gap.take().or_else(|| {
+            is_lost.then(|| Gap {
+                next,
+                end,
+                window: Window::after_loss(view.config.window),
+            })
+        })
+    }
 }
 
 impl Peer {
@@ -119,6 +149,7 @@ impl Peer {
             window: Window::new(view.config.window),
             stuck: None,
             repair: Position::ZERO,
+            gap: None,
             offer: None,
         })
     }
@@ -163,6 +194,11 @@ impl Peer {
         }
         sending.lacks = (lacks.0, lacks.1.unwrap_or(sending.next));
         sending.window.release(lacks.0.prev());
+        sending.gap.take_if(|gap| gap.end <= lacks.0);
+        if let Some(gap) = &mut sending.gap {
+            gap.next = gap.next.max(lacks.0);
+            gap.window.release(lacks.0.prev());
+        }
         if lacks.0 > view.slots.base() {
             sending.offer = None;
         }
@@ -213,17 +249,27 @@ impl Peer {
             return;
         };
         let (first, end) = sending.lacks;
-        // On a full link, a second copy of what is still on its way would delay everything else.
-        let end = self
-            .in_transit
-            .map_or(end, |in_transit| end.min(in_transit));
-        let due = first < sending.repair && sending.stuck.is_none() && first < end;
-        let budget = credit.left().min(view.config.append_bytes_max);
-        if due && budget > 0 {
-            sending.stuck = Some(view.now);
-            let (_, bytes) = self.accept(first, end.prev(), budget, view, out);
+        let Some(mut gap) = sending.take_gap(self.in_transit, view) else {
+            return;
+        };
+        let end = end.min(gap.end);
+        while gap.next < end {
+            let budget = gap.window.room().min(credit.left());
+            if budget == 0 {
+                break;
+            }
+            let budget = budget.min(view.config.append_bytes_max);
+            let (next, bytes) = self.accept(gap.next, end.prev(), budget, view, out);
             credit.spend(bytes);
+            gap.next = next;
+            gap.window.push(next.prev(), bytes);
         }
+        let sending = self.sending.as_mut().expect("still sending");
+        if first < gap.next {
+            // The second copy can get lost, too.
+            sending.stuck.get_or_insert(view.now);
+        }
+        sending.gap = Some(gap);
     }
 
     /// Sends slots from `first` to `last`, as many as `budget` allows. Returns the next slot and the number of bytes.
@@ -272,6 +318,7 @@ impl Peer {
         let beat = view.config.heartbeat_interval;
         if view.now.since(since) >= Flight::patience(beat, view.trips.to(self.id)) {
             (sending.stuck, sending.repair) = (None, sending.next);
+            sending.gap = None;
         }
     }
 

@@ -32,6 +32,7 @@ macro_rules! scripts {
 scripts! {
     a_leader_is_elected_and_a_command_is_chosen
     slot_9_is_chosen_while_7_is_a_hole_and_then_7_is_filled
+    a_long_gap_is_sent_again_in_a_growing_window
     later_slots_are_chosen_while_an_earlier_one_is_delayed
     one_promise_set_holds_votes_of_three_ballots
     proposers_duel_and_one_of_them_leads
