@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     /// Duration of a sync of the disk, in ms
     #[arg(long, value_name = "MS", default_value = "1", value_parser = duration)]
     sync_ms: Duration,
-    /// What may be lost when the leader fails
+    /// Writes that may be lost when the leader fails
     #[arg(long, value_enum, default_value_t = Loss::Nothing)]
     may_lose: Loss,
 }

@@ -16,8 +16,11 @@ use quorate_replication::{Linked, LinkedConfig};
 use crate::cluster::{Answer, ClientEvent, Cluster, id};
 use crate::machine::Writes;
 
-/// Default of the server, which is shorter than that of the library.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
+/// Default of the server, which is shorter than that of the library. A test compares the two, because a dependency on the
+/// server would take long to build.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
+/// Disk reserve of a server whose journal has segments of the full size: half of one.
+pub(crate) const DISK_RESERVE: u64 = 32 << 20;
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
 const STEPS: u32 = 24;
@@ -104,6 +107,7 @@ fn run<L: ReplicatedLog>(
         };
         let mut replica = Replica::new(config, log, state);
         replica.split_batches();
+        replica.set_disk_reserve(DISK_RESERVE);
         replica
     };
     let mut run = Run {
