@@ -88,6 +88,34 @@ fn overload_through_followers_causes_no_unknown_outcome() {
     }
 }
 
+#[test]
+fn overload_of_a_very_narrow_link_from_all_members_causes_no_unknown_outcome() {
+    let far = |condition| Condition {
+        round_trips: vec![vec![Duration::from_millis(60); 5]; 5],
+        ..condition
+    };
+    for (policy, condition) in [
+        ("raft", far(loaded(5, 20, 20_000, 100, 0..5))),
+        ("paxos/auto", far(loaded(5, 20, 20_000, 100, 0..5))),
+        ("raft/mixed", loaded(5, 20, 300_000, 20, 0..5)),
+    ] {
+        let figures = figures(policy, &condition);
+        assert!(
+            figures.rate > 0.85 * capacity(&condition) / 4.0,
+            "{figures:?}"
+        );
+    }
+}
+
+#[test]
+fn writes_through_a_follower_that_cannot_keep_up_are_rejected() {
+    let condition = Condition {
+        slow_mbit: Some(5),
+        ..loaded(3, 50, 20_000, 16, 0..3)
+    };
+    assert!(figures("raft", &condition).rejected > 0);
+}
+
 /// Carriers whose links were full once left a follower further and further behind.
 #[test]
 fn follower_that_lags_slows_down_relaying() {

@@ -22,7 +22,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             };
             bytes += weight;
             self.apply_run(&run, out);
-            self.writes.intake.on_applied(&run.batch);
+            self.writes.on_applied(&run.batch);
             let state_bytes = self.state.machine.snapshot_bytes();
             self.snapshots.on_applied(run, weight, state_bytes);
         }

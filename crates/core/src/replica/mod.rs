@@ -400,7 +400,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 }
                 if !self.condition.may_queue() {
                     // The log keeps it for the next start. A leader still measures how fast commands complete.
-                    self.writes.intake.on_applied(&run.batch);
+                    self.writes.on_applied(&run.batch);
                     return;
                 }
                 if let Some(run) = self.saves.unapplied(run) {

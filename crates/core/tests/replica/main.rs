@@ -198,7 +198,7 @@ fn a_forward_counts_once_and_only_in_the_epoch_it_was_meant_for() {
             node: NodeId(0),
         },
         attempt: theirs(attempt),
-        batch: foreign(2, 0, &[b"a"]),
+        batch: foreign(2, attempt, &[b"a"]),
     };
     let mut bench = Bench::new();
     bench.order(Order::Lead(3));

@@ -177,13 +177,13 @@ fn what_others_forward_counts_until_it_is_applied_or_another_leads() {
     let refused = (0..1000).find_map(|number| {
         let refused = forward(&mut bench, number + 1, number);
         taken.extend(bench.handed());
-        refused
+        Some((number, refused?))
     });
-    let Some(Rejection::Overloaded { retry_after }) = refused else {
+    let Some((accepted, Rejection::Overloaded { retry_after })) = refused else {
         panic!("{refused:?}")
     };
     assert!(retry_after >= Duration::from_millis(10), "{retry_after:?}");
-    assert!((23..=26).contains(&taken.len()), "{}", taken.len());
+    assert!((23..=26).contains(&accepted), "{accepted}");
     assert_eq!(fill(&mut bench, 1000).0, 0, "one budget for all");
     let (_, _, first) = taken.remove(0);
     bench.order(Order::Commit(first));
@@ -274,4 +274,192 @@ fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
         _ => None,
     });
     assert!(rejected.eq((10..40).rev()));
+}
+
+/// Forwards one command of member `from` to the leader, without a turn.
+fn forward_of(bench: &mut Bench, from: u64, number: u64) {
+    let label = CommandId {
+        origin: NodeId(from),
+        life: Life(5),
+        sequence: number,
+        ..CommandId::default()
+    };
+    let parcel = ReplicaMessage::Forward {
+        epoch: bench.replica.status().epoch,
+        attempt: theirs(number + 1),
+        batch: Batch::one(label, Bytes::from_static(&COMMAND)),
+    };
+    bench.receive(from, parcel);
+}
+
+/// Returns the members that were told that the leader is overloaded.
+fn refused(bench: &Bench) -> Vec<u64> {
+    let told = bench.out.iter().filter_map(|effect| match effect {
+        Effect::Send {
+            to,
+            parcel:
+                ReplicaMessage::Refused {
+                    why: Rejection::Overloaded { .. },
+                    ..
+                },
+        } => Some(to.0),
+        _ => None,
+    });
+    told.collect()
+}
+
+fn rejected(bench: &Bench) -> usize {
+    let is_rejection = |effect: &&Effect<_, _>| {
+        matches!(
+            effect,
+            Effect::Fail {
+                failure: RequestError::Overloaded { .. },
+                ..
+            }
+        )
+    };
+    bench.out.iter().filter(is_rejection).count()
+}
+
+#[test]
+fn forwards_of_all_members_share_one_window() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    for number in 0..6 {
+        forward_of(&mut bench, 2, number);
+        forward_of(&mut bench, 3, number);
+    }
+    let first = bench.handed();
+    assert_eq!(first.len(), 2, "64 KiB");
+    bench.order(Order::Commit(first[0].2.clone()));
+    assert!(bench.replica.deadline() <= Some(bench.clock.now));
+    assert_eq!(bench.turn().handed().len(), 8, "eight for one");
+    assert_eq!(refused(bench.after(49)), [0; 0]);
+    assert_eq!(refused(bench.after(1)), [2, 3], "before they are repeated");
+}
+
+#[test]
+fn forward_of_a_member_that_lags_waits_until_it_has_caught_up_or_is_refused() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).order(Order::Matched(1));
+    bench.order(Order::Commit(foreign(4, 0, &[b"a", b"b"])));
+    bench.after(40).after(130).seen();
+    forward_of(&mut bench, 3, 0);
+    forward_of(&mut bench, 2, 0);
+    let origins = |bench: &mut Bench| -> Vec<_> {
+        let handed = bench.handed().into_iter();
+        handed.map(|(.., batch)| batch.label().origin.0).collect()
+    };
+    assert_eq!(origins(&mut bench), [2], "it holds up nobody");
+    assert_eq!(refused(bench.after(50)), [3]);
+    forward_of(&mut bench, 3, 1);
+    assert_eq!(origins(&mut bench), [0; 0]);
+    assert_eq!(origins(bench.order(Order::Matched(2)).after(40)), [3]);
+}
+
+/// A diverged backup can need a longer log, which only its own clients may bring about.
+#[test]
+fn member_that_has_confirmed_nothing_does_not_count_as_lagging() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).order(Order::Matched(0));
+    bench.order(Order::Commit(foreign(4, 0, &[b"a"])));
+    bench.after(40).after(130).seen();
+    forward_of(&mut bench, 3, 0);
+    assert_eq!(bench.handed().len(), 1);
+}
+
+#[test]
+fn refusal_by_the_leader_also_rejects_what_waits_for_the_window() {
+    let mut bench = Bench::new();
+    bench.order(Order::Follow(1, 2));
+    for number in 0..5 {
+        bench.submit(number, &COMMAND);
+    }
+    let attempt = bench.handed()[0].1;
+    let retry_after = Duration::ZERO;
+    let why = Rejection::Overloaded { retry_after };
+    bench.receive(2, ReplicaMessage::Refused { attempt, why });
+    assert_eq!(rejected(&bench), 4, "all but the other one that was sent");
+}
+
+#[test]
+fn batch_behind_a_slow_one_is_not_repeated_until_it_is_overdue_itself() {
+    let mut bench = Bench::new();
+    bench
+        .order(Order::Follow(1, 2))
+        .submit(1, b"a")
+        .submit(2, b"b");
+    let first = bench.handed().remove(0).2;
+    bench.after(90).order(Order::Commit(first));
+    assert_eq!(bench.after(179).handed().len(), 0);
+    assert_eq!(bench.after(1).handed().len(), 1, "after twice the latency");
+}
+
+#[test]
+fn burst_after_a_stall_waits_for_the_next_completion() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).submit(99, b"a");
+    let stalled = bench.handed().remove(0).2;
+    bench.after(900).order(Order::Commit(stalled));
+    for number in 0..5 {
+        bench.submit(number, &COMMAND);
+    }
+    assert_eq!(rejected(bench.after(99)), 0);
+    assert_eq!(rejected(bench.after(1)), 3, "a tenth of the timeout");
+}
+
+#[test]
+fn repeated_batch_is_timed_from_its_first_copy() {
+    let mut bench = Bench::new();
+    bench.order(Order::Follow(1, 2));
+    for number in 0..20 {
+        bench.submit(number, &COMMAND);
+    }
+    let first = bench.handed().remove(0).2;
+    assert_eq!(bench.after(150).handed().len(), 2, "both are repeated");
+    bench.order(Order::Commit(first));
+    assert_eq!(bench.turn().handed().len(), 1, "the window has not grown");
+}
+
+#[test]
+fn repeated_forward_is_not_proposed_again() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    assert_eq!(forward(&mut bench, 1, 0), None);
+    let batch = bench.handed().remove(0).2;
+    assert_eq!(forward(&mut bench, 2, 0), None);
+    assert_eq!(bench.handed().len(), 0, "it is in the log");
+    bench.order(Order::Commit(batch));
+    assert_eq!(forward(&mut bench, 3, 0), None);
+    assert_eq!(bench.handed().len(), 0, "it is applied");
+}
+
+#[test]
+fn forwards_that_are_never_applied_free_the_window_after_the_timeout() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    (0..2).for_each(|number| forward_of(&mut bench, 2, number));
+    bench.after(1000).seen();
+    forward_of(&mut bench, 2, 2);
+    assert_eq!(bench.handed().len(), 1);
+}
+
+#[test]
+fn large_commands_that_complete_rarely_show_their_true_rate() {
+    let mut bench = Bench::with(|config| config.request_timeout = Duration::from_secs(60));
+    bench.order(Order::Lead(1));
+    let mut waiting = VecDeque::new();
+    // Five commands complete together every half second: 600 kB/s, and not 3 MB/s.
+    for round in 0..12 {
+        (0..if round == 0 { 15 } else { 5 })
+            .for_each(|n| _ = bench.submit(round * 20 + n, &COMMAND));
+        (0..5).for_each(|_| _ = bench.after(100));
+        for _ in 0..5 {
+            waiting.extend(bench.turn().handed().into_iter().map(|(.., batch)| batch));
+            bench.order(Order::Commit(waiting.pop_front().unwrap()));
+        }
+    }
+    let Some(Rejection::Overloaded { .. }) = forward(&mut bench, 1, 0) else {
+        panic!("ten commands are a second of work")
+    };
 }

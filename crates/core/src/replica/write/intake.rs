@@ -23,6 +23,7 @@ use crate::{Batch, CommandId, Instant, Life, NodeId};
 pub(crate) struct Intake {
     most: u64,
     queueing: Duration,
+    timeout: Duration,
     retry: (Duration, Duration),
     /// Rates of past periods in bytes per second. Zero if not measured.
     rates: [u64; Self::PERIODS],
@@ -35,6 +36,8 @@ pub(crate) struct Intake {
     /// Weight of rejected commands that clients will repeat, minus what could be completed since.
     refused: u64,
     forwarded: Forwarded,
+    /// Weight of forwarded commands that wait for their proposal.
+    pub(super) waiting: u64,
 }
 
 /// First command and weight of a forwarded batch.
@@ -47,7 +50,7 @@ impl Forward {
     pub(crate) fn of(batch: &Batch) -> Self {
         Self {
             first: key(batch),
-            weight: Intake::weight(batch.len(), batch.bytes()),
+            weight: Intake::weight_of(batch),
         }
     }
 }
@@ -55,9 +58,18 @@ impl Forward {
 /// Forwarded commands that the leader has proposed and not applied yet.
 #[derive(Debug, Default)]
 struct Forwarded {
-    /// Remaining weight by the number of the first command.
-    batches: BTreeMap<(NodeId, Life, u64), u64>,
+    /// Batches by the number of their first command.
+    batches: BTreeMap<(NodeId, Life, u64), Proposed>,
     weight: u64,
+}
+
+/// Forwarded batch in the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Proposed {
+    pub(crate) at: Instant,
+    pub(crate) weight: u64,
+    /// Weight that is not applied yet.
+    open: u64,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +85,8 @@ impl Intake {
     const PERIODS: usize = 10;
     /// Shortest length of a period.
     const PERIOD: Duration = Duration::from_millis(100);
+    /// Time after which a period ends although nothing has completed.
+    const PERIOD_MAX: Duration = Duration::from_secs(1);
     /// Time for which a rate applies after the last standing queue.
     const MEMORY: Duration = Duration::from_secs(10);
     /// Weight that is always accepted.
@@ -88,6 +102,7 @@ impl Intake {
         Self {
             most: config.budget.commands,
             queueing: config.queueing,
+            timeout: config.request_timeout,
             retry: (
                 config.retry_after,
                 config.request_timeout.max(config.retry_after),
@@ -99,6 +114,7 @@ impl Intake {
             period: Period::default(),
             refused: 0,
             forwarded: Forwarded::default(),
+            waiting: 0,
         }
     }
 
@@ -118,10 +134,20 @@ impl Intake {
         self.base
     }
 
-    /// Returns the part of a command's `latency` that it has spent in queues.
-    pub(crate) fn queued(&self, latency: Duration) -> Duration {
+    /// Returns the weight of the forwarded commands that are proposed and not applied yet.
+    pub(crate) const fn forwarded(&self) -> u64 {
+        self.forwarded.weight
+    }
+
+    /// Returns `true` if this forwarded batch is proposed and not applied yet.
+    pub(crate) fn is_proposed(&self, batch: &Batch) -> bool {
+        self.forwarded.batches.contains_key(&key(batch))
+    }
+
+    /// Returns the part of a command's `latency` that it has spent in queues, given the result of [`Self::base`].
+    pub(crate) const fn queued(latency: Duration, base: Duration) -> Duration {
         // Without any queue, a command of a follower takes twice as long as one of the leader.
-        latency.saturating_sub(self.base.saturating_mul(2))
+        latency.saturating_sub(base.saturating_mul(2))
     }
 
     /// Returns the highest recent rate in bytes per second, or zero if none was measured.
@@ -134,10 +160,13 @@ impl Intake {
         bytes + Self::COMMAND * commands
     }
 
+    pub(crate) fn weight_of(batch: &Batch) -> u64 {
+        Self::weight(batch.len(), batch.bytes())
+    }
+
     /// Accepts `weight` more while `own` is in flight for local clients, or returns the time after which to retry.
     pub(crate) fn take(&mut self, own: u64, weight: u64) -> Result<(), Duration> {
-        let used = own.saturating_add(self.forwarded.weight);
-        if self.admits(used, weight) {
+        if self.admits(self.used(own), weight) {
             Ok(())
         } else {
             Err(self.refuse(own, weight))
@@ -151,21 +180,26 @@ impl Intake {
     pub(crate) fn take_own(&mut self, own: u64, weight: u64) -> Result<(), Duration> {
         let few = weight.saturating_mul(Self::FEW);
         let few = few.clamp(Self::FEW_WEIGHT.0, Self::FEW_WEIGHT.1);
-        if own.saturating_add(self.forwarded.weight + weight) <= few.min(self.most) {
+        if self.used(own).saturating_add(weight) <= few.min(self.most) {
             return Ok(());
         }
         self.take(own, weight)
     }
 
     /// Counts forwarded commands that the leader has proposed.
-    pub(crate) fn on_proposed(&mut self, Forward { first, weight }: Forward) {
-        *self.forwarded.batches.entry(first).or_default() += weight;
+    pub(crate) fn on_proposed(&mut self, at: Instant, Forward { first, weight }: Forward) {
+        let new = Proposed {
+            at,
+            weight,
+            open: 0,
+        };
+        self.forwarded.batches.entry(first).or_insert(new).open += weight;
         self.forwarded.weight += weight;
     }
 
-    /// Counts applied commands.
-    pub(crate) fn on_applied(&mut self, batch: &Batch) {
-        let weight = Self::weight(batch.len(), batch.bytes());
+    /// Counts applied commands, and calls `completed` with each forwarded batch that they complete.
+    pub(crate) fn on_applied(&mut self, batch: &Batch, mut completed: impl FnMut(Proposed)) {
+        let weight = Self::weight_of(batch);
         self.period.completed = self.period.completed.saturating_add(weight);
         // The log may have split forwarded batches, or merged several.
         let (origin, life, first) = key(batch);
@@ -173,15 +207,16 @@ impl Intake {
         let before = batches.range(..=key(batch)).next_back();
         let before = before.filter(|(key, _)| (key.0, key.1) == (origin, life));
         let (mut from, mut left) = (before.map_or(first, |(key, _)| key.2), weight);
-        while let Some((key, open)) = batches
+        while let Some((key, proposed)) = batches
             .range_mut((origin, life, from)..(origin, life, end))
             .next()
         {
-            let (key, given) = (*key, left.min(*open));
-            *open -= given;
+            let (key, given) = (*key, left.min(proposed.open));
+            proposed.open -= given;
             left -= given;
             self.forwarded.weight -= given;
-            if *open == 0 {
+            if proposed.open == 0 {
+                completed(*proposed);
                 batches.remove(&key);
             }
             from = key.2 + 1;
@@ -191,6 +226,11 @@ impl Intake {
     /// Forgets forwarded commands when leadership changes, because they may never be applied.
     pub(crate) fn on_leadership(&mut self) {
         self.forwarded = Forwarded::default();
+    }
+
+    /// Returns the weight of all accepted commands, given that of local clients.
+    const fn used(&self, own: u64) -> u64 {
+        own.saturating_add(self.forwarded.weight + self.waiting)
     }
 
     /// Returns `true` if `weight` more may be in flight in addition to `used`.
@@ -203,7 +243,7 @@ impl Intake {
     ///
     /// By then, everything above the limit should be complete, including the commands that were rejected before.
     pub(crate) fn refuse(&mut self, own: u64, weight: u64) -> Duration {
-        let used = own.saturating_add(self.forwarded.weight);
+        let used = self.used(own);
         self.refused = self.refused.saturating_add(weight).min(self.most);
         let (least, most) = self.retry;
         let above = used
@@ -233,12 +273,24 @@ impl Intake {
         let standing = self.period.standing.map_or(used, |least| least.min(used));
         self.period.standing = Some(standing);
         let elapsed = now.since(since);
-        if elapsed < Self::PERIOD {
+        // A large batch takes several periods. Counted for the last one alone, it would show a multiple of the true rate.
+        let is_amid_batch = self.period.completed == 0 && standing > 0;
+        if elapsed
+            < if is_amid_batch {
+                Self::PERIOD_MAX
+            } else {
+                Self::PERIOD
+            }
+        {
             return;
         }
         let completed = core::mem::take(&mut self.period).completed;
         self.period.since = Some(now);
         self.base = base();
+        // Their clients have given up. If they still counted, a batch that this member never applies would block all others.
+        let Forwarded { batches, weight } = &mut self.forwarded;
+        batches.retain(|_, proposed| now.since(proposed.at) < self.timeout);
+        *weight = batches.values().map(|proposed| proposed.open).sum();
         self.refused = self.refused.saturating_sub(in_time(self.rate(), elapsed));
         let rate = u128::from(completed) * 1_000_000_000 / elapsed.as_nanos().max(1);
         let rate = u64::try_from(rate).unwrap_or(u64::MAX);

@@ -5,8 +5,8 @@
 //!    While earlier commands wait in a queue, `linger` lets the batch grow for longer.
 //! 3. [`Replica::flush`] gives the batch to the leader: to the log of this member, or to another member as
 //!    [`ReplicaMessage::Forward`]. `slow_start` holds back the rest of a large burst.
-//! 4. The leader stamps the batch with log time and proposes it to the log, which replicates it. `space` lets it wait
-//!    while a full disk could not take it.
+//! 4. The leader stamps the batch with log time and proposes it to the log, which replicates it. `forwards` lets the batch
+//!    of another member wait while it would not get back there in time, and `space` any batch while a full disk could not take it.
 //! 5. Once the batch is committed, every member applies it ([`Replica::apply`]). `origins` skips commands that were applied
 //!    before.
 //! 6. The member that took the command replies to its client.
@@ -16,6 +16,7 @@
 
 mod common_version;
 pub(crate) mod early_commit;
+mod forwards;
 pub(crate) mod intake;
 mod linger;
 pub(crate) mod notices;
@@ -127,6 +128,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Sends waiting batches to the leader.
     pub(crate) fn hand_over(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        self.release_forwards(clock, out);
         while let Some(leader) = self.leading.status.leader {
             let epoch = self.leading.status.epoch;
             let here = leader == self.config.id;
@@ -176,7 +178,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             attempt,
             batch,
         };
-        self.offer(clock, proposal, out);
+        self.queue_forward(clock, proposal, out);
     }
 
     /// Proposes a batch now, or refuses it.
@@ -194,7 +196,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         } else {
             let refused = self.propose(clock, batch.clone(), out);
             if refused.is_none() {
-                self.writes.intake.on_proposed(Forward::of(batch));
+                self.writes
+                    .intake
+                    .on_proposed(clock.now, Forward::of(batch));
                 self.early_commits.on_forward(proposal.from);
             }
             refused
@@ -263,7 +267,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn measure(&mut self, now: Instant) {
         let led = self.leading.status.leader.is_some();
         let (health, configuration) = (&self.health, self.log.configuration());
-        let base = || health.own(now, configuration).of_a_write();
+        // The leader can be further away than the nearest quorum. `answer` is three round trips to it.
+        let trip = self.writes.answer / 3;
+        let base = || health.own(now, configuration).of_a_write().max(trip);
         self.writes.on_turn(now, led, base);
     }
 }

@@ -1,16 +1,19 @@
 //! Commands of this member's own clients, until their outcome is known.
 
+mod flow;
+
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 
+use super::forwards::Forwards;
 use super::intake::Intake;
 use super::linger::Linger;
 use super::slow_start::SlowStart;
 use crate::replica::{ReplicaConfig, RequestError};
-use crate::time::{earlier, earliest};
+use crate::time::earlier;
 use crate::{
     Batch, BatchBuilder, BatchKind, CommandId, Epoch, Instant, Rejection, Serial, SessionCall,
     Ticket,
@@ -42,6 +45,8 @@ pub(crate) struct Writes {
     epoch: Epoch,
     /// Earliest time at which one of those is sent again.
     again: Option<Instant>,
+    /// Time until which a batch without an answer is taken to be on its way.
+    no_repeat_before: Instant,
     /// Sequence number of the next command.
     next: u64,
     /// Number of the last attempt.
@@ -49,6 +54,7 @@ pub(crate) struct Writes {
     bytes: u64,
     commands: usize,
     pub(crate) intake: Intake,
+    pub(super) forwards: Forwards,
     /// Time that the leader needs to answer.
     pub(crate) answer: Duration,
 }
@@ -72,7 +78,8 @@ struct Pending {
 #[derive(Clone, Copy, Debug)]
 struct Sent {
     number: Serial,
-    at: Instant,
+    /// Time of the first attempt that this leader may have accepted.
+    since: Instant,
     /// `true` if the leader rejected this attempt, so that it had no effect.
     refused: bool,
     again: Option<Instant>,
@@ -104,30 +111,15 @@ impl Writes {
             now: Instant::ZERO,
             epoch: Epoch::default(),
             again: None,
+            no_repeat_before: Instant::ZERO,
             next: 0,
             attempt: Serial::new(config.life),
             bytes: 0,
             commands: 0,
             intake: Intake::new(config),
+            forwards: Forwards::default(),
             answer: Duration::ZERO,
         }
-    }
-
-    pub(crate) fn on_turn(&mut self, now: Instant, led: bool, base: impl FnOnce() -> Duration) {
-        self.now = now;
-        self.intake.on_turn(now, led, self.under_way(), base);
-    }
-
-    /// Returns the weight of the pending commands. Those that wait for the window use no capacity.
-    fn under_way(&self) -> u64 {
-        let bytes = self.held_since.map_or(self.bytes, |_| self.handed_bytes);
-        Intake::weight(self.commands as u64, bytes)
-    }
-
-    /// Accepts the commands of another member for a proposal, or returns the time after which to retry.
-    pub(crate) fn admit(&mut self, batch: &Batch) -> Result<(), Duration> {
-        let weight = Intake::weight(batch.len(), batch.bytes());
-        self.intake.take(self.under_way(), weight)
     }
 
     /// Accepts a client's command, with or without a session.
@@ -191,7 +183,7 @@ impl Writes {
         }
         let age = |oldest: &Pending| (now + self.config.request_timeout).since(oldest.deadline);
         let age = self.queue.front().map_or(Duration::ZERO, age);
-        let queued = self.intake.queued(age);
+        let queued = Intake::queued(age, self.intake.base());
         if !self.linger.holds(now, self.gathering.bytes(), queued) {
             self.gather(now);
         }
@@ -247,8 +239,10 @@ impl Writes {
         if self.epoch != epoch {
             (self.epoch, self.handed, self.again) = (epoch, 0, None);
             (self.handed_bytes, self.held_since) = (0, None);
+            self.no_repeat_before = Instant::ZERO;
         }
-        let index = self.overdue(now).or_else(|| self.next_unsent(now))?;
+        let overdue = self.overdue(now);
+        let index = overdue.or_else(|| self.next_unsent(now))?;
         let number = self.attempt.advance();
         let pending = &mut self.queue[index];
         pending.maybe = pending.maybe();
@@ -257,9 +251,13 @@ impl Writes {
             .patience
             .saturating_mul(2)
             .min(self.config.request_timeout);
+        // The answer may be that to the first copy. Timed from the second, a slow batch would pass for a quick one.
+        let first = pending
+            .sent
+            .filter(|sent| overdue.is_some() && !sent.refused);
         pending.sent = Some(Sent {
             number,
-            at: now,
+            since: first.map_or(now, |sent| sent.since),
             refused: false,
             again,
         });
@@ -299,7 +297,11 @@ impl Writes {
         if self.again? > now {
             return None;
         }
-        let again = |pending: &Pending| pending.sent.and_then(|sent| sent.again);
+        let earliest = self.no_repeat_before;
+        let again = |pending: &Pending| {
+            let Sent { refused, again, .. } = pending.sent?;
+            again.map(|at| if refused { at } else { at.max(earliest) })
+        };
         let handed = self.queue.iter().take(self.handed);
         self.again = handed
             .clone()
@@ -347,6 +349,22 @@ impl Writes {
             fail(*ticket, why.into());
         }
         self.forget(index);
+        if matches!(why, Rejection::Overloaded { .. }) && self.held_since.is_some() {
+            // Those behind it have used up part of their time, and would meet the same queue.
+            self.reject_unsent(why.into(), fail);
+        }
+    }
+
+    /// Fails the batches that wait for the window.
+    fn reject_unsent(&mut self, error: RequestError, mut fail: impl FnMut(Ticket, RequestError)) {
+        self.held_since = None;
+        // A batch that was sent to an earlier leader may be in a log, so it must stay.
+        while let Some(pending) = self.queue.back().filter(|last| last.sent.is_none()) {
+            for ticket in pending.tickets.iter().flatten() {
+                fail(*ticket, error);
+            }
+            self.forget(self.queue.len() - 1);
+        }
     }
 
     /// Marks the command `sequence` as answered and returns its request id.
@@ -357,12 +375,7 @@ impl Writes {
         let ticket = pending.tickets.get_mut(offset as usize)?.take()?;
         pending.open -= 1;
         if pending.open == 0 {
-            if let Some(sent) = pending.sent {
-                let latency = self.now.since(sent.at);
-                let (bytes, is_limited) = (pending.batch.bytes(), self.held_since.is_some());
-                self.slow_start
-                    .on_completed(bytes, latency, &self.intake, is_limited);
-            }
+            self.on_completed(index);
             self.forget(index);
         }
         Some(ticket)
@@ -400,15 +413,8 @@ impl Writes {
         mut fail: impl FnMut(Ticket, RequestError),
     ) {
         if self.held_until().is_some_and(|until| until <= now) {
-            self.held_since = None;
-            // A batch that was sent to an earlier leader may be in a log, so it must stay.
-            while let Some(pending) = self.queue.back().filter(|last| last.sent.is_none()) {
-                let retry_after = self.config.retry_interval;
-                for ticket in pending.tickets.iter().flatten() {
-                    fail(*ticket, RequestError::Overloaded { retry_after });
-                }
-                self.forget(self.queue.len() - 1);
-            }
+            let retry_after = self.config.retry_interval;
+            self.reject_unsent(RequestError::Overloaded { retry_after }, &mut fail);
         }
         while let Some(pending) = self.queue.front() {
             if pending.deadline > now {
@@ -437,23 +443,6 @@ impl Writes {
         }
         (self.bytes, self.commands, self.handed, self.again) = (0, 0, 0, None);
         (self.handed_bytes, self.held_since) = (0, None);
-    }
-
-    /// Returns the time of the next expiry, batch or retry. Without a leader there are no retries.
-    pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
-        let expiry = self.queue.front().map(|pending| pending.deadline);
-        // Commands are applied after the flush, so those that have waited for them need another one at once.
-        let lingering = self.linger.deadline(self.queue.is_empty());
-        let released = self
-            .held_since
-            .filter(|_| self.handed_bytes < self.slow_start.window());
-        let sending = earlier(self.again, released).filter(|_| led);
-        earliest([expiry, lingering, self.held_until(), sending])
-    }
-
-    /// Returns the time at which batches that wait for the window are rejected.
-    fn held_until(&self) -> Option<Instant> {
-        Some(self.held_since? + self.slow_start.wait_max())
     }
 
     /// Returns the number of pending commands and their size in bytes.

@@ -2,10 +2,13 @@
 //!
 //! A burst is accepted before its rate is known. What was not sent can still be rejected, whereas a sent command that times out
 //! has an unknown outcome. So a member sends more only as long as commands complete in good time.
+//!
+//! The leader has the same window once more for the commands of all other members together (`forwards`).
 
 use core::time::Duration;
 
 use super::intake::Intake;
+use crate::Instant;
 use crate::replica::ReplicaConfig;
 
 /// Bytes from which on no more commands are sent.
@@ -18,6 +21,8 @@ pub(crate) struct SlowStart {
     timeout: Duration,
     /// Time from sending to completion of the last batch.
     latency: Duration,
+    /// Time until which the link counts as full, because a batch has waited for longer than the target.
+    full_until: Instant,
 }
 
 impl SlowStart {
@@ -34,6 +39,7 @@ impl SlowStart {
             target: config.request_timeout / 10,
             timeout: config.request_timeout,
             latency: Duration::ZERO,
+            full_until: Instant::ZERO,
         }
     }
 
@@ -41,27 +47,37 @@ impl SlowStart {
         self.window
     }
 
-    /// Returns the time for which a batch may wait for the window. If it were sent later, it might time out.
-    pub(crate) fn wait_max(&self) -> Duration {
-        let needed = self.latency.saturating_add(self.latency / 2);
-        self.timeout.saturating_sub(needed.max(self.timeout / 2))
+    /// Returns the time until which a batch may wait for the window, if it has waited `since` then. If it were sent later,
+    /// it might time out.
+    pub(crate) fn wait_until(&self, since: Instant) -> Instant {
+        // A long wait only serves to find the rate of a burst. Behind a full link, the next batch can take several times
+        // as long as the last one.
+        let part = if since < self.full_until { 4 } else { 2 };
+        let left = self.timeout.saturating_sub(self.latency.saturating_mul(2));
+        // One slow batch may have met a stall that is over, so some time is always left for the next completion.
+        since + left.clamp(self.target, self.timeout / part)
     }
 
-    /// Takes a batch of `bytes` bytes that was sent `latency` ago. `is_limited` is `true` if other
-    /// batches wait for the window.
+    /// Takes a batch of `bytes` bytes that was `sent` and has completed `now`. `base` is the latency without queues.
+    /// `is_limited` is `true` if other batches wait for the window.
     pub(crate) fn on_completed(
         &mut self,
+        now: Instant,
+        sent: Instant,
         bytes: u64,
-        latency: Duration,
-        intake: &Intake,
+        base: Duration,
         is_limited: bool,
     ) {
+        let latency = now.since(sent);
         self.latency = latency;
-        if intake.queued(latency) > self.target {
-            self.window = self.window.saturating_sub(bytes / 2).max(self.least);
+        if Intake::queued(latency, base) > self.target {
+            self.full_until = now + self.timeout;
+            // The window has gone on growing while this batch waited, so a late window shrinks to a quarter.
+            let less = bytes - bytes / 4;
+            self.window = self.window.saturating_sub(less).max(self.least);
         } else if is_limited {
             // So many times as much would have waited as long as the target allows.
-            let waited = latency.saturating_sub(intake.base());
+            let waited = latency.saturating_sub(base);
             let factor = self.target.as_nanos() / waited.as_nanos().max(1);
             let more = factor.clamp(2, Self::GROWTH_MAX) as u64 - 1;
             self.window = self.window.saturating_add(bytes.saturating_mul(more));
