@@ -25,7 +25,7 @@ const TOOLS: Names = &[
     "xtask",
 ];
 
-/// Returns the crates that `name` may use, and those that only its tests may use. `None` permits all.
+/// Returns the crates that `name` may use, and those that only its tests and optional features may use. `None` permits all.
 fn allowed(name: &str) -> Option<(Names, Names)> {
     Some(match name {
         "quorate-transport" | "quorate-journal" => (CORE, &[]),
@@ -34,7 +34,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-replication" => (CORE, PROTOCOLS),
         // It decides for the node and for the simulator, so it knows no runtime.
         "quorate-host" => (&["quorate-core", "quorate-journal"], &[]),
-        "quorate-node" => (RUNTIME, PROTOCOLS),
+        // Only the choice by a policy knows the protocols.
+        "quorate-node" => (RUNTIME, LOGS),
         // The simulated disk lies below the real journal, and all protocols can be run.
         "quorate-sim" | "quorate-netsim" => (SIMULATED, &[]),
         // It meets members only as their clients and operators do.
@@ -71,10 +72,11 @@ fn wrong_arrows(package: &Package, inside: &[&str]) -> Vec<String> {
         return Vec::new();
     };
     let asked = package.dependencies.iter().filter(|asked| {
-        let (name, tests) = (asked.name.as_str(), asked.kind.as_deref() == Some("dev"));
+        let name = asked.name.as_str();
+        let is_extra = asked.optional || asked.kind.as_deref() == Some("dev");
         // A crate may ask for itself, to switch on its own features in tests.
         let permitted =
-            name == package.name || normal.contains(&name) || tests && dev.contains(&name);
+            name == package.name || normal.contains(&name) || is_extra && dev.contains(&name);
         inside.contains(&name) && !permitted
     });
     let wrong = asked.map(|asked| format!("{} must not depend on {}", package.name, asked.name));

@@ -5,8 +5,7 @@
 //! leading zero bytes, or other bytes.
 //!
 //! - Tags up to 127 may be skipped. A program that does not know them loses nothing that it needs.
-//! - Tags from 128 on must be understood. A program that does not know one refuses the whole value. Tag 128 is kept for the name
-//!   of the log that a message or a record belongs to. Without it, there is only one log.
+//! - Tags from 128 on must be understood. A program that does not know one refuses the whole value.
 
 use alloc::vec::Vec;
 

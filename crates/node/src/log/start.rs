@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{Mark, ReplicatedLog, StateMachine};
-use quorate_handoff::{BatchReceiver, BatchSender, batch_queue, watermark};
+use quorate_handoff::{BatchReceiver, BatchSender, Publisher, batch_queue, watermark};
 use quorate_host::{LogName, RecoveryError, Settings, Store, View};
 use quorate_journal::{Journal, JournalError, MemDisk, StreamId};
 use quorate_transport::{Port, PortUser, Transport};
@@ -35,6 +35,7 @@ use crate::log::members::Members;
 use crate::log::node::{Handle, RequestLimits, Run};
 use crate::log::peer_inbox::{PeerInbox, PeerInboxReceiver, peer_inbox};
 use crate::log::recovery::{MakeConfig, Started, environment, recover};
+use crate::log::request::Request;
 use crate::log::sharing::Sharing;
 use crate::log::snapshot_thread::SnapshotThread;
 use crate::log::stages::Stages;
@@ -251,13 +252,30 @@ fn assemble<L: ReplicatedLog + Send + 'static, S: StateMachine>(
         sharing: around.memory.clone().map(Sharing::new),
         replica,
     });
+    Ok(with_handle(
+        core,
+        (clients, stop),
+        run,
+        around.memory,
+        config,
+    ))
+}
+
+/// Adds the handle, with its ends of the queues, to an event loop.
+fn with_handle<L: ReplicatedLog, S: StateMachine>(
+    core: Box<Core<L, S>>,
+    (clients, stop): (BatchSender<Request<S>>, Publisher),
+    run: Run,
+    memory: Option<Arc<Share>>,
+    config: &NodeConfig,
+) -> Assembled<L, S> {
     let (run, ended) = (watch::Sender::new(Arc::new(run)), watch::Sender::new(None));
     let handle = Handle {
         clients,
         stop: Mutex::new(stop),
         transport: core.outputs.connections.transport.clone(),
         run: run.subscribe(),
-        memory: around.memory,
+        memory,
         status: core.publisher.status.subscribe(),
         leadership: core.publisher.leadership.subscribe(),
         storage: core.publisher.storage.subscribe(),
@@ -269,12 +287,12 @@ fn assemble<L: ReplicatedLog + Send + 'static, S: StateMachine>(
         #[cfg(feature = "metrics")]
         stages: Arc::clone(&core.stages.times),
     };
-    Ok(Assembled {
+    Assembled {
         core,
         handle,
         run,
         ended,
-    })
+    }
 }
 
 /// Returns the parts that exist once for each transport.
