@@ -81,6 +81,12 @@ impl<D: Disk> RunRecord<D> {
             // Writes may have been lost with the content of the file.
             Err(JournalError::Corrupt { .. }) => Some(State {
                 returning: true,
+                // With syncs, only a repair or a readmission makes this file. If that was not complete,
+                // the member must not go on with what it has, even if the others are no quorum.
+                repair: match durability {
+                    Durability::Fsync => Repair::Lost,
+                    _ => Repair::None,
+                },
                 ..State::default()
             }),
             Err(error) => return Err(error),
@@ -324,6 +330,16 @@ mod tests {
         assert_eq!(synced(&disk).disproved_by(), Some(NodeId(4)));
         disk.flip(RUN.name, 200);
         assert!(synced(&disk).is_returning());
+    }
+
+    #[test]
+    fn a_repaired_directory_stays_so_if_its_record_is_damaged() {
+        let disk = MemDisk::new();
+        let synced =
+            || RunRecord::begin(disk.clone(), OWNER, Durability::Fsync, Some(1)).expect("it works");
+        synced().exclude().expect("the disk works");
+        disk.flip(RUN.name, 200);
+        assert!(synced().is_repaired() && !synced().has_surviving_records());
     }
 
     /// The bytes described in docs/journal.md. All later versions must read them.
