@@ -18,6 +18,11 @@ pub struct Pressure {
 }
 
 impl Pressure {
+    /// Longest time between two looks of a log at its pressure.
+    ///
+    /// An idle log without peers has no timer, and a refused command does not wake it. It would never shrink.
+    pub const INTERVAL: Duration = Duration::from_secs(1);
+
     /// Returns the demands on a log that holds `own` bytes, if `logs` logs hold `all` bytes of the `budget`.
     ///
     /// Logs refuse from half of the budget on. The other half is for those that are below their share then.

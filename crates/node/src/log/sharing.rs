@@ -90,11 +90,15 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
 
     /// Returns the time for the next iteration, unless an input comes first.
     pub(crate) fn wake_at(&mut self) -> Option<Instant> {
-        let deadline = self.deadline()?;
-        let is_shared = self.outputs.connections.route.is_some();
-        let Some(sharing) = self.sharing.as_mut().filter(|_| is_shared) else {
-            return Some(deadline);
+        let deadline = self.deadline();
+        let Some(sharing) = &mut self.sharing else {
+            return deadline;
         };
+        let latest = sharing.now + Pressure::INTERVAL;
+        let deadline = deadline.map_or(latest, |deadline| deadline.min(latest));
+        if self.outputs.connections.route.is_none() {
+            return Some(deadline);
+        }
         if sharing.wake.0 != deadline {
             sharing.wake = (deadline, on_grid(&self.replica, sharing.now, deadline));
         }

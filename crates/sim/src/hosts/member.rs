@@ -78,7 +78,7 @@ pub(super) trait AnyReplica {
     /// Returns the present view, unless that is `known`.
     fn new_view(&self, known: &View) -> Option<View>;
     fn takes_entries(&self, pressure: Pressure) -> bool;
-    fn wake_at(&mut self, now: Instant) -> Option<Instant>;
+    fn wake_at(&mut self, now: Instant) -> Instant;
 }
 
 type Recovered = (Box<dyn AnyReplica>, Admission<SimDisk>);
@@ -270,11 +270,15 @@ impl<P: Protocol> AnyReplica for Driven<P> {
         pressure.takes_entries(&self.replica)
     }
 
-    fn wake_at(&mut self, now: Instant) -> Option<Instant> {
-        let deadline = self.replica.deadline()?;
+    fn wake_at(&mut self, now: Instant) -> Instant {
+        let latest = now + Pressure::INTERVAL;
+        let deadline = self
+            .replica
+            .deadline()
+            .map_or(latest, |deadline| deadline.min(latest));
         if self.wake.0 != deadline {
             self.wake = (deadline, on_grid(&self.replica, now, deadline));
         }
-        Some(self.wake.1)
+        self.wake.1
     }
 }

@@ -244,7 +244,7 @@ impl World<'_> {
         }
         let (earliest, run) = (self.now.after(Duration::from_micros(100)), self[at].run);
         let running = self.running(at);
-        let due = [running.replica.wake_at(now), running.peers.deadline()];
+        let due = [Some(running.replica.wake_at(now)), running.peers.deadline()];
         let due = due
             .into_iter()
             .flatten()
