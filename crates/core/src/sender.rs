@@ -67,6 +67,8 @@ pub struct SenderInfo {
     pub commits_early: bool,
     /// Its epoch, if its votes count. Sent with questions about the read index.
     pub follows: Option<Epoch>,
+    /// `true` if its log is quiet, and its next heartbeat may be 500 ms late. Sent with heartbeats.
+    pub rests: bool,
 }
 
 const WALL: u8 = 1;
@@ -94,6 +96,7 @@ const STORED: u8 = 27;
 const STORED_IN: [u8; 2] = [28, 29];
 const FOLLOWS: [u8; 2] = [30, 31];
 const COMMITS_EARLY: u8 = 32;
+const RESTS: u8 = 33;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -125,6 +128,7 @@ impl SenderInfo {
             (FOLLOWS[0], self.follows.map(|epoch| epoch.round)),
             (FOLLOWS[1], self.follows.map(|epoch| epoch.node.get())),
             (COMMITS_EARLY, self.commits_early.then_some(1)),
+            (RESTS, self.rests.then_some(1)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -148,7 +152,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; COMMITS_EARLY as usize + 1];
+        let mut facts = [None; RESTS as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -196,6 +200,7 @@ impl SenderInfo {
             stored: epoch(STORED_IN).zip(fact(STORED).map(Position)),
             commits_early: holds(COMMITS_EARLY),
             follows: epoch(FOLLOWS),
+            rests: holds(RESTS),
         })
     }
 }
@@ -242,6 +247,7 @@ mod tests {
             stored: Some((epoch(3, 2), Position(5))),
             commits_early: true,
             follows: Some(epoch(4, 0)),
+            rests: true,
         }
     }
 
@@ -275,7 +281,7 @@ mod tests {
             &[26, 2, 0, 16],
             &[27, 1, 5, 28, 1, 3, 29, 1, 2],
             &[30, 1, 4, 31, 0],
-            &[32, 1, 1],
+            &[32, 1, 1, 33, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -1,5 +1,7 @@
 //! Inputs of a start.
 
+use std::time::Duration;
+
 use quorate_core::{ClusterId, NodeId};
 use quorate_journal::{CHUNK_BYTES, Durability, JournalConfig};
 
@@ -30,11 +32,16 @@ pub struct Settings {
     /// `true` if the member founds nothing. An empty one is a learner of the voters that its log
     /// names, and any other goes on with the members that it knows. Default: `false`.
     pub joins: bool,
+    /// Quiet time after which the log [rests](quorate_core::Replica::rest_after). Default: never.
+    pub rests_after: Option<Duration>,
     /// `false` if a sole founder founds at once although it `repairs`.
     pub(crate) listens: bool,
 }
 
 impl Settings {
+    /// Quiet time after which a named log of a host rests.
+    pub const REST_AFTER: Duration = Duration::from_secs(2);
+
     /// Returns the default settings of member `id`.
     pub const fn new(cluster: ClusterId, id: NodeId, journal: JournalConfig) -> Self {
         Self {
@@ -46,6 +53,7 @@ impl Settings {
             repairs: false,
             learns_cluster: false,
             joins: false,
+            rests_after: None,
             listens: true,
         }
     }

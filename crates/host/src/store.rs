@@ -183,6 +183,9 @@ impl<D: Disk> Store<D> {
         self.log_recovery(&state.snapshots);
         let mut replica = Replica::new(config, log, state.restored);
         replica.split_batches();
+        if let Some(quiet) = self.settings.rests_after {
+            replica.rest_after(quiet);
+        }
         let start = Start {
             settings: self.settings,
             life: self.life,

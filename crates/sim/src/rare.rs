@@ -9,6 +9,7 @@ pub const RARE: &[&str] = &[
     "a disk that decayed was refused",
     "a full disk has room again",
     "a local read was answered without a leader",
+    "a log rested",
     "a member started from a snapshot",
     "a member started from a snapshot and the entries behind it",
     "a member stopped because its disk failed",

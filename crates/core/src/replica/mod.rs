@@ -36,11 +36,13 @@ mod panicked;
 mod parcel;
 mod read;
 mod receive;
+mod rest;
 mod saves;
 mod session;
 mod snapshot;
 mod space;
 mod state;
+mod timers;
 mod write;
 
 use alloc::boxed::Box;
@@ -71,7 +73,6 @@ use self::read::rounds::Reads;
 use self::saves::Saves;
 #[doc(hidden)]
 pub use self::session::table::SessionLimits;
-use self::snapshot::fetch_progress::Fetch;
 pub use self::snapshot::fetch_progress::SnapshotFetch;
 pub use self::snapshot::image::{Restored, SnapshotStream};
 pub use self::snapshot::joined::joined_head;
@@ -83,7 +84,6 @@ use self::write::early_commit::EarlyCommits;
 use self::write::notices::Notices;
 use self::write::queue::Writes;
 use self::write::versions::Versions;
-use crate::time::{earlier, earliest};
 use crate::{
     Configuration, Epoch, Input, Instant, LinkStatus, NodeId, Outbox, Output, Position, Rejection,
     ReplicatedLog, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
@@ -112,6 +112,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     early_commits: EarlyCommits,
     versions: Versions,
     disks: space::Disks,
+    rest: rest::Rest<L::Message>,
     outbox: Outbox<L>,
 }
 
@@ -180,6 +181,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             early_commits: EarlyCommits::default(),
             versions: Versions::default(),
             disks: space::Disks::default(),
+            rest: rest::Rest::default(),
             outbox: Outbox::new(),
         }
     }
@@ -193,6 +195,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// To be called once for each iteration of the driver's loop, after all requests and events.
     pub fn flush(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        self.follow_rest(clock.now, out);
         self.measure(clock.now);
         self.writes.gather_if_due(clock.now);
         self.reads.gather(clock.now);
@@ -209,7 +212,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.serve(clock.now, out);
         self.relieve(clock.now, out);
         self.compare_states(clock, out);
-        if self.log.deadline().is_some_and(|due| due <= clock.now) {
+        if self.log_deadline().is_some_and(|due| due <= clock.now) {
             // The log holds proposals back for others that may follow. None will, in this iteration.
             self.step_log(clock.now, Input::Tick, out);
         }
@@ -279,30 +282,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .abandon(|ticket, failure| out.push(Effect::Fail { ticket, failure }));
     }
 
-    /// Returns the latest time to call [`Self::step`] with [`Event::Tick`], then [`Self::flush`]. After both it lies in the
-    /// future.
-    pub fn deadline(&self) -> Option<Instant> {
-        let led = self.leading.status.leader.is_some();
-        let deadlines = [
-            earlier(self.writes.deadline(led), self.reads.deadline(led)),
-            self.returning.deadline(),
-            self.log.deadline(),
-            self.notices.deadline(),
-            self.snapshots.fetch.as_ref().and_then(Fetch::deadline),
-            self.snapshots.seeking.as_ref().map(|one| one.until),
-            self.snapshots.deadline(),
-            self.serving.deadline(),
-            self.leading.orders.deadline(),
-            self.leading.advance,
-            self.comparison.deadline(),
-            self.promotions.deadline(),
-            self.version_deadline(),
-            self.health.deadline(),
-            self.disks.deadline(),
-        ];
-        earliest(deadlines)
-    }
-
     /// Returns the state machine, as of [`Self::applied`].
     pub const fn machine(&self) -> &S {
         &self.state.machine
@@ -357,6 +336,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) -> Option<Rejection> {
         self.take_back_promises(now, out);
+        self.rest_on_input(now, &input, out);
         let proposal = match &input {
             Input::Propose { ticket, .. } => Some(*ticket),
             _ => None,
@@ -452,21 +432,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.versions.on_members();
             out.push(Effect::Configured(self.leading.told.clone()));
         }
-    }
-
-    fn on_tick(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        self.snapshots.on_tick(now);
-        self.step_log(now, Input::Tick, out);
-        for (to, message) in self.notices.overdue(now) {
-            let parcel = ReplicaMessage::Log(message);
-            out.push(Effect::Send { to, parcel });
-        }
-        self.give_up_orders(now, out);
-        let failure = self.no_leader();
-        let mut fail = |ticket, failure| out.push(Effect::Fail { ticket, failure });
-        self.writes.expire(now, failure, &mut fail);
-        let applied = self.state.applied;
-        self.reads.expire(now, applied, failure, &mut fail);
     }
 
     fn no_leader(&self) -> RequestError {

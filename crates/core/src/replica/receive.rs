@@ -18,6 +18,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let now = clock.now;
+        self.rest_on_parcel(now, (from, &info), &parcel, out);
         if !self.on_sender(now, from, &info, out) {
             return;
         }
@@ -134,6 +135,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             follows: self
                 .follows()
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
+            rests: self.rests(clock.now, parcel),
             ..SenderInfo::default()
         };
         self.describe_return(&mut info);

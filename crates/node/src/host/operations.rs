@@ -244,6 +244,7 @@ impl State {
         let (mut settings, memory) = (settings(&config), self.memory.add_log());
         (settings.repairs, settings.joins) = (root.settings.repairs, absent != IfAbsent::Found);
         let home = if let Some(name) = name {
+            settings.rests_after = Some(quorate_host::Settings::REST_AFTER);
             if config.is_persistent() {
                 config.journal.durability = Durability::Fsync;
                 config.data_dir = config.data_dir.join(LOGS).join(format!("{name}.*"));

@@ -136,6 +136,10 @@ impl Route {
         self.router.last_sender.swap(own, Ordering::Relaxed) != own
     }
 
+    pub(crate) fn has_sent_last(&self) -> bool {
+        self.router.last_sender.load(Ordering::Relaxed) == std::ptr::from_ref(self).addr()
+    }
+
     /// Has the frames written that were [queued](Transport::queue).
     pub(crate) fn flush_soon(&self) {
         self.router.queued.notify_one();

@@ -125,7 +125,10 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     /// With several threads, tokio runs a woken task next. So each request would get a record and messages of its own.
     fn gathers(&self) -> bool {
         let (commands, _, reads) = self.replica.open();
-        commands + reads > 8 && has_other_threads()
+        // The clients of a host are spread over its logs.
+        let route = self.outputs.connections.route.as_ref();
+        let is_busy = commands + reads > 8 || route.is_some_and(|route| !route.has_sent_last());
+        is_busy && has_other_threads()
     }
 
     fn turn(&mut self) -> Result<(), StopReason> {

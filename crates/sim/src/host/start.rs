@@ -105,6 +105,8 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
         let mut settings = settings(id);
         settings.chunk_bytes = plan.around.chunk_bytes;
         (settings.may_create, settings.repairs) = (!config.requires_data, config.repairs);
+        // Hosts let their logs rest after two seconds. Here it has to happen between the requests of the clients.
+        settings.rests_after = (plan.seed % 8 == 5).then_some(Duration::from_millis(100));
         let environment = self.environment(now, config.seed);
         let store = Store::open(self.disk.clone(), &settings, environment)?;
         (self.born, self.life) = (true, store.life());

@@ -72,6 +72,8 @@ pub(super) struct History {
     votes: BTreeMap<(Option<Incarnation>, Epoch), NodeId>,
     /// Last directory that has voted on each host, and the last position that it has committed.
     voters: BTreeMap<usize, (Option<Incarnation>, Position)>,
+    /// First epoch in which a member has rested.
+    rested_in: Option<Epoch>,
     /// Position of the last committed configuration.
     pub(super) configured: Position,
 }
@@ -444,7 +446,14 @@ impl World<'_> {
         if history.configured > Position::ZERO {
             self.trace.mark("members were changed");
         }
+        if state.is_resting {
+            self.trace.mark("a log rested");
+            history.rested_in.get_or_insert(status.epoch);
+        }
+        let is_deposed = history.rested_in.is_some_and(|epoch| status.epoch > epoch);
         let what = || format!("{status:?}");
+        let is_excused = !is_deposed || !self.faults.is_empty();
+        self.ensure(is_excused, at, "a rest costs no leader (M5)", what)?;
         self.ensure(
             is_equal,
             at,

@@ -56,7 +56,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Draws the kinds of one run. With few, they meet each other more often.
+    /// Draws the kinds of one run. With few, they meet each other more often. With none, no leader may change.
     pub(super) fn draw(rng: &mut Rng) -> Vec<Self> {
         #[allow(clippy::enum_glob_use, reason = "a list of all of them")]
         use Fault::*;
@@ -82,6 +82,9 @@ impl Fault {
             LoseJournal,
             LoseDisk,
         ];
+        if rng.one_in(20) {
+            return Vec::new();
+        }
         let rarity = 2 + rng.below(4);
         let mut drawn: Vec<_> = all.into_iter().filter(|_| rng.one_in(rarity)).collect();
         drawn.push(if rng.one_in(3) { Close } else { Aimed });

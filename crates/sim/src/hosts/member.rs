@@ -62,6 +62,7 @@ pub(super) struct State {
     pub(super) has_taken_back: bool,
     pub(super) disproved_by: Option<NodeId>,
     pub(super) held_bytes: u64,
+    pub(super) is_resting: bool,
     pub(super) open_commands: usize,
 }
 
@@ -255,6 +256,7 @@ impl<P: Protocol> AnyReplica for Driven<P> {
             disproved_by: replica.disproved_by(),
             held_bytes: Pressure::held_by(replica),
             open_commands: replica.open().0,
+            is_resting: replica.is_resting(),
         }
     }
 

@@ -52,6 +52,7 @@ pub struct Hosts {
 const RARE: &[&str] = &[
     "a log came back after a removal that failed",
     "a log refused commands under pressure",
+    "a log rested",
     "a log shrank under pressure",
     "a log took back its records after a repair",
     "a log was founded again",

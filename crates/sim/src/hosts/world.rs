@@ -253,7 +253,9 @@ impl<'a> World<'a> {
             self.hosts[host].disk.allow_direct(self.rng.one_in(4));
             self.within(50, Happening::Start(host));
         }
-        self.within(2_000, Happening::Fault);
+        if !self.faults.is_empty() {
+            self.within(2_000, Happening::Fault);
+        }
         self.within(0, Happening::Look);
         while self.stage != Stage::Done {
             let (now, happening) = self.agenda.next().expect("the operator always looks again");

@@ -113,6 +113,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         if let Some(by) = process.replica.disproved_by() {
             return self.on_disproved(host, by);
         }
+        if process.replica.is_resting() {
+            self.trace.mark("a log rested");
+        }
         match process.replica.participation() {
             Participation::Excluded => {
                 machine.returns.excluded = true;

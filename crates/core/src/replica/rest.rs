@@ -1,0 +1,214 @@
+//! Rest of a quiet log, so that hundreds of them in one process cost little.
+//!
+//! A quiet leader tells its followers that its next heartbeat may be late. Once they have confirmed that,
+//! all of them leave out the ticks of their logs until then. Before a log goes on, it gets the last
+//! heartbeats once more, so that it takes nobody for failed.
+//!
+//! To the log, that is a pause of its process and a network that duplicates messages. Every protocol is
+//! safe under both, and no duplicate extends a lease. Clocks run on. A failed leader is noticed later
+//! by [`PERIOD`] and [`SLACK`].
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::event::Effects;
+use super::{Replica, ReplicaMessage};
+use crate::{
+    Epoch, Input, Instant, Message, NodeId, Position, ReplicatedLog, SenderInfo, StateMachine,
+};
+
+/// Time after which a leader no longer waits for a silent peer to confirm a rest.
+const SILENCE: Duration = Duration::from_secs(2);
+/// Time between the heartbeats of a leader that rests.
+const PERIOD: Duration = Duration::from_millis(500);
+/// Time by which such a heartbeat may be late before the election timeout begins.
+const SLACK: Duration = Duration::from_millis(150);
+/// Time within which heartbeats are not repeated again.
+const FRESH: Duration = Duration::from_millis(10);
+
+/// Rest of one member.
+#[derive(Debug)]
+pub(crate) struct Rest<M> {
+    /// Time without a request or a new entry after which a leader rests. `None` if this member never does.
+    after: Option<Duration>,
+    /// Epoch, leader, last and committed log index at the last look.
+    progress: (Epoch, Option<NodeId>, Position, Position),
+    /// Time of the last request or progress.
+    active_at: Instant,
+    /// End of the present rest.
+    until: Option<Instant>,
+    /// Last heartbeat of each kind from each member that rests, too.
+    heard: Vec<Heard<M>>,
+}
+
+#[derive(Debug)]
+struct Heard<M> {
+    from: NodeId,
+    message: M,
+    info: SenderInfo,
+    arrived: Instant,
+    /// Time at which the log got it last.
+    delivered: Instant,
+}
+
+impl<M> Default for Rest<M> {
+    fn default() -> Self {
+        Self {
+            after: None,
+            progress: Default::default(),
+            active_at: Instant::ZERO,
+            until: None,
+            heard: Vec::new(),
+        }
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Lets the log rest after a `quiet` time without a request, if all its members allow that. The leader then sends a heartbeat
+    /// every 500 ms, and its failure is noticed up to 650 ms later. Call this before the first event.
+    pub const fn rest_after(&mut self, quiet: Duration) {
+        self.rest.after = Some(quiet);
+    }
+
+    /// Returns `true` while this member leaves out ticks, because the log is quiet.
+    pub const fn is_resting(&self) -> bool {
+        self.rest.until.is_some()
+    }
+
+    /// Returns the time of the next tick of the log.
+    pub(super) fn log_deadline(&self) -> Option<Instant> {
+        self.rest.until.or_else(|| self.log.deadline())
+    }
+
+    /// Returns the fact for a message to another member.
+    pub(super) fn rests(&self, now: Instant, parcel: &ReplicaMessage<L::Message>) -> bool {
+        (self.offers_rest(now) || self.is_resting()) && parcel.heartbeat_kind().is_some()
+    }
+
+    fn offers_rest(&self, now: Instant) -> bool {
+        let is_quiet = |quiet| now.since(self.rest.active_at) >= quiet;
+        self.rest.after.is_some_and(is_quiet) && self.leads()
+    }
+
+    /// Notes a message before the log gets it.
+    pub(super) fn rest_on_parcel(
+        &mut self,
+        now: Instant,
+        (from, info): (NodeId, &SenderInfo),
+        parcel: &ReplicaMessage<L::Message>,
+        out: &mut Effects<L, S>,
+    ) {
+        if self.rest.after.is_none() {
+            return;
+        }
+        let (ReplicaMessage::Log(message), Some(kind)) = (parcel, parcel.heartbeat_kind()) else {
+            return match parcel {
+                ReplicaMessage::ReadAt { .. } => self.end_rest(now, true, out),
+                _ => self.repeat_heartbeats(now, out),
+            };
+        };
+        let is_other = |one: &Heard<L::Message>| {
+            (one.from, one.message.heartbeat_kind()) != (from, Some(kind))
+        };
+        self.rest.heard.retain(is_other);
+        self.repeat_heartbeats(now, out);
+        let rests = info.rests && !message.is_bulk();
+        if rests {
+            let (message, info) = (message.clone(), *info);
+            self.rest.heard.push(Heard {
+                from,
+                message,
+                info,
+                arrived: now,
+                delivered: now,
+            });
+        }
+        if self.leads() && !rests {
+            self.rest.until = None;
+        } else if self.leading.status.leader == Some(from) {
+            self.rest.until = (rests && self.is_settled()).then(|| now + PERIOD + SLACK);
+        }
+    }
+
+    /// Ends a rest that is over, or begins that of a leader.
+    pub(super) fn follow_rest(&mut self, now: Instant, out: &mut Effects<L, S>) {
+        if self.rest.after.is_none() {
+            return;
+        }
+        let status = self.leading.status;
+        let progress = (status.epoch, status.leader, status.last, status.committed);
+        let (commands, _, reads) = self.open();
+        // The requests of a follower reach the leader, whose next heartbeat ends the rest.
+        let has_work = self.leads() && (commands + reads > 0 || !self.is_settled());
+        let is_active =
+            core::mem::replace(&mut self.rest.progress, progress) != progress || has_work;
+        if is_active || self.rest.until.is_some_and(|until| until <= now) {
+            self.end_rest(now, is_active, out);
+        } else if self.offers_rest(now) && !self.is_resting() && self.all_rest(now) {
+            self.rest.until = Some(now + PERIOD);
+        }
+    }
+
+    /// Prepares the log for an input.
+    pub(super) fn rest_on_input(
+        &mut self,
+        now: Instant,
+        input: &Input<L::Message>,
+        out: &mut Effects<L, S>,
+    ) {
+        match input {
+            _ if self.rest.after.is_none() => {}
+            Input::Tick | Input::Receive { .. } => self.repeat_heartbeats(now, out),
+            _ => self.end_rest(now, true, out),
+        }
+    }
+
+    fn end_rest(&mut self, now: Instant, is_active: bool, out: &mut Effects<L, S>) {
+        self.repeat_heartbeats(now, out);
+        self.rest.until = None;
+        self.rest.heard.clear();
+        if is_active {
+            self.rest.active_at = now;
+        }
+    }
+
+    /// Lets a log that rests hear its peers again.
+    fn repeat_heartbeats(&mut self, now: Instant, out: &mut Effects<L, S>) {
+        // Taken, because the log calls this before each input.
+        let Some(until) = self.rest.until.take() else {
+            return;
+        };
+        let mut heard = core::mem::take(&mut self.rest.heard);
+        // The member may have failed since.
+        heard.retain(|one| now.since(one.arrived) <= PERIOD + 2 * SLACK);
+        for one in heard
+            .iter_mut()
+            .filter(|one| now.since(one.delivered) >= FRESH)
+        {
+            one.delivered = now;
+            if self.on_sender(now, one.from, &one.info, out) {
+                let (from, message) = (one.from, one.message.clone());
+                self.step_log(now, Input::Receive { from, message }, out);
+            }
+        }
+        (self.rest.until, self.rest.heard) = (Some(until), heard);
+    }
+
+    /// Returns `true` if all entries are committed, on disk and applied.
+    fn is_settled(&self) -> bool {
+        let status = self.leading.status;
+        [status.committed, status.durable, self.state.applied] == [status.last; 3]
+    }
+
+    /// Returns `true` if each peer that answers has all entries, and has confirmed the rest since the last one.
+    fn all_rest(&self, now: Instant) -> bool {
+        let peers = self.log.peers();
+        let mut answering = peers
+            .iter()
+            .filter(|peer| peer.heard > Instant::ZERO && now.since(peer.heard) < SILENCE);
+        answering.all(|peer| {
+            peer.matched == self.leading.status.last
+                && self.rest.heard.iter().any(|one| one.from == peer.id)
+        })
+    }
+}
