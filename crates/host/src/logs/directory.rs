@@ -65,7 +65,8 @@ impl<D: Disk> LogDirectory<D> {
         let (shared, config) = (files.of(SHARED), journal_config(settings.journal));
         let identity = identity(settings, environment);
         let logs = logs_in(&files)?;
-        let (mut journal, found) = match Journal::open(shared.clone(), identity, config) {
+        let opened = Journal::open(shared.clone(), identity, config).map_err(with_owner);
+        let (mut journal, found) = match opened {
             Err(error @ JournalError::Corrupt { .. }) if settings.repairs => {
                 refuse_sole_voters(&files, &logs, &error)?;
                 tracing::error!(%error, "setting the shared journal aside: each log gets its entries from the other hosts");
@@ -277,6 +278,14 @@ impl<D: Disk> LogDirectory<D> {
             why: "a record of this log is damaged".to_owned(),
         })
     }
+}
+
+/// Gives a damaged file of the shared journal the name that it has in the directory.
+fn with_owner(mut error: JournalError) -> JournalError {
+    if let JournalError::Corrupt { file, .. } = &mut error {
+        *file = format!("{SHARED}.{file}");
+    }
+    error
 }
 
 fn journal_config(config: JournalConfig) -> JournalConfig {

@@ -5,6 +5,9 @@
 //! the credentials that it follows and the run that it is for. The receiver delivers it only once it has
 //! accepted those. So the [rules](crate::Admission) are the same, no log waits for another, and any
 //! frame may be lost.
+//!
+//! No connection breaks when a peer loses a log, and its list of founders need not name this member. So
+//! a silent member is greeted again and again: it must not found anew, or wait for ever to be readmitted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,9 +40,12 @@ pub struct LogPeers<T> {
     peers: BTreeMap<NodeId, Peer>,
     /// Messages that wait for the credentials of their senders, in order, with their sizes.
     held: Vec<(NodeId, FrameHeader, usize, T)>,
+    /// Next time at which silent members are greeted.
+    reminder: Instant,
 }
 
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Peer {
     is_member: bool,
     /// Start number and serial of its credentials, if the admission has accepted them.
@@ -52,6 +58,8 @@ struct Peer {
     is_owed: bool,
     /// Set if it has sent a message that could not be delivered.
     is_astray: bool,
+    /// Set if it has sent something to this run since the last reminder.
+    is_heard: bool,
     /// Earliest time of the next question, and the pause before that.
     next: (Instant, Duration),
 }
@@ -79,6 +87,7 @@ impl<T> LogPeers<T> {
             credentials,
             peers: BTreeMap::new(),
             held: Vec::new(),
+            reminder: Instant::ZERO,
         }
     }
 
@@ -113,6 +122,7 @@ impl<T> LogPeers<T> {
         let is_own = header.to == self.life;
         let peer = self.peer(from)?;
         if is_own && peer.takes(header) {
+            peer.is_heard = true;
             return Some(message);
         }
         peer.is_astray = true;
@@ -125,8 +135,17 @@ impl<T> LogPeers<T> {
 
     /// Keeps a greeting for the admission. It replaces an earlier one of that peer, which says less.
     pub fn on_greeting(&mut self, from: NodeId, mut greeting: Greeting) {
-        if let Some(peer) = self.peer(from) {
-            greeting.asks |= peer.greeting.as_ref().is_some_and(|earlier| earlier.asks);
+        let (life, serial, header) = (self.life, self.serial, greeting.header);
+        let Some(peer) = self.peer(from) else {
+            return;
+        };
+        greeting.asks |= peer.greeting.as_ref().is_some_and(|earlier| earlier.asks);
+        let is_known = peer.accepted == Some((header.life, header.serial))
+            && (header.to, greeting.seen, peer.seen) == (life, serial, Some(serial));
+        if is_known && !greeting.asks && !peer.is_astray && peer.greeting.is_none() {
+            // Only a reminder.
+            peer.is_heard = true;
+        } else {
             peer.greeting = Some(greeting);
         }
     }
@@ -188,8 +207,16 @@ impl<T> LogPeers<T> {
 
     /// Returns the frames that are due, each for the control lane to a peer.
     pub fn greetings(&mut self, now: Instant) -> Vec<(NodeId, Bytes)> {
-        let mut frames = Vec::new();
+        let (mut frames, reminds) = (Vec::new(), self.reminder <= now);
+        if reminds {
+            // At the same time for all logs of the host.
+            let period = PAUSE.1.as_nanos() as u64;
+            self.reminder = Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(period));
+        }
         for (id, peer) in &mut self.peers {
+            if reminds && !std::mem::take(&mut peer.is_heard) {
+                peer.is_owed |= peer.is_member && !peer.is_asked(self.serial);
+            }
             let asks = peer.is_asked(self.serial) && peer.next.0 <= now;
             if asks {
                 let pause = (peer.next.1 * 2).clamp(PAUSE.0, PAUSE.1);
@@ -217,11 +244,11 @@ impl<T> LogPeers<T> {
 
     /// Returns the time of the next greeting.
     pub fn deadline(&self) -> Option<Instant> {
-        let asked = self
-            .peers
-            .values()
-            .filter(|peer| peer.is_asked(self.serial));
-        asked.map(|peer| peer.next.0).min()
+        let due = |peer: &Peer| {
+            let asked = peer.is_asked(self.serial).then_some(peer.next.0);
+            asked.or(peer.is_member.then_some(self.reminder))
+        };
+        self.peers.values().filter_map(due).min()
     }
 
     /// Returns the state of a peer. At the limit, a new one takes the place of one that is no member.
@@ -234,5 +261,51 @@ impl<T> LogPeers<T> {
             }
         }
         Some(self.peers.entry(id).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LogFrame;
+
+    /// Lets the members 0 and 1 exchange greetings for three seconds. Returns how many each admission has got.
+    fn exchange(logs: &mut [LogPeers<()>; 2], now: &mut Instant) -> [usize; 2] {
+        let mut met = [0; 2];
+        let outcome = Outcome {
+            accepted: true,
+            ..Outcome::default()
+        };
+        for from in [0, 1].repeat(150) {
+            *now = *now + Duration::from_millis(10);
+            for (to, frame) in logs[from].greetings(*now) {
+                let Some((_, LogFrame::Greeting(greeting))) = LogFrame::decode(&frame) else {
+                    panic!("no greeting");
+                };
+                let (log, met) = (&mut logs[to.0 as usize], &mut met[to.0 as usize]);
+                log.on_greeting(NodeId(from as u64), greeting);
+                if let Some((from, greeting)) = log.next_greeting() {
+                    log.on_outcome(Some((from, &greeting)), &outcome, Bytes::new());
+                    *met += 1;
+                }
+            }
+        }
+        met
+    }
+
+    #[test]
+    fn a_member_that_lost_the_log_hears_from_one_that_it_does_not_know() {
+        let run = |life| LogPeers::new("a".parse().expect("a name"), Life(life), Bytes::new());
+        let (mut logs, mut now) = ([run(1), run(2)], Instant::ZERO);
+        logs[0].set_members([NodeId(1)]);
+        logs[1].set_members([NodeId(0)]);
+        exchange(&mut logs, &mut now);
+        assert_eq!(exchange(&mut logs, &mut now), [0, 0]);
+
+        logs[0] = run(3);
+        assert!(logs[1].deadline().is_some_and(|due| due <= now + PAUSE.1));
+        exchange(&mut logs, &mut now);
+        assert_eq!(logs[0].header(NodeId(1)).map(|it| it.to), Some(Life(2)));
+        assert_eq!(logs[1].header(NodeId(0)).map(|it| it.to), Some(Life(3)));
     }
 }

@@ -210,9 +210,17 @@ impl State {
             Some(_) => None,
             None => Some(self.head.lock().await),
         };
-        let site = self.site(named, config, absent).await?;
+        let is_new = matches!(&named, Some(name) if self.holder_of(name)?.is_none());
+        let site = self.site(named.clone(), config, absent).await?;
         let _permit = self.openings.acquire().await;
-        let node = start(site).await?;
+        let started = start(site).await;
+        if let Some(name) = named.filter(|_| is_new && started.is_err())
+            && let Ok(Some(parts)) = self.holder_of(&name)
+        {
+            // The first error says more. A log that stays is empty.
+            let _ = blocking(move || parts.journal.directory.remove(&name)).await;
+        }
+        let node = started?;
         claim.set(Some(Arc::new(node.clone())));
         Ok(node)
     }
@@ -238,7 +246,7 @@ impl State {
             self.check_count()?;
         } else if !config.is_persistent() {
             return Err(HostError::Unsupported(
-                "this log has data on disk, which durability memory would lose: remove it first",
+                "this log has data on disk, which durability memory would lose",
             ));
         }
         let (mut settings, memory) = (settings(&config), self.memory.add_log());

@@ -226,3 +226,16 @@ async fn metrics_name_their_log_and_each_family_stands_once() {
     assert_eq!(text.matches("# TYPE quorate_returning ").count(), 1);
     host.stop().await;
 }
+
+#[tokio::test]
+async fn a_founding_that_fails_leaves_no_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = HostConfig::new(ClusterId(1), NodeId(4), dir.path());
+    let host = Host::start(config).await.unwrap();
+    assert!(message(host.found("a", raft(&VOTERS)).await).contains("invalid config"));
+    assert!(matches!(
+        host.open("a", raft(&VOTERS)).await,
+        Err(HostError::NotFound(_))
+    ));
+    host.stop().await;
+}

@@ -28,7 +28,7 @@ async fn a_damaged_journal_stops_a_host_unless_it_repairs_each_log() {
         4096 + 50,
     );
 
-    assert!(message(Host::start(hosts.config(HURT)).await).contains("journal is corrupt"));
+    assert!(message(Host::start(hosts.config(HURT)).await).contains("corrupt: _shared."));
     hosts.start_host(HURT, &["a", "b"]).await;
     for (name, written) in ["a", "b"].into_iter().zip(written) {
         assert_eq!(count(&hosts.log(HURT, name), "x").await, written);
