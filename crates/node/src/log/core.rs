@@ -125,10 +125,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     /// With several threads, tokio runs a woken task next. So each request would get a record and messages of its own.
     fn gathers(&self) -> bool {
         let (commands, _, reads) = self.replica.open();
-        // The clients of a host are spread over its logs.
-        let route = self.outputs.connections.route.as_ref();
-        let is_busy = commands + reads > 8 || route.is_some_and(|route| !route.has_sent_last());
-        is_busy && has_other_threads()
+        commands + reads > 8 && has_other_threads()
     }
 
     fn turn(&mut self) -> Result<(), StopReason> {
@@ -139,7 +136,9 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         self.take_notices(clock)?;
         self.follow_space(clock);
         self.take_arrivals(clock);
+        let has_requests = !self.scratch.requests.is_empty();
         self.take_requests(clock);
+        self.hold_requests(clock.now, has_requests);
         self.tick_if_due(clock);
         self.follow_host(clock);
         self.replica.flush(clock, &mut self.scratch.effects);
@@ -159,6 +158,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         self.follow_comparison();
         let settled = self.report_inline_durable(&mut clock);
         self.state.busy = more || resumes || settled || !self.scratch.effects.is_empty();
+        self.hold_requests(clock.now, false);
         self.follow_participation()?;
         self.publish(clock);
         self.warn_of_short_timeout();
@@ -387,7 +387,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let backlog = self.replica.backlog_bytes() > self.limits.backlog_bytes_max;
         Accepting {
             bulk: !behind && !backlog && self.sharing.as_ref().is_none_or(|all| all.takes_entries),
-            requests: !behind,
+            requests: !behind && (self.holds_until().is_none() || self.inputs.stop.is_raised()),
         }
     }
 
@@ -398,7 +398,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             snapshot_failed_at,
             ..
         } = self.state;
-        let own = [stopping_until, snapshot_failed_at];
+        let own = [stopping_until, snapshot_failed_at, self.holds_until()];
         let others = [self.replica.deadline(), self.outputs.members.deadline()];
         own.into_iter().chain(others).flatten().min()
     }

@@ -14,6 +14,8 @@ use crate::log::request::Request;
 
 /// Time for which a log compacts as early as it can, after one of its records was found damaged.
 const REPLACING: Duration = Duration::from_secs(5);
+/// Longest time for which requests wait for the commands before them, while other logs are busy.
+const HOLD: Duration = Duration::from_millis(2);
 
 /// State of a log on a host.
 pub(crate) struct Sharing {
@@ -22,6 +24,7 @@ pub(crate) struct Sharing {
     pub(crate) takes_entries: bool,
     has_former_records: bool,
     replacing_until: Instant,
+    holds_until: Option<Instant>,
     /// Time of the last iteration.
     now: Instant,
     /// Last deadline of the event loop, and the time at which it wakes for that.
@@ -35,6 +38,7 @@ impl Sharing {
             takes_entries: true,
             has_former_records: true,
             replacing_until: Instant::ZERO,
+            holds_until: None,
             now: Instant::ZERO,
             wake: (Instant::ZERO, Instant::ZERO),
         }
@@ -76,6 +80,25 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 .writer()
                 .inspect(|writer| writer.forget_former());
         }
+    }
+
+    /// Lets further requests wait in their queue until the commands that were just `taken` are answered.
+    ///
+    /// The clients of a host spread over its logs, so each gets them one by one. Every batch costs a record and six messages.
+    pub(crate) fn hold_requests(&mut self, now: Instant, taken: bool) {
+        let (Some(sharing), Some(route)) = (&mut self.sharing, &self.outputs.connections.route)
+        else {
+            return;
+        };
+        let begun = (taken && !route.has_sent_last()).then(|| now + HOLD);
+        let has_commands = self.replica.open().0 > 0;
+        sharing.holds_until = begun
+            .or(sharing.holds_until)
+            .filter(|until| has_commands && *until > now);
+    }
+
+    pub(crate) fn holds_until(&self) -> Option<Instant> {
+        self.sharing.as_ref()?.holds_until
     }
 
     /// Makes all present records of this log needless.
