@@ -25,7 +25,7 @@ const REAL: &str = "
 
 Requests a second. The real servers ran on one host with two cores, each in a network namespace. `tc tbf` limited their links, and
 `QUORATE FAULT` added delays and losses. Their figures are medians of three runs of six seconds, after one second of warm-up. With one
-client, they are the inverse of the median latency. In `narrow5-small`, two of twelve runs with `mixed` or `auto` reached only 1,236 and 1,352.
+client, they are the inverse of the median latency.
 `cargo xtask demo --network NAME` runs real servers under any condition on your host.
 
 | condition | policy | simulated | real | simulated / real |
