@@ -8,13 +8,15 @@
 //! safe under both, and no duplicate extends a lease. Clocks run on. A failed leader is noticed later
 //! by [`PERIOD`] and [`SLACK`].
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::event::Effects;
 use super::{Replica, ReplicaMessage};
 use crate::{
-    Epoch, Input, Instant, Message, NodeId, Position, ReplicatedLog, SenderInfo, StateMachine,
+    Epoch, Input, Instant, Message, NodeId, PeerStatus, Position, ReplicatedLog, SenderInfo,
+    StateMachine,
 };
 
 /// Time after which a leader no longer waits for a silent peer to confirm a rest.
@@ -39,6 +41,8 @@ pub(crate) struct Rest<M> {
     until: Option<Instant>,
     /// Last heartbeat of each kind from each member that rests, too.
     heard: Vec<Heard<M>>,
+    /// Time at which a heartbeat of each member was repeated last, and that of its arrival.
+    repeated: BTreeMap<NodeId, (Instant, Instant)>,
 }
 
 #[derive(Debug)]
@@ -59,6 +63,7 @@ impl<M> Default for Rest<M> {
             active_at: Instant::ZERO,
             until: None,
             heard: Vec::new(),
+            repeated: BTreeMap::new(),
         }
     }
 }
@@ -73,6 +78,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Returns `true` while this member leaves out ticks, because the log is quiet.
     pub const fn is_resting(&self) -> bool {
         self.rest.until.is_some()
+    }
+
+    /// Returns the peers of the log. A repeated heartbeat does not count as a sign of life.
+    pub(super) fn peers_as_heard(&self) -> Vec<PeerStatus> {
+        let mut peers = self.log.peers();
+        for peer in &mut peers {
+            if let Some((repeated, arrived)) = self.rest.repeated.get(&peer.id)
+                && peer.heard <= *repeated
+            {
+                peer.heard = peer.heard.min(*arrived);
+            }
+        }
+        peers
     }
 
     /// Returns the time of the next tick of the log.
@@ -186,6 +204,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .filter(|one| now.since(one.delivered) >= FRESH)
         {
             one.delivered = now;
+            self.rest.repeated.insert(one.from, (now, one.arrived));
             if self.on_sender(now, one.from, &one.info, out) {
                 let (from, message) = (one.from, one.message.clone());
                 self.step_log(now, Input::Receive { from, message }, out);
@@ -202,7 +221,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Returns `true` if each peer that answers has all entries, and has confirmed the rest since the last one.
     fn all_rest(&self, now: Instant) -> bool {
-        let peers = self.log.peers();
+        let peers = self.peers_as_heard();
         let mut answering = peers
             .iter()
             .filter(|peer| peer.heard > Instant::ZERO && now.since(peer.heard) < SILENCE);

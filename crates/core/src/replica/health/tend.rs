@@ -159,7 +159,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let committed = self.leading.status.committed;
         let priority = self.priority(self.config.id);
         let voters = self.log.configuration().voters();
-        let candidates = self.log.peers().into_iter().filter_map(|peer| {
+        let candidates = self.peers_as_heard().into_iter().filter_map(|peer| {
             let (health, at) = *self.health.told.get(&peer.id)?;
             let lag = committed.0.saturating_sub(peer.matched.0);
             let near = lag <= Promotions::LAG_MAX && self.health.is_new(now, peer.heard);
