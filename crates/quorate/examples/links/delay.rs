@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::core::{NodeId, ReplicationMode};
-use quorate::transport::{LinkFault, ReplicationMode as Way};
+use quorate::transport::{LinkFault, TrafficDirection as Way};
 
 use crate::cluster::Cluster;
 use crate::load::{self, Spread, Until};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::core::{ActiveMode, NodeId, ReplicationMode};
 use quorate::replication::LinkLimits;
-use quorate::transport::{LinkFault, ReplicationMode as Way};
+use quorate::transport::{LinkFault, TrafficDirection as Way};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
