@@ -171,7 +171,7 @@ fn measure(count: usize) {
 fn main() {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
         [role, dir, count, earlier @ ..] if role == "host" => {
-            host(dir, count.parse().expect("a number"), earlier)
+            host(dir, count.parse().expect("a number"), earlier);
         }
         _ => [1, 256].into_iter().for_each(measure),
     }

@@ -162,7 +162,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             core::mem::replace(&mut self.rest.progress, progress) != progress || has_work;
         if is_active || self.rest.until.is_some_and(|until| until <= now) {
             self.end_rest(now, is_active, out);
-        } else if self.offers_rest(now) && !self.is_resting() && self.all_rest(now) {
+        } else if self.offers_rest(now) && !self.is_resting() && self.all_rest(now)
+            // A peer that keeps ending the rest must get a heartbeat.
+            && self.log.deadline().is_none_or(|due| due > now)
+        {
             self.rest.until = Some(now + PERIOD);
         }
     }
