@@ -199,6 +199,10 @@ impl Elector {
         }
     }
 
+    pub(crate) fn last_heard(&self, id: NodeId) -> Option<Instant> {
+        self.peers.iter().find(|peer| peer.id == id)?.heard
+    }
+
     pub(crate) fn on_gossip(
         &mut self,
         now: Instant,

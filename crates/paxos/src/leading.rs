@@ -43,7 +43,11 @@ impl Paxos {
         };
         let peers = self.members.others.iter().map(|(id, _)| {
             let known = chosen.iter().find(|(asked, _)| asked == id);
-            Peer::new(*id, known.and_then(|(_, chosen)| *chosen), &view)
+            let chosen = known.and_then(|(_, chosen)| *chosen);
+            let mut peer = Peer::new(*id, chosen, &view);
+            // Its promise can be much older than the last one.
+            peer.answered = chosen.and(self.elector.last_heard(*id));
+            peer
         });
         let leading = Leading {
             found: view.last,

@@ -28,8 +28,8 @@ pub(crate) struct Peer {
     pub(crate) disk: PeerDisk,
     /// The time of its last answer in this ballot, or at which the leader began to wait for one.
     pub(crate) heard: Instant,
-    /// `true` if it has answered in this ballot, and has not returned with less data since.
-    has_answered: bool,
+    /// The time of its last answer in this ballot, unless it has returned with less data since.
+    pub(crate) answered: Option<Instant>,
     /// The newest round of reads that it has answered.
     pub(crate) round: u64,
     /// The last slot that it was told to be chosen.
@@ -106,7 +106,7 @@ impl Peer {
             returned: None,
             disk: PeerDisk::default(),
             heard: view.now,
-            has_answered: chosen.is_some(),
+            answered: None,
             round: 0,
             told: Position::ZERO,
             in_transit: None,
@@ -133,11 +133,7 @@ impl Peer {
         PeerStatus {
             id: self.id,
             matched: self.matched(),
-            heard: if self.has_answered {
-                self.heard
-            } else {
-                Instant::ZERO
-            },
+            heard: self.answered.unwrap_or(Instant::ZERO),
         }
     }
 
@@ -160,7 +156,7 @@ impl Peer {
         self.excluded = info.returning;
         if info.returning && self.returned != info.life {
             (self.taken, self.round, self.told) = (Ranges::new(), 0, Position::ZERO);
-            (self.sending, self.returned, self.has_answered) = (None, info.life, false);
+            (self.sending, self.returned, self.answered) = (None, info.life, None);
         }
         self.disk.on_sender(info);
     }
@@ -168,7 +164,7 @@ impl Peer {
     /// Takes a report of accepted slots. It may be an old one, but what it lists is durable.
     pub(crate) fn on_accepted(&mut self, report: &Accepted, view: &View<'_>) {
         if !self.excluded {
-            (self.heard, self.has_answered) = (view.now, true);
+            (self.heard, self.answered) = (view.now, Some(view.now));
             self.round = self.round.max(report.round);
             for (start, end) in &report.taken {
                 self.taken.insert(*start, *end);
