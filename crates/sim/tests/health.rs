@@ -213,3 +213,22 @@ fn service_is_as_before_at_once_when_a_burst_is_over() {
     a_burst_is_soon_over(&PaxosProtocol);
     a_burst_is_soon_over(&PRIMARY_BACKUP);
 }
+
+/// The gap in the answers of a follower reaches the leader when its own rest is over.
+#[test]
+fn a_rest_costs_no_leader_although_round_trips_exceed_the_election_timeout() {
+    let ms = Duration::from_millis;
+    let mut plan = plan([]);
+    // With this seed, logs rest.
+    plan.seed = 13;
+    (plan.limits.election_timeout, plan.limits.heartbeat_interval) = (ms(300), ms(50));
+    plan.network.delay = (ms(200), ms(220));
+    (plan.clients.count, plan.clients.think) = (1, ms(4000));
+    for protocol in [&RaftProtocol as &dyn AnyProtocol, &PaxosProtocol] {
+        let report = sound(protocol, &plan);
+        assert!(report.marks.contains("a log rested"));
+        let mut later = report.lines.iter().filter(|line| line.at > after(FROM));
+        let election = later.find(|line| line.text.contains("vote for"));
+        assert!(election.is_none(), "{election:?}");
+    }
+}

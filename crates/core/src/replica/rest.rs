@@ -1,8 +1,8 @@
 //! Rest of a quiet log, so that hundreds of them in one process cost little.
 //!
-//! A quiet leader tells its followers that its next heartbeat may be late. Once they have confirmed that,
-//! all of them leave out the ticks of their logs until then. Before a log goes on, it gets the last
-//! heartbeats once more, so that it takes nobody for failed.
+//! A quiet leader tells its followers that its next heartbeat may be late, and they say the same of theirs.
+//! Until that next one is due, the receiver of such a heartbeat gives it to its log again before each
+//! input, so that the log takes nobody for failed. Meanwhile, all of them leave out the ticks of their logs.
 //!
 //! To the log, that is a pause of its process and a network that duplicates messages. Every protocol is
 //! safe under both, and no duplicate extends a lease. Clocks run on. A failed leader is noticed later
@@ -53,6 +53,8 @@ struct Heard<M> {
     arrived: Instant,
     /// Time at which the log got it last.
     delivered: Instant,
+    /// `true` if it arrived after the last rest of this member.
+    confirms: bool,
 }
 
 impl<M> Default for Rest<M> {
@@ -139,6 +141,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 info,
                 arrived: now,
                 delivered: now,
+                confirms: true,
             });
         }
         if self.leads() && !rests {
@@ -187,18 +190,23 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn end_rest(&mut self, now: Instant, is_active: bool, out: &mut Effects<L, S>) {
         self.repeat_heartbeats(now, out);
         self.rest.until = None;
-        self.rest.heard.clear();
+        for one in &mut self.rest.heard {
+            one.confirms = false;
+        }
         if is_active {
             self.rest.active_at = now;
         }
     }
 
-    /// Lets a log that rests hear its peers again.
+    /// Lets the log hear again from the peers whose next heartbeat may be late.
+    ///
+    /// That goes on after the rest of this member, because the gap in their heartbeats arrives a round trip later.
     fn repeat_heartbeats(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        // Taken, because the log calls this before each input.
-        let Some(until) = self.rest.until.take() else {
+        if self.rest.heard.is_empty() {
             return;
-        };
+        }
+        // Taken, because the log calls this before each input.
+        let until = self.rest.until.take();
         let mut heard = core::mem::take(&mut self.rest.heard);
         // The member may have failed since.
         heard.retain(|one| now.since(one.arrived) <= PERIOD + 2 * SLACK);
@@ -213,7 +221,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.step_log(now, Input::Receive { from, message }, out);
             }
         }
-        (self.rest.until, self.rest.heard) = (Some(until), heard);
+        heard.retain(|one| now.since(one.arrived) < PERIOD + SLACK);
+        (self.rest.until, self.rest.heard) = (until, heard);
+        let repeated = &mut self.rest.repeated;
+        repeated.retain(|_, (at, _)| now.since(*at) <= SILENCE);
     }
 
     /// Returns `true` if all entries are committed, on disk and applied.
@@ -229,8 +240,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .iter()
             .filter(|peer| peer.heard > Instant::ZERO && now.since(peer.heard) < SILENCE);
         answering.all(|peer| {
-            peer.matched == self.leading.status.last
-                && self.rest.heard.iter().any(|one| one.from == peer.id)
+            let confirms = |one: &Heard<L::Message>| one.from == peer.id && one.confirms;
+            peer.matched == self.leading.status.last && self.rest.heard.iter().any(confirms)
         })
     }
 }
