@@ -1,4 +1,5 @@
 //! 1, 16 and 256 logs on three hosts, beside as many logs of separate nodes. All write to disk, and run in this process.
+//! Each client either stays with one log, or sends its commands to all logs in turn.
 //!
 //! The benchmark creates its directories in the current one, or in `QUORATE_BENCH_DIR`.
 
@@ -36,21 +37,31 @@ fn main() {
                     "hosts" => runtime.block_on(Logs::on_hosts(*count, &dir)),
                     _ => runtime.block_on(Logs::apart(*count, &dir)),
                 };
-                (format!("{count} on {kind}"), logs, dir)
+                (*kind, *count, logs, dir)
             })
             .collect();
         for &clients in clients {
             let (commits, runtime) = (clients as u64, &runtime);
-            let workloads = running.iter().map(|(name, logs, _)| Workload {
-                name: name.clone(),
+            let workload = |name: String, logs: Logs| Workload {
+                name,
                 commits,
                 run: Box::new(move |iterations| {
-                    runtime.block_on(closed_count(logs, clients, PAYLOAD, iterations * commits))
+                    runtime.block_on(closed_count(&logs, clients, PAYLOAD, iterations * commits))
                 }),
+            };
+            let workloads = running.iter().flat_map(|(kind, count, logs, _)| {
+                let name = format!("{count} on {kind}");
+                if *count == 1 {
+                    return vec![workload(name, logs.clone())];
+                }
+                vec![
+                    workload(format!("{name}, staying"), logs.one_for_each_client()),
+                    workload(format!("{name}, in turn"), logs.clone()),
+                ]
             });
             suite.compare(group, &format!("{clients} clients"), workloads.collect());
         }
-        for (_, logs, _dir) in running {
+        for (_, _, logs, _dir) in running {
             runtime.block_on(logs.stop());
         }
     }

@@ -18,7 +18,11 @@ const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// Logs whose leaders take the commands in turn.
 #[derive(Clone, Debug)]
-pub struct Logs(Arc<Running>);
+pub struct Logs {
+    running: Arc<Running>,
+    /// Number of the client, if it stays with one log.
+    client: Option<usize>,
+}
 
 #[derive(Debug)]
 struct Running {
@@ -92,20 +96,28 @@ impl Logs {
         for members in &members {
             leaders.push(leader(members).await);
         }
-        Self(Arc::new(Running {
+        let running = Arc::new(Running {
             hosts,
             members,
             leaders,
             next: AtomicUsize::new(0),
-        }))
+        });
+        let client = None;
+        Self { running, client }
+    }
+
+    /// Returns the same logs, for clients that each stay with one of them.
+    pub fn one_for_each_client(&self) -> Self {
+        let (running, client) = (Arc::clone(&self.running), Some(0));
+        Self { running, client }
     }
 
     /// Stops all logs.
     pub async fn stop(self) {
-        for host in &self.0.hosts {
+        for host in &self.running.hosts {
             host.stop().await;
         }
-        for member in self.0.members.iter().flatten() {
+        for member in self.running.members.iter().flatten() {
             member.stop().await;
         }
     }
@@ -113,11 +125,17 @@ impl Logs {
 
 impl Service for Logs {
     async fn commit(&self, command: Bytes) {
-        let Running { leaders, next, .. } = &*self.0;
-        let leader = &leaders[next.fetch_add(1, Ordering::Relaxed) % leaders.len()];
+        let Running { leaders, next, .. } = &*self.running;
+        let in_turn = || next.fetch_add(1, Ordering::Relaxed);
+        let leader = &leaders[self.client.unwrap_or_else(in_turn) % leaders.len()];
         // Among many logs on few cores, one may elect another leader. That costs time, which counts.
         while leader.propose(command.clone()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+    }
+
+    fn for_client(&self, number: usize) -> Self {
+        let (running, client) = (Arc::clone(&self.running), self.client.map(|_| number));
+        Self { running, client }
     }
 }

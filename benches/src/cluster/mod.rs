@@ -26,6 +26,11 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// # Panics
     /// If that fails, because the results would be meaningless.
     fn commit(&self, command: Bytes) -> impl Future<Output = ()> + Send;
+
+    /// Returns the handle for the client with this number.
+    fn for_client(&self, _number: usize) -> Self {
+        self.clone()
+    }
 }
 
 /// Runs `clients` tasks that commit commands of `payload` bytes, one after the other, for `time`. Returns the commits per
@@ -41,8 +46,8 @@ pub async fn closed_loop<S: Service>(
 ) -> f64 {
     let begun = Instant::now();
     let mut tasks = JoinSet::new();
-    for _ in 0..clients {
-        tasks.spawn(client(service.clone(), payload, begun + time));
+    for number in 0..clients {
+        tasks.spawn(client(service.for_client(number), payload, begun + time));
     }
     let mut commits = 0;
     while let Some(done) = tasks.join_next().await {
@@ -65,7 +70,7 @@ pub async fn closed_count<S: Service>(
     let mut tasks = JoinSet::new();
     for client in 0..clients as u64 {
         let share = commits / clients as u64 + u64::from(client < commits % clients as u64);
-        let service = service.clone();
+        let service = service.for_client(client as usize);
         tasks.spawn(async move {
             for _ in 0..share {
                 service.commit(command(payload)).await;

@@ -154,6 +154,11 @@ pub struct BatchReceiver<T> {
 }
 
 impl<T> BatchReceiver<T> {
+    /// Returns `true` if no item waits at this moment.
+    pub fn is_empty(&self) -> bool {
+        lock(&self.queue).items.is_empty()
+    }
+
     /// Moves all queued items to the end of `batch` and returns their number. Never waits.
     ///
     /// An empty `batch` is swapped with the queue's buffer. So no item is moved, and two buffers are reused in turn.

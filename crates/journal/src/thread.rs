@@ -86,6 +86,21 @@ impl Shared {
         }
     }
 
+    fn add(
+        &self,
+        queue: &mut Queue,
+        entries: impl IntoIterator<Item = JournalRecord>,
+    ) -> Result<(), JournalError> {
+        if let Some(error) = &queue.failed {
+            return Err(error.clone());
+        }
+        let before = queue.entries.len();
+        queue.entries.extend(entries);
+        let bytes = queue.entries[before..].iter().map(JournalRecord::bytes);
+        self.bytes.fetch_add(bytes.sum(), Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Publishes the space on the disk. `is_held` is `true` if records wait for space.
     fn note_space<D: Disk>(&self, journal: &Journal<D>, is_held: bool) {
         let has_reserve = !is_held && journal.has_reserve();
@@ -155,20 +170,27 @@ impl JournalThread {
         &self,
         entries: impl IntoIterator<Item = JournalRecord>,
     ) -> Result<(), JournalError> {
-        let mut failed = None;
-        self.shared.change(|queue| {
-            failed.clone_from(&queue.failed);
-            if failed.is_none() {
-                let before = queue.entries.len();
-                queue.entries.extend(entries);
-                let bytes = queue.entries[before..]
-                    .iter()
-                    .map(JournalRecord::bytes)
-                    .sum();
-                self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
-            }
-        });
-        failed.map_or(Ok(()), Err)
+        let mut queued = Ok(());
+        self.shared
+            .change(|queue| queued = self.shared.add(queue, entries));
+        queued
+    }
+
+    /// Does what [`append`](Self::append) does, but does not wake the thread, so that more records can share the sync. Call
+    /// [`flush`](Self::flush) afterwards.
+    ///
+    /// # Errors
+    /// The error with which the journal failed.
+    pub fn queue(
+        &self,
+        entries: impl IntoIterator<Item = JournalRecord>,
+    ) -> Result<(), JournalError> {
+        self.shared.add(&mut self.shared.lock(), entries)
+    }
+
+    /// Wakes the thread for the records of [`queue`](Self::queue). Does not wait for them.
+    pub fn flush(&self) {
+        self.shared.change(|_| {});
     }
 
     /// Syncs records on the caller's thread, which saves two wake-ups, and returns the last durable record. No
@@ -194,7 +216,7 @@ impl JournalThread {
         self.shared.note_sync(begun);
         if durable.is_none() || room != SpareSegment::Ready {
             // The thread has to make space, or to report the failure.
-            self.shared.change(|_| {});
+            self.flush();
         }
         durable
     }

@@ -6,6 +6,7 @@ pub(crate) mod any_disk;
 pub(crate) mod clock;
 mod config;
 pub(crate) mod file_check;
+pub(crate) mod gather;
 pub(crate) mod heartbeats;
 pub(crate) mod journal_thread;
 pub(crate) mod lane_limits;

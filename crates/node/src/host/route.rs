@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::{Context, Poll};
 
@@ -11,11 +11,12 @@ use quorate_core::{Life, NodeId};
 use quorate_host::{FrameHeader, Greeting, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
 use crate::host::clock::Clocks;
+use crate::host::gather::Gather;
 use crate::host::memory::{Part, Share};
 use crate::host::park::lock;
 use crate::log::admission::Verifier;
@@ -28,9 +29,7 @@ const DECISIONS_MAX: usize = 4;
 pub(crate) struct Router {
     routes: RwLock<HashMap<LogName, Arc<Route>>>,
     pub(crate) dropped: AtomicU64,
-    /// Address of the route that has sent last.
-    last_sender: AtomicUsize,
-    queued: Notify,
+    gather: Gather,
     decisions: Semaphore,
 }
 
@@ -53,8 +52,7 @@ impl Router {
         Arc::new(Self {
             routes: RwLock::default(),
             dropped: AtomicU64::new(0),
-            last_sender: AtomicUsize::new(0),
-            queued: Notify::new(),
+            gather: Gather::default(),
             decisions: Semaphore::new(DECISIONS_MAX),
         })
     }
@@ -87,8 +85,7 @@ impl Router {
     /// Writes what logs have queued, once all that are ready have had their turn. Never returns.
     pub(crate) async fn flush(&self, transport: &Transport) {
         loop {
-            self.queued.notified().await;
-            yield_now().await;
+            self.gather.ready().await;
             transport.flush_all();
         }
     }
@@ -130,19 +127,23 @@ impl Route {
         self.changed.notify_one();
     }
 
-    /// Notes that this log sends. Returns `true` if another one did last, so that more are likely to follow.
-    pub(crate) fn follows_another(&self) -> bool {
-        let own = std::ptr::from_ref(self).addr();
-        self.router.last_sender.swap(own, Ordering::Relaxed) != own
+    /// Notes that this log sends. Returns `true` if it [is alone](Self::is_alone).
+    pub(crate) fn on_sending(&self) -> bool {
+        self.router.gather.on_use(self.id())
     }
 
-    pub(crate) fn has_sent_last(&self) -> bool {
-        self.router.last_sender.load(Ordering::Relaxed) == std::ptr::from_ref(self).addr()
+    /// Returns `true` if no other log has sent for a while.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.router.gather.is_alone(self.id())
+    }
+
+    fn id(&self) -> u64 {
+        std::ptr::from_ref(self).addr() as u64
     }
 
     /// Has the frames written that were [queued](Transport::queue).
     pub(crate) fn flush_soon(&self) {
-        self.router.queued.notify_one();
+        self.router.gather.on_queued();
     }
 
     /// Waits for the turn of this log to use a thread for [`Self::verify`].

@@ -96,6 +96,7 @@ impl SharedParts {
             tokio::select! {
                 () = tend(&parts.0, &parts.1, clocks, stopped) => {}
                 () = parts.2.flush(&parts.3) => {}
+                () = parts.0.flush() => {}
             }
         };
         Ok(Self {

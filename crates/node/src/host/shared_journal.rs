@@ -3,7 +3,6 @@
 //! [`SharedJournal`] makes the decisions. Records enter the queue of the thread under its lock, which keeps them in order.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -16,10 +15,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::host::any_disk::AnyDisk;
+use crate::host::gather::Gather;
 use crate::host::park::lock;
 
-/// Number of writes in a row after which a log counts as the only one that writes, and may sync inline.
-const ALONE_AFTER: u32 = 8;
 /// Time without progress on a full disk after which nobody waits for a record.
 const FULL_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -27,8 +25,7 @@ pub(crate) struct SharedWriter {
     pub(crate) directory: LogDirectory<AnyDisk>,
     thread: JournalThread,
     progress: Arc<Progress>,
-    /// Stream of the last write, and the number of its writes in a row.
-    last_writer: (AtomicU64, AtomicU32),
+    gather: Gather,
 }
 
 #[derive(Default)]
@@ -92,7 +89,7 @@ impl SharedWriter {
             directory,
             thread,
             progress,
-            last_writer: Default::default(),
+            gather: Gather::default(),
         })
     }
 
@@ -131,12 +128,27 @@ impl SharedWriter {
         stream: (&LogName, StreamId),
         records: impl IntoIterator<Item = JournalRecord>,
     ) {
-        let mut table = self.directory.journal();
-        let _ = self.thread.append(
-            records
-                .into_iter()
-                .map(|record| table.append(stream, record)),
-        );
+        self.queue(stream, records);
+        self.thread.flush();
+    }
+
+    fn queue(
+        &self,
+        stream: (&LogName, StreamId),
+        records: impl IntoIterator<Item = JournalRecord>,
+    ) {
+        let (mut table, records) = (self.directory.journal(), records.into_iter());
+        let _ = self
+            .thread
+            .queue(records.map(|record| table.append(stream, record)));
+    }
+
+    /// Starts a sync for the records of several logs, once all that are ready have had their turn. Never returns.
+    pub(crate) async fn flush(&self) {
+        loop {
+            self.gather.ready().await;
+            self.thread.flush();
+        }
     }
 
     /// Waits until the records of a log are durable.
@@ -196,6 +208,8 @@ impl SharedWriter {
     }
 
     async fn until(&self, is_done: impl Fn(&SharedJournal) -> bool) -> Result<(), JournalError> {
+        // The task of `flush` may have ended.
+        self.thread.flush();
         loop {
             let changed = self.progress.changed.notified();
             if is_done(&self.directory.journal()) {
@@ -218,8 +232,16 @@ impl StreamWriter {
     }
 
     pub(crate) fn append(&self, records: impl IntoIterator<Item = JournalRecord>) {
-        self.is_alone();
-        self.journal.append((&self.name, self.id), records);
+        if self.is_alone() {
+            self.journal.append((&self.name, self.id), records);
+        } else {
+            self.append_with_others(records);
+        }
+    }
+
+    fn append_with_others(&self, records: impl IntoIterator<Item = JournalRecord>) {
+        self.journal.queue((&self.name, self.id), records);
+        self.journal.gather.on_queued();
     }
 
     /// Syncs records on this thread if that is quick and no other log writes. Otherwise they may be queued, or left in `records`.
@@ -230,7 +252,7 @@ impl StreamWriter {
     ) -> Option<Mark> {
         let (journal, last) = (&self.journal, records.last()?.mark);
         if !self.is_alone() {
-            journal.append((&self.name, self.id), records.drain(..));
+            self.append_with_others(records.drain(..));
             return None;
         }
         let mut table = journal.directory.journal();
@@ -267,15 +289,7 @@ impl StreamWriter {
 
     /// Notes a write. Returns `true` if no other log has written for a while.
     fn is_alone(&self) -> bool {
-        let (stream, writes) = &self.journal.last_writer;
-        let is_same = stream.swap(self.id.get(), Ordering::Relaxed) == self.id.get();
-        let count = if is_same {
-            writes.load(Ordering::Relaxed) + 1
-        } else {
-            0
-        };
-        writes.store(count.min(ALONE_AFTER), Ordering::Relaxed);
-        count >= ALONE_AFTER
+        self.journal.gather.on_use(self.id.get())
     }
 }
 

@@ -37,7 +37,7 @@ impl Connections {
     /// Sends the frames of an iteration. Returns the number of those that are lost.
     pub(crate) fn send(&self, frames: &mut Vec<(NodeId, ConnectionId, Frame)>) -> u64 {
         let route = self.route.as_ref().filter(|_| !frames.is_empty());
-        let queues = route.filter(|route| route.follows_another());
+        let queues = route.filter(|route| !route.on_sending());
         let sent = frames
             .drain(..)
             .map(|(to, connection, frame)| match queues {

@@ -19,6 +19,7 @@ use crate::config::RuntimeLimits;
 use crate::error::StopReason;
 use crate::host::clock::{self, Clocks};
 use crate::host::file_check::Checked;
+use crate::host::gather::let_others_run;
 use crate::host::heartbeats::has_other_threads;
 use crate::log::admission::Decision;
 use crate::log::apply_pace::ApplyPace;
@@ -113,7 +114,11 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             }
             let (accepting, deadline) = (self.accepting(), self.wake_at());
             let ready_at_once = self.state.busy || self.inputs.ready(accepting, deadline).await;
-            if ready_at_once || self.gathers() {
+            let is_alone = self.is_alone();
+            if !is_alone && accepting.requests && !self.inputs.clients.is_empty() {
+                // The clients that were just answered have further requests, which would miss this batch.
+                let_others_run().await;
+            } else if ready_at_once || (is_alone && self.gathers()) {
                 // Yield, so that a busy replica does not starve the socket tasks on this thread.
                 tokio::task::yield_now().await;
             }

@@ -15,7 +15,7 @@ use crate::log::request::Request;
 /// Time for which a log compacts as early as it can, after one of its records was found damaged.
 const REPLACING: Duration = Duration::from_secs(5);
 /// Longest time for which requests wait for the commands before them, while other logs are busy.
-const HOLD: Duration = Duration::from_millis(2);
+const HOLD: Duration = Duration::from_millis(5);
 
 /// State of a log on a host.
 pub(crate) struct Sharing {
@@ -84,17 +84,22 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
 
     /// Lets further requests wait in their queue until the commands that were just `taken` are answered.
     ///
-    /// The clients of a host spread over its logs, so each gets them one by one. Every batch costs a record and six messages.
+    /// The clients of a host spread over its logs, so each gets them one by one. Every batch costs a record and four messages.
     pub(crate) fn hold_requests(&mut self, now: Instant, taken: bool) {
-        let (Some(sharing), Some(route)) = (&mut self.sharing, &self.outputs.connections.route)
-        else {
+        let begun = (taken && !self.is_alone()).then(|| now + HOLD);
+        let Some(sharing) = &mut self.sharing else {
             return;
         };
-        let begun = (taken && !route.has_sent_last()).then(|| now + HOLD);
         let has_commands = self.replica.open().0 > 0;
         sharing.holds_until = begun
             .or(sharing.holds_until)
             .filter(|until| has_commands && *until > now);
+    }
+
+    /// Returns `false` if other logs are busy on the same connections.
+    pub(crate) fn is_alone(&self) -> bool {
+        let route = self.outputs.connections.route.as_ref();
+        route.is_none_or(|route| route.is_alone())
     }
 
     pub(crate) fn holds_until(&self) -> Option<Instant> {

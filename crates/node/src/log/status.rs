@@ -145,6 +145,8 @@ pub(crate) struct StatusPublisher {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) storage: watch::Sender<Storage>,
     leader_changes: u64,
+    /// Published values. Every iteration compares them, and the channels would take a lock for that.
+    last: (Leadership, Storage),
 }
 
 impl StatusPublisher {
@@ -155,11 +157,12 @@ impl StatusPublisher {
             leadership: watch::Sender::new(leadership),
             storage: watch::Sender::default(),
             leader_changes: 0,
+            last: (leadership, Storage::default()),
         }
     }
 
-    pub(crate) fn publish_storage(&self, storage: Storage) {
-        if *self.storage.borrow() != storage {
+    pub(crate) fn publish_storage(&mut self, storage: Storage) {
+        if std::mem::replace(&mut self.last.1, storage) != storage {
             self.storage.send_replace(storage);
         }
     }
@@ -167,7 +170,7 @@ impl StatusPublisher {
     /// Publishes `status`. Watchers are woken only if it has changed.
     pub(crate) fn publish(&mut self, mut status: NodeStatus) {
         let now = Leadership::of(&status.log);
-        let before = *self.leadership.borrow();
+        let before = std::mem::replace(&mut self.last.0, now);
         if before != now {
             self.leader_changes += 1;
             log_change(before, now);

@@ -1,8 +1,9 @@
 //! Measurements of disk latency and of the round trip to a quorum.
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use core::time::Duration;
+
+use smallvec::SmallVec;
 
 use crate::{Instant, Life, Mark, NodeId, Serial};
 
@@ -11,6 +12,8 @@ use crate::{Instant, Life, Mark, NodeId, Serial};
 pub(super) struct Gauge {
     samples: [Duration; Self::SAMPLES],
     taken: usize,
+    /// Median of the samples. Every status needs it.
+    median: Option<Duration>,
     /// Time of the last sample.
     at: Instant,
 }
@@ -23,6 +26,10 @@ impl Gauge {
         self.at = now;
         self.samples[self.taken % Self::SAMPLES] = sample;
         self.taken += 1;
+        let mut sorted = self.samples;
+        let sorted = &mut sorted[..self.taken.min(Self::SAMPLES)];
+        sorted.sort_unstable();
+        self.median = Some(sorted[sorted.len() / 2]);
     }
 
     /// Returns the measured value, or the age of an operation in progress since `open` if that is longer.
@@ -31,16 +38,8 @@ impl Gauge {
     fn value(&self, now: Instant, open: Option<Instant>, patience: Duration) -> Option<Duration> {
         let hanging = open.map(|since| now.since(since));
         let fresh = hanging.is_some() || now.since(self.at) <= patience;
-        let median = self.median().filter(|_| fresh)?;
+        let median = self.median.filter(|_| fresh)?;
         Some(hanging.map_or(median, |hanging| hanging.max(median)))
-    }
-
-    fn median(&self) -> Option<Duration> {
-        let count = self.taken.min(Self::SAMPLES);
-        let mut sorted = self.samples;
-        let sorted = &mut sorted[..count];
-        sorted.sort_unstable();
-        sorted.get(count / 2).copied()
     }
 }
 
@@ -134,7 +133,7 @@ impl LinkGauge {
             let open = way.asked.map(|(_, at)| at);
             way.gauge.value(now, open, patience)
         };
-        let mut values: Vec<_> = self.ways.values().filter_map(value).collect();
+        let mut values: SmallVec<[_; 8]> = self.ways.values().filter_map(value).collect();
         values.sort_unstable();
         values.get(last).copied()
     }
