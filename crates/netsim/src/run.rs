@@ -225,6 +225,8 @@ impl<L: ReplicatedLog> Run<'_, L> {
         let gaps = times().zip([start].into_iter().chain(times()));
         let outage = gaps.map(|(at, before)| at.since(before)).max();
         let acknowledged = std::mem::take(&mut self.acknowledged);
+        // A follower may answer before the leader has applied the entry.
+        self.run_for(Duration::from_millis(500));
         let leader = self.leader().unwrap_or(1);
         let machine = self.cluster.hosts[leader].replica.machine();
         let lost = acknowledged.iter().filter(|one| !machine.contains(one.0));
