@@ -83,6 +83,10 @@ fn overload_through_followers_causes_no_unknown_outcome() {
         ("paxos/mixed", loaded(3, 50, 1_000_000, 6, 1..2)),
         ("raft", loaded(3, 50, 100_000, 60, 0..3)),
         ("paxos/auto", loaded(5, 50, 100_000, 60, 0..5)),
+        // Refused batches once filled the links of the carriers.
+        ("raft/mixed", loaded(3, 20, 18_547, 60, 0..3)),
+        // The first windows once held more than the link carries in time.
+        ("paxos/pull", loaded(5, 5, 3_547, 200, 0..5)),
     ] {
         assert!(figures(policy, &condition).rejected > 0, "{policy}");
     }
@@ -184,6 +188,11 @@ fn slow_follower_is_no_carrier() {
     };
     let figures = figures("raft/auto", &condition);
     assert!(figures.rate > 0.8 * capacity(&condition), "{figures:?}");
+}
+
+#[test]
+fn write_that_only_a_follower_has_applied_is_not_lost() {
+    assert_eq!(figures("raft", &named("regions")).lost, 0);
 }
 
 #[test]

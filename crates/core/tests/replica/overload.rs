@@ -259,7 +259,7 @@ fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
         bench.submit(number, &COMMAND);
     }
     let first = bench.handed();
-    assert_eq!(first.len(), 2, "64 KiB");
+    assert_eq!(first.len(), 1, "more than 16 KiB");
     bench.order(Order::Commit(first[0].2.clone()));
     assert!(bench.replica.deadline() <= Some(bench.clock.now));
     assert_eq!(bench.turn().handed().len(), 8, "eight for one");
@@ -273,10 +273,10 @@ fn first_burst_goes_to_the_leader_only_as_fast_as_commands_complete() {
         }
         _ => None,
     });
-    assert!(rejected.eq((10..40).rev()));
+    assert!(rejected.eq((9..40).rev()));
 }
 
-/// Forwards one command of member `from` to the leader, without a turn.
+/// Forwards one command of member `from` to the leader, without a turn. Two fill the first window.
 fn forward_of(bench: &mut Bench, from: u64, number: u64) {
     let label = CommandId {
         origin: NodeId(from),
@@ -287,7 +287,7 @@ fn forward_of(bench: &mut Bench, from: u64, number: u64) {
     let parcel = ReplicaMessage::Forward {
         epoch: bench.replica.status().epoch,
         attempt: theirs(number + 1),
-        batch: Batch::one(label, Bytes::from_static(&COMMAND)),
+        batch: Batch::one(label, Bytes::from_static(&COMMAND[..15 << 10])),
     };
     bench.receive(from, parcel);
 }
@@ -330,7 +330,7 @@ fn forwards_of_all_members_share_one_window() {
         forward_of(&mut bench, 3, number);
     }
     let first = bench.handed();
-    assert_eq!(first.len(), 2, "64 KiB");
+    assert_eq!(first.len(), 2, "16 KiB");
     bench.order(Order::Commit(first[0].2.clone()));
     assert!(bench.replica.deadline() <= Some(bench.clock.now));
     assert_eq!(bench.turn().handed().len(), 8, "eight for one");
@@ -379,7 +379,21 @@ fn refusal_by_the_leader_also_rejects_what_waits_for_the_window() {
     let retry_after = Duration::ZERO;
     let why = Rejection::Overloaded { retry_after };
     bench.receive(2, ReplicaMessage::Refused { attempt, why });
-    assert_eq!(rejected(&bench), 4, "all but the other one that was sent");
+    assert_eq!(rejected(&bench), 5);
+}
+
+#[test]
+fn follower_rejects_commands_for_as_long_as_a_refusal_took() {
+    let mut bench = Bench::new();
+    bench.order(Order::Follow(1, 2)).submit(1, b"a");
+    let attempt = bench.handed()[0].1;
+    let retry_after = Duration::ZERO;
+    let why = Rejection::Overloaded { retry_after };
+    bench.after(30);
+    bench.receive(2, ReplicaMessage::Refused { attempt, why });
+    bench.after(29).seen();
+    assert_eq!(rejected(bench.submit(2, b"b")), 1);
+    assert_eq!(bench.after(1).submit(3, b"c").handed().len(), 1);
 }
 
 #[test]
@@ -405,7 +419,7 @@ fn burst_after_a_stall_waits_for_the_next_completion() {
         bench.submit(number, &COMMAND);
     }
     assert_eq!(rejected(bench.after(99)), 0);
-    assert_eq!(rejected(bench.after(1)), 3, "a tenth of the timeout");
+    assert_eq!(rejected(bench.after(1)), 4, "a tenth of the timeout");
 }
 
 #[test]
@@ -416,7 +430,7 @@ fn repeated_batch_is_timed_from_its_first_copy() {
         bench.submit(number, &COMMAND);
     }
     let first = bench.handed().remove(0).2;
-    assert_eq!(bench.after(150).handed().len(), 2, "both are repeated");
+    assert_eq!(bench.after(150).handed().len(), 1, "it is repeated");
     bench.order(Order::Commit(first));
     assert_eq!(bench.turn().handed().len(), 1, "the window has not grown");
 }

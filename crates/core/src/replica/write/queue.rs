@@ -47,6 +47,8 @@ pub(crate) struct Writes {
     again: Option<Instant>,
     /// Time until which a batch without an answer is taken to be on its way.
     no_repeat_before: Instant,
+    /// Time until which new commands are rejected here, because the leader has refused some.
+    refused_until: Instant,
     /// Sequence number of the next command.
     next: u64,
     /// Number of the last attempt.
@@ -112,6 +114,7 @@ impl Writes {
             epoch: Epoch::default(),
             again: None,
             no_repeat_before: Instant::ZERO,
+            refused_until: Instant::ZERO,
             next: 0,
             attempt: Serial::new(config.life),
             bytes: 0,
@@ -144,7 +147,9 @@ impl Writes {
         let weight = Intake::weight(1, bytes);
         let fits = self.commands < self.config.pending_max
             && self.bytes + bytes <= self.config.budget.commands;
-        let taken = if fits {
+        let taken = if now < self.refused_until {
+            Err(self.refused_until.since(now).max(self.config.retry_after))
+        } else if fits {
             self.intake.take_own(own, weight)
         } else {
             Err(self.intake.refuse(own, weight))
@@ -347,6 +352,10 @@ impl Writes {
         }
         for ticket in pending.tickets.iter().flatten() {
             fail(*ticket, why.into());
+        }
+        if let (Rejection::Overloaded { .. }, Some(sent)) = (why, pending.sent) {
+            // Batches that travel only to be refused would fill the link that confirms and relays entries.
+            self.refused_until = now + now.since(sent.since).min(self.config.request_timeout / 4);
         }
         self.forget(index);
         if matches!(why, Rejection::Overloaded { .. }) && self.held_since.is_some() {

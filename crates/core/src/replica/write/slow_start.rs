@@ -26,8 +26,8 @@ pub(crate) struct SlowStart {
 }
 
 impl SlowStart {
-    /// Initial and smallest window, in bytes, unless the budget for commands is tiny.
-    const LEAST: u64 = 64 << 10;
+    /// Initial and smallest window, in bytes, unless the budget for commands is tiny. TCP begins with about as much (RFC 6928).
+    const LEAST: u64 = 16 << 10;
     /// Largest factor by which the window grows in a round trip. A long link must fill before a burst times out.
     const GROWTH_MAX: u128 = 8;
 
