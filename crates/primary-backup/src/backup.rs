@@ -23,6 +23,11 @@ impl PrimaryBackup {
             prev, commit, runs, ..
         } = append;
         self.take_spare(prev, out);
+        if end > self.log.last().position
+            && let Some(spare) = self.hint_at_spare()
+        {
+            return self.say_missing(from, prev, spare, out);
+        }
         let runs = self.fitting(prev.position, runs);
         let taken = prev.position.plus(length(&runs));
         let fresh = if prev == self.last() && !runs.is_empty() {
@@ -40,6 +45,17 @@ impl PrimaryBackup {
             self.reply_accepted(from, out);
         }
         self.consider(now, out);
+    }
+
+    /// Returns the end of the spare snapshot, if the primary should go on there instead of sending entries to a full log.
+    ///
+    /// A primary whose log does not go through there ignores that. So after some tries, the log takes the entries.
+    fn hint_at_spare(&mut self) -> Option<Point> {
+        let is_full = self.log.bytes() >= self.config.log_bytes_max;
+        let is_ahead = self.before_spare() > 0;
+        let spare = self.state.spare.as_ref().filter(|_| is_full && is_ahead)?;
+        self.state.hints_left = self.state.hints_left.checked_sub(1)?;
+        Some(spare.meta.into())
     }
 
     /// Returns the runs that this log may take.

@@ -299,6 +299,8 @@ pub(crate) struct State {
     /// A snapshot that arrived when its primary was none any more. No snapshot that ends before it can be stored beside it.
     /// It may be used once the present primary shows that its log goes through there.
     pub(crate) spare: Option<Offer>,
+    /// Number of appends that a full log still answers with the end of that snapshot.
+    pub(crate) hints_left: u8,
 }
 
 impl State {
@@ -328,10 +330,12 @@ impl State {
         let sought = self.sought.swap_remove(index);
         let kept = self.spare.as_ref().map(|spare| spare.meta.position);
         if kept.is_none_or(|kept| kept < snapshot.position) {
-            self.spare = Some(sought);
+            (self.spare, self.hints_left) = (Some(sought), Self::HINTS);
         }
     }
 
     /// One is fetched at a time, but those before it may still arrive.
     const SOUGHT_MAX: usize = 4;
+    /// Enough for appends that were in flight or arrive twice, and for answers that are lost.
+    const HINTS: u8 = 8;
 }

@@ -347,6 +347,40 @@ fn a_full_log_takes_nothing_more_but_learns_what_of_it_is_committed() {
 }
 
 #[test]
+fn a_full_log_asks_to_go_on_after_a_late_snapshot_before_it_grows() {
+    let late = || {
+        let (mut backup, epoch) = (full(), appoint(2, NodeId(2)).unwrap());
+        let meta = SnapshotMeta {
+            position: Position(9),
+            epoch,
+            bytes: 1,
+            checksum: 1,
+        };
+        backup.hear(Message::Snapshot {
+            epoch,
+            meta,
+            lost: false,
+            configured: None,
+        });
+        backup.hear(append(3, (3, 2), 4, &[2]));
+        backup.step(Input::Fetched { snapshot: meta });
+        backup.sync();
+        backup
+    };
+    let (mut backup, entries) = (late(), append(3, (4, 2), 4, &[2, 2]));
+    let outputs = backup.hear(entries.clone());
+    let is_hint = |output: &Output<_, _>| matches!(output, Output::Send { message: Message::Missing(missing), .. } if missing.hint.position == Position(9));
+    assert!(outputs.iter().any(is_hint) && persists(&outputs) == 0);
+    backup.hear(append(3, (9, 2), 9, &[3]));
+    assert_eq!(backup.log.status().compacted, Position(9));
+
+    // This primary has lost the entries of the snapshot.
+    let mut backup = late();
+    let refused = (0..100).take_while(|_| persists(&backup.hear(entries.clone())) == 0);
+    assert_eq!(refused.count(), 8);
+}
+
+#[test]
 fn a_full_log_that_could_forget_nothing_grows_as_long_as_its_primarys() {
     // The entry that will commit the others is the third of this message.
     let message = append(3, (4, 2), 0, &[2, 2, 3]);
