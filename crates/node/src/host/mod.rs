@@ -1,4 +1,4 @@
-//! What belongs to the process: its directory, its port, its threads and its clocks.
+//! Parts of the process: its directory, its port, its threads and its clocks.
 //!
 //! A [`Host`] has them once for all its logs. A [`Node`] that runs alone has its own.
 

@@ -1,4 +1,4 @@
-//! What belongs to one log: its event loop, its handle, and the queues between them.
+//! Parts of one log: its event loop, its handle, and the queues between them.
 //!
 //! `start.rs` connects these to the parts of the process in `../host`, and `end.rs` parts them again.
 

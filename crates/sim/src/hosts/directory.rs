@@ -14,7 +14,7 @@ use crate::host::Exit;
 use crate::host::start::replica_config;
 use crate::{Cluster, Member};
 
-/// What the program on a host wants of a log.
+/// Wish of the program on a host for a log.
 #[derive(Clone, Default)]
 pub(super) enum Task {
     #[default]

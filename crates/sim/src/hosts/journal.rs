@@ -25,7 +25,7 @@ pub(super) struct Process {
     durable: Vec<(StreamId, Mark)>,
     /// `true` while a write or a sync is scheduled.
     is_busy: bool,
-    /// What the logs know: whether the disk is full, and whether it takes entries.
+    /// View of the logs: whether the disk is full, and whether it takes entries.
     pub(super) space: (bool, bool),
     /// Last times at which the journal and the memory were within their bounds.
     pub(super) bounded: [Moment; 2],
