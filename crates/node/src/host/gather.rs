@@ -31,20 +31,20 @@ pub(crate) struct Gather {
 impl Gather {
     /// Notes a use by a log. Returns `true` if it [is alone](Self::is_alone).
     pub(crate) fn on_use(&self, log: u64) -> bool {
-        let (user, uses) = &self.last;
+        let (user, streak) = &self.last;
         let count = if user.swap(log, Ordering::Relaxed) == log {
-            ALONE_AFTER.min(uses.load(Ordering::Relaxed) + 1)
+            ALONE_AFTER.min(streak.load(Ordering::Relaxed) + 1)
         } else {
             0
         };
-        uses.store(count, Ordering::Relaxed);
+        streak.store(count, Ordering::Relaxed);
         count == ALONE_AFTER
     }
 
     /// Returns `true` if no other log has used the queue for a while.
     pub(crate) fn is_alone(&self, log: u64) -> bool {
-        let (user, uses) = &self.last;
-        (user.load(Ordering::Relaxed), uses.load(Ordering::Relaxed)) == (log, ALONE_AFTER)
+        let (user, streak) = &self.last;
+        (user.load(Ordering::Relaxed), streak.load(Ordering::Relaxed)) == (log, ALONE_AFTER)
     }
 
     /// Notes that a log has left something in the queue.
