@@ -110,7 +110,9 @@ impl PrimaryBackup {
         let epoch = match self.agreed.standing.epoch {
             Epoch { round: 0, .. } => appoint(1, self.config.id),
             RESTORED => appoint(1, self.config.id).and_then(again),
-            epoch => again(epoch),
+            epoch if epoch.node == self.config.id => again(epoch),
+            // It was replaced. A snapshot can show that, if a crash has lost the record of the new epoch.
+            _ => None,
         };
         let Some(epoch) = epoch else {
             return;

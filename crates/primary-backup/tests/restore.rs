@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, BatchKind, CommandId, Configuration, Epoch, Instant, Mark, NodeId, PersistedState,
-    Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
+    Batch, BatchKind, CommandId, Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox,
+    Output, PersistedState, Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
 };
 use quorate_primary_backup::{
     Configured, Point, PrimaryBackup, PrimaryBackupConfig, Record, Run, Standing, appoint,
@@ -143,6 +143,30 @@ fn the_first_primary_and_whoever_was_primary_go_on_at_once() {
     assert_eq!(log.deadline(), Some(Instant::ZERO));
     // An unfinished promotion does not continue after a restart.
     assert_eq!(restore(1, &[mine(false)], None).unwrap().deadline(), None);
+}
+
+#[test]
+fn a_former_primary_does_not_resume_in_the_epoch_of_its_successors_snapshot() {
+    let (own, appointed) = (appoint(4, NodeId(1)).unwrap(), true);
+    let led = Record::Epoch(Standing {
+        epoch: own,
+        appointed,
+    });
+    let (mut log, mut out) = (
+        restore(1, &[led], Some(snapshot(9, 5))).unwrap(),
+        Outbox::new(),
+    );
+    log.step(Instant::ZERO, Input::Tick, &mut out);
+    log.step(Instant::ZERO, Input::Durable { upto: Mark(3) }, &mut out);
+    let epochs = out.drain().filter_map(|output| match output {
+        Output::Persist {
+            record: Record::Epoch(standing),
+            ..
+        } => Some(standing),
+        _ => None,
+    });
+    assert_eq!(epochs.collect::<Vec<_>>(), [standing(5)]);
+    assert_eq!(log.status().role, RoleKind::Follower);
 }
 
 #[test]
