@@ -183,10 +183,17 @@ impl World<'_> {
         )
     }
 
+    /// A new sole founder has to stop if a host calls that has missed the removal. It could as well have lost its disk.
     pub(super) fn check_refusal(&self, at: At, exit: &Exit) -> Verdict {
         let facts = &self[at].facts;
+        let has_former = |other: At| {
+            let history = self[other].facts.history;
+            history.is_some() && history != facts.history
+        };
+        let gives_way = matches!(exit, Exit::Refused(why, _) if why.contains("founded a cluster alone"))
+            && self.places(at.log).any(has_former);
         self.ensure(
-            !facts.is_whole,
+            !facts.is_whole || gives_way,
             at,
             "a whole log is not refused (M4)",
             || format!("{exit:?}"),
