@@ -83,10 +83,13 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
             _ => facts.history = facts.history.or(status.id),
         }
         let is_admitted = status.standing == Standing::Admitted;
+        if !is_admitted {
+            facts.last_waiting = Some(self.now);
+        }
         if !std::mem::replace(&mut facts.is_admitted, is_admitted) && is_admitted {
             (facts.is_contested, facts.claim) = (false, (self.now, false));
             // A crash can end the process that has stored its admission before it reports that.
-            let stored = facts.last_empty.filter(|_| facts.last_start == self.now);
+            let stored = facts.last_waiting.filter(|_| facts.last_start == self.now);
             let is_overtaken = |rival: &mut Facts| {
                 rival.is_admitted && stored.is_some_and(|at| rival.claim.0 > at)
             };

@@ -56,6 +56,8 @@ struct Facts {
     last_start: Moment,
     /// Last time at which it ran without a history.
     last_empty: Option<Moment>,
+    /// Last time at which it was not admitted, because it was empty or retired.
+    last_waiting: Option<Moment>,
     is_admitted: bool,
     /// `true` while it votes, or did when it stopped.
     is_voting: bool,
