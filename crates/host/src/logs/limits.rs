@@ -27,11 +27,13 @@ impl Pressure {
     ///
     /// Logs refuse from half of the budget on. The other half is for those that are below their share then.
     pub fn of(own: u64, (all, logs): (u64, u64), budget: u64) -> Self {
-        let exceeds = |limit: u64| logs > 1 && all > limit && own > limit / logs;
+        let exceeds = |limit: u64| all > limit && own > limit / logs.max(1);
+        // Also a single log: it may have no quorum to shrink when others are opened.
         let refuses = exceeds(budget / 2);
+        let shrinks = refuses || (logs > 1 && exceeds(budget / 4));
         Self {
             // A member that died while it fetched a snapshot must not keep the log refusing.
-            shrinks: exceeds(budget / 4).then(|| if refuses { 0 } else { budget / 8 / logs }),
+            shrinks: shrinks.then(|| if refuses { 0 } else { budget / 8 / logs }),
             refuses,
         }
     }
@@ -86,10 +88,7 @@ mod tests {
         assert_eq!(of(100, 1500, 4), (None, false));
         assert_eq!(of(200, 1500, 4), (Some(50), false));
         assert_eq!(of(201, 801, 4), (Some(0), true));
-        assert_eq!(
-            of(1000, 1000, 1),
-            (None, false),
-            "a single log has its own limits"
-        );
+        assert_eq!(of(800, 800, 1), (None, false));
+        assert_eq!(of(801, 801, 1), (Some(0), true));
     }
 }
