@@ -24,7 +24,7 @@ const REAL: &str = "
 ## Simulated and real
 
 Requests a second. The real servers ran on one host with two cores, each in a network namespace. `tc tbf` limited their links, and
-`QUORATE FAULT` added delays and losses. Their figures are medians of three runs of six seconds, after one second of warm-up. With one
+`QUORATE FAULT` added delays and losses. Their figures are medians of at least three runs of six seconds, after one second of warm-up. With one
 client, they are the inverse of the median latency.
 `cargo xtask demo --network NAME` runs real servers under any condition on your host.
 
