@@ -18,7 +18,7 @@ const FROM: Duration = Duration::from_secs(10);
 const LASTS: Duration = Duration::from_secs(15);
 
 /// Creates a plan with three members, fast disks, short links and busy clients.
-fn plan(faults: impl IntoIterator<Item = Fault>) -> Plan {
+pub(crate) fn plan(faults: impl IntoIterator<Item = Fault>) -> Plan {
     // With this seed, Multi-Paxos uses majorities for both quorums.
     let mut plan = Plan::draw(SEED, &Options::default());
     (plan.members, plan.learners, plan.core) = (3, 0, 0b111);
@@ -70,7 +70,7 @@ fn slow_links(from: usize) -> Vec<Fault> {
     others.map(|to| Fault::SlowLink { from, to, by }).collect()
 }
 
-fn sound(protocol: &dyn AnyProtocol, plan: &Plan) -> Report {
+pub(crate) fn sound(protocol: &dyn AnyProtocol, plan: &Plan) -> Report {
     let ledger = Ledger {
         keys: 3,
         reads: 10,
@@ -212,23 +212,4 @@ fn service_is_as_before_at_once_when_a_burst_is_over() {
     a_burst_is_soon_over(&RaftProtocol);
     a_burst_is_soon_over(&PaxosProtocol);
     a_burst_is_soon_over(&PRIMARY_BACKUP);
-}
-
-/// The gap in the answers of a follower reaches the leader when its own rest is over.
-#[test]
-fn a_rest_costs_no_leader_although_round_trips_exceed_the_election_timeout() {
-    let ms = Duration::from_millis;
-    let mut plan = plan([]);
-    // With this seed, logs rest.
-    plan.seed = 13;
-    (plan.limits.election_timeout, plan.limits.heartbeat_interval) = (ms(300), ms(50));
-    plan.network.delay = (ms(200), ms(220));
-    (plan.clients.count, plan.clients.think) = (1, ms(4000));
-    for protocol in [&RaftProtocol as &dyn AnyProtocol, &PaxosProtocol] {
-        let report = sound(protocol, &plan);
-        assert!(report.marks.contains("a log rested"));
-        let mut later = report.lines.iter().filter(|line| line.at > after(FROM));
-        let election = later.find(|line| line.text.contains("vote for"));
-        assert!(election.is_none(), "{election:?}");
-    }
 }

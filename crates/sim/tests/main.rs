@@ -15,4 +15,5 @@ mod differential;
 mod explore;
 mod health;
 mod own_machine;
+mod rest;
 mod upgrade;
