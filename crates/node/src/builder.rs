@@ -1,13 +1,16 @@
-//! Start of a member that runs alone, without a [`Host`](crate::Host).
+//! Start of a member that its program repairs, and not a [`Host`].
 
 use quorate_core::{Life, ReplicatedLog, StateMachine};
 use quorate_host::Settings;
 use quorate_journal::{Disk, FileDisk, MemDisk};
+use quorate_transport::Port;
 use tracing::Instrument;
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::host::any_disk::AnyDisk;
+use crate::host::lane_limits::transport_config;
+use crate::host::{Host, HostError, blocking};
 use crate::log::node::Node;
 use crate::log::recovery::settings;
 use crate::log::start::{OpenDisk, Place, launch};
@@ -81,23 +84,71 @@ impl NodeBuilder {
             None if config.is_persistent() => Box::new(|| FileDisk::open(dir).map(AnyDisk::new)),
             None => Box::new(|| Ok(AnyDisk::new(MemDisk::new()))),
         };
-        let span = tracing::info_span!("member", id = %config.id);
-        let place = Place::Own {
-            open,
-            port: None,
-            memory: None,
-        };
-        let launched = launch::<L, S>(place, config, self.settings, Box::new(log), Box::new(empty));
-        let launched = async { Ok(launched.await?.spawn(None)) };
-        // Boxed, because the future is large and would enlarge every future around it.
-        Box::pin(launched.instrument(span)).await
+        launch_alone::<L, S>((open, None), config, self.settings, log, empty).await
     }
+
+    /// Starts the member in the same way, as the [first log](Host::FIRST_LOG) of a host that takes further logs.
+    ///
+    /// Unlike a log that a host opens, the member has its own memory budget, and ends if it needs a repair. The host repairs
+    /// the others if [`Self::repairs`] is set. [`Host::stop`] frees the directory and the port.
+    ///
+    /// # Errors
+    /// [`HostError::Start`] as [`Node::start`], and [`HostError::Unsupported`] with durability `memory`.
+    pub async fn start_with_host<L, S>(
+        self,
+        log: impl FnOnce(Life) -> L::Config + Send + 'static,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Result<(Node<S>, Host), HostError>
+    where
+        L: ReplicatedLog + Send + 'static,
+        S: StateMachine,
+    {
+        let (config, settings) = (self.config, self.settings);
+        config.check().map_err(StartError::Config)?;
+        if !config.is_persistent() {
+            return Err(HostError::Unsupported("a host needs a directory"));
+        }
+        let dir = config.data_dir.clone();
+        let open = move || {
+            self.disk
+                .map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok)
+        };
+        let disk = blocking(open).await?;
+        let port = Port::open(transport_config(&config), None).await;
+        let (port, own) = (port.map_err(StartError::Bind)?, disk.clone());
+        let place: (OpenDisk, _) = (Box::new(|| Ok(own)), Some(port.clone()));
+        let node = match launch_alone::<L, S>(place, config.clone(), settings, log, empty).await {
+            Ok(node) => node,
+            Err(error) => {
+                port.close().await;
+                return Err(error.into());
+            }
+        };
+        let host = Box::pin(Host::around(&node, (config, settings), (disk, port))).await?;
+        Ok((node, host))
+    }
+}
+
+async fn launch_alone<L: ReplicatedLog + Send + 'static, S: StateMachine>(
+    (open, port): (OpenDisk, Option<Port>),
+    config: NodeConfig,
+    settings: Settings,
+    log: impl FnOnce(Life) -> L::Config + Send + 'static,
+    empty: impl FnOnce() -> S + Send + 'static,
+) -> Result<Node<S>, StartError> {
+    let span = tracing::info_span!("member", id = %config.id);
+    let memory = None;
+    let place = Place::Own { open, port, memory };
+    let launched = launch::<L, S>(place, config, settings, Box::new(log), Box::new(empty));
+    let launched = async { Ok(launched.await?.spawn(None)) };
+    // Boxed, because the future is large and would enlarge every future around it.
+    Box::pin(launched.instrument(span)).await
 }
 
 impl<S: StateMachine> Node<S> {
     /// Starts the member that `config` describes, with the log `L`.
     ///
-    /// A [`Host`](crate::Host) also repairs its logs, and lets them share a directory and a port.
+    /// A [`Host`] also repairs its logs, and lets them share a directory and a port.
     ///
     /// This opens or creates the directory, recovers the state, and connects to the other members. `empty` creates the
     /// state before the first command, or opens the [one on disk](quorate_core::DiskState).

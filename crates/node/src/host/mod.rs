@@ -131,6 +131,15 @@ impl Host {
         })
     }
 
+    pub(crate) async fn around<S: StateMachine>(
+        first: &Node<S>,
+        config: (crate::NodeConfig, quorate_host::Settings),
+        parts: (any_disk::AnyDisk, quorate_transport::Port),
+    ) -> Result<Self, HostError> {
+        let state = Arc::new(State::around(first, config, parts).await?);
+        Ok(Self { state })
+    }
+
     /// Opens the log `name`. If the host does not have it, it becomes one of its founders: the voters that `log` names.
     ///
     /// A name has 1 to 64 of the characters `a-z`, `0-9`, `-` and `_`. This returns at once. The log serves when all founders
@@ -236,7 +245,16 @@ impl Host {
 
     /// Sets the address of another host, for all logs.
     pub fn set_peer(&self, id: NodeId, address: impl Into<String>) {
-        self.state.set_peer(id, &address.into());
+        let address = address.into();
+        self.state.set_peer(id, address.clone());
+        if let Some(first) = self.state.logs.get(Self::FIRST_LOG) {
+            first.run().links.set_peer(id, address);
+        }
+    }
+
+    /// Does the same, except for a [first log](Self::FIRST_LOG) that runs. That can then tell where the hosts are.
+    pub fn set_peer_of_named_logs(&self, id: NodeId, address: impl Into<String>) {
+        self.state.set_peer(id, address.into());
     }
 
     /// Takes a connection that another host has opened with [`HostConfig::dial_with`]. Must be called within the runtime.
@@ -323,7 +341,7 @@ fn named(name: &str) -> Result<LogName, HostError> {
 }
 
 /// Does work that blocks on the disk.
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, JournalError> + Send + 'static,
 ) -> Result<T, StartError> {
     let span = Span::current();

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::{Durability, NodeId, StateMachine};
-use quorate_host::LogName;
+use quorate_host::{LogName, Settings};
 use quorate_journal::{Disk, FileDisk, JournalError};
 use quorate_transport::Port;
 use tokio::sync::{RwLock, Semaphore};
@@ -73,28 +73,57 @@ impl State {
         settings.repairs = repairs;
         let opened = blocking(move || Ok((FileDisk::open(&dir)?, dir.join(LOGS).is_dir())));
         let (disk, has_named) = opened.await?;
+        let port = Port::open(transport_config(&node), dialer).await;
         let has_named = has_named || logs_disk.is_some();
+        let this = Self::new(
+            node,
+            (AnyDisk::new(disk), settings),
+            port.map_err(StartError::Bind)?,
+        );
+        *lock(&this.logs_disk) = logs_disk;
+        if has_named && let Err(error) = this.shared().await {
+            this.port.close().await;
+            return Err(error);
+        }
+        Ok(this)
+    }
+
+    fn new(node: NodeConfig, (disk, settings): (AnyDisk, Settings), port: Port) -> Self {
         let root = Root {
-            disk: AnyDisk::new(disk),
+            disk,
             settings,
             has_named: Arc::default(),
         };
-        let this = Self {
-            port: Port::open(transport_config(&node), dialer)
-                .await
-                .map_err(StartError::Bind)?,
+        Self {
+            port,
             logs: Arc::default(),
             memory: Gauge::new(node.replica.budget.total),
             config: Mutex::new(node),
             shared: Mutex::default(),
             root: Mutex::new(Some(root)),
-            logs_disk: Mutex::new(logs_disk),
+            logs_disk: Mutex::default(),
             calls: RwLock::default(),
             head: tokio::sync::Mutex::default(),
             openings: Semaphore::new(OPENINGS_MAX),
-        };
+        }
+    }
+
+    /// Creates the host around a member that runs on this disk and port. If that fails, the member is stopped.
+    pub(super) async fn around<S: StateMachine>(
+        first: &Node<S>,
+        (mut node, mut settings): (NodeConfig, Settings),
+        (disk, port): (AnyDisk, Port),
+    ) -> Result<Self, HostError> {
+        // The member may have learned its number, and has checked that the directory may be empty.
+        let cluster = first.history().cluster;
+        (node.cluster, node.may_create) = (cluster, true);
+        (settings.cluster, settings.may_create) = (cluster, true);
+        let has_named = node.data_dir.join(LOGS).is_dir();
+        let this = Self::new(node, (disk, settings), port);
+        let claim = this.logs.claim(Host::FIRST_LOG)?;
+        claim.set(Some(Arc::new(first.clone())));
         if has_named && let Err(error) = this.shared().await {
-            this.port.close().await;
+            this.stop().await;
             return Err(error);
         }
         Ok(this)
@@ -252,7 +281,7 @@ impl State {
         let (mut settings, memory) = (settings(&config), self.memory.add_log());
         (settings.repairs, settings.joins) = (root.settings.repairs, absent != IfAbsent::Found);
         let home = if let Some(name) = name {
-            settings.rests_after = Some(quorate_host::Settings::REST_AFTER);
+            settings.rests_after = Some(Settings::REST_AFTER);
             if config.is_persistent() {
                 config.journal.durability = Durability::Fsync;
                 config.data_dir = config.data_dir.join(LOGS).join(format!("{name}.*"));
@@ -330,18 +359,11 @@ impl State {
         Ok(blocking(export).await?)
     }
 
-    pub(super) fn set_peer(&self, id: NodeId, address: &str) {
+    pub(super) fn set_peer(&self, id: NodeId, address: String) {
         let mut config = lock(&self.config);
-        config.peers.insert(id, address.to_owned());
-        let first = self
-            .logs
-            .get(Host::FIRST_LOG)
-            .map(|log| Arc::clone(&log.run().links));
-        let shared = lock(&self.shared)
-            .as_ref()
-            .map(|parts| Arc::clone(&parts.links));
-        for links in first.into_iter().chain(shared) {
-            links.set_peer(id, address.to_owned());
+        config.peers.insert(id, address.clone());
+        if let Some(parts) = &*lock(&self.shared) {
+            parts.links.set_peer(id, address);
         }
     }
 
