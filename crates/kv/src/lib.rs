@@ -24,10 +24,12 @@
 //! encryption to it. All are on by default.
 #![forbid(unsafe_code)]
 
+pub mod catalog;
 #[cfg(feature = "server")]
 pub mod config;
 #[cfg(feature = "server")]
 pub mod server;
+pub mod shards;
 pub mod store;
 
 #[doc(hidden)]

@@ -7,6 +7,7 @@ mod certificates;
 mod metrics;
 mod protocol;
 mod repairs;
+mod start;
 mod tools;
 
 use std::io::{IsTerminal, Write, stderr, stdout};
@@ -14,17 +15,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
-use quorate_core::{Durability, Founders, Position, ReplicatedLog};
-use quorate_journal::{FileDisk, SlowDisk, SyncDelay};
+use quorate_core::{Founders, Position};
+use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
-use quorate_kv::config::{LogConfig, Options, Settings, with_flags};
+use quorate_kv::config::{Options, Settings, with_flags};
 use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
-use quorate_node::{Halted, Keep, Node, NodeBuilder, StartError, StopReason};
-use quorate_paxos::Paxos;
-use quorate_primary_backup::PrimaryBackup;
-use quorate_raft::Raft;
-use quorate_replication::{Linked, LinkedConfig};
+use quorate_node::{Halted, Host, Keep, Node, StartError, StopReason};
 use rustix::process::Signal;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -228,36 +225,42 @@ async fn run(
     drop(Signals::take(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
     raise_descriptor_limit();
     let disk = SyncDelay::default();
-    let node = tokio::select! {
-        node = start(options, settings, &disk) => node.map_err(|error| End::of_start(error, settings))?,
+    let (node, host) = tokio::select! {
+        started = start::start(options, settings, &disk) => started?,
         // Nothing is lost: a start can be cut off anywhere.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");
             return Ok(Next::Exit);
         }
     };
-    let counters = ServerMetrics::default();
-    let checked = match (check_addresses(settings, &node), &metrics) {
-        (Ok(()), Some(metrics)) => metrics.serve(&node, &counters).await,
-        (checked, _) => checked,
-    };
-    if let Err(end) = checked {
-        node.stop().await;
-        return Err(end);
-    }
-    // Clients are accepted last: they are better refused than kept waiting.
-    let (close, closing) = watch::channel(false);
-    let mut serving = match serve(settings, &node, (disk, users, tls), counters, closing).await {
-        Ok(serving) => serving,
-        Err(end) => {
-            node.stop().await;
-            return Err(end);
+    let (counters, (close, closing)) = (ServerMetrics::default(), watch::channel(false));
+    let serving = async {
+        check_addresses(settings, &node)?;
+        if let Some(metrics) = &metrics {
+            metrics.serve(&node, &counters).await?;
         }
+        // Clients are accepted last: they are better refused than kept waiting.
+        serve(
+            settings,
+            (&node, host.clone()),
+            (disk, users, tls),
+            counters,
+            closing,
+        )
+        .await
     };
-    let stopped = tokio::select! {
-        stopped = node.stopped() => stopped,
-        name = signals.next() => stop(&node, name).await,
-    };
+    let serving = serving.await;
+    if serving.is_ok() {
+        tokio::select! {
+            _ = node.stopped() => {}
+            signal = signals.next() => tracing::info!(signal, "stopping"),
+        }
+    }
+    match &host {
+        Some(host) => host.stop().await,
+        None => node.stop().await,
+    }
+    let (mut serving, stopped) = (serving?, node.stopped().await);
     // Clients that wait hear that the member has stopped before the process ends.
     close.send_replace(true);
     if let StopReason::Asked = stopped {
@@ -301,42 +304,6 @@ impl Signals {
     }
 }
 
-async fn start(
-    options: &Options,
-    settings: &Settings,
-    disk: &SyncDelay,
-) -> Result<Node<KvStore>, StartError> {
-    let node = &settings.node;
-    let is_persistent = node.journal.durability != Durability::Memory;
-    let mut builder = NodeBuilder::new(node.clone())
-        .repairs(options.repair.unwrap_or(false))
-        .learns_cluster(options.cluster.is_none());
-    if settings.server.allow_faults && is_persistent {
-        builder = builder.disk(SlowDisk::new(FileDisk::open(&node.data_dir)?, disk.clone()));
-    }
-    match settings.log.clone() {
-        LogConfig::Raft(raft) => launch::<Raft>(builder, settings, raft).await,
-        LogConfig::Paxos(paxos) => launch::<Paxos>(builder, settings, paxos).await,
-        LogConfig::PrimaryBackup(plain) => launch::<PrimaryBackup>(builder, settings, plain).await,
-    }
-}
-
-/// Starts a member with this log. Its links use the policy's replication mode until they are changed.
-async fn launch<L>(
-    builder: NodeBuilder,
-    settings: &Settings,
-    log: L::Config,
-) -> Result<Node<KvStore>, StartError>
-where
-    L: ReplicatedLog + Send + 'static,
-    L::Config: Send + 'static,
-{
-    let (id, strategy) = (settings.node.id, settings.server.policy.strategy);
-    let members = settings.founding.members();
-    let linked = move |life| LinkedConfig::new(log, id, life, &members, strategy);
-    Box::pin(builder.start::<Linked<L>, _>(linked, KvStore::new)).await
-}
-
 /// Returns an error if nothing says how to reach the other members. Without `--peers`, the ids of the founders come
 /// from the record of the first start, but their addresses only from a configuration in the log.
 fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End> {
@@ -356,7 +323,7 @@ fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End>
 /// Listens for clients and prints the address. Programs that start a member wait for that line.
 async fn serve(
     settings: &Settings,
-    node: &Node<KvStore>,
+    (node, host): (&Node<KvStore>, Option<Host>),
     (disk, users, tls): (SyncDelay, Option<Users>, Option<ForClients>),
     counters: ServerMetrics,
     closing: watch::Receiver<bool>,
@@ -369,6 +336,10 @@ async fn serve(
         .with_disk(disk)
         .with_metrics(counters)
         .with_answer_time(settings.node.replica.request_timeout + ANSWER_GRACE);
+    let server = match host {
+        Some(host) => server.with_host(host, start::shard_logs(settings)),
+        None => server,
+    };
     let server = match users {
         Some(users) => server.with_users(users),
         None => server,
@@ -387,10 +358,4 @@ async fn serve(
         "ready id={id} client={client} peer={peer} durability={durability}"
     );
     Ok(serving)
-}
-
-async fn stop(node: &Node<KvStore>, signal: &str) -> StopReason {
-    tracing::info!(signal, "stopping");
-    node.stop().await;
-    node.stopped().await
 }

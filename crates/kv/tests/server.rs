@@ -254,7 +254,7 @@ fn clients_and_tools_find_their_way() {
         CONFIG SET notify-keyspace-events KEA -> +OK\r\n
         LCS ohmytext mynewtext IDX LEN -> -ERR If you want both the length and indexes, please just use IDX.\r\n
         CONFIG SET save 1 -> -ERR only CONFIG GET is understood: the config is given at the start\r\n
-        COMMAND COUNT -> :85\r\n
+        COMMAND COUNT -> :87\r\n
         COMMAND DOCS get nope -> *2\r\n$3\r\nget\r\n*4\r\n$7\r\nsummary\r\n$27\r\nReturns the value of a key.\r\n$5\r\ngroup\r\n$6\r\nstring\r\n
         COMMAND INFO get nope -> *2\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n*0\r\n*0\r\n*0\r\n*0\r\n$-1\r\n
         HELLO 2 AUTH a b -> -WRONGPASS invalid username-password pair or user is disabled.\r\n

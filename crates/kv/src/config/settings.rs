@@ -108,6 +108,45 @@ impl Settings {
     }
 }
 
+impl LogConfig {
+    /// Returns the config of a shard with this policy and these voters. Timeouts and leases are those of `self`.
+    pub fn for_shard(&self, policy: Policy, voters: &[NodeId]) -> Self {
+        let (election_timeout, heartbeat_interval, drift_ppm) = match self {
+            Self::Raft(it) => (
+                it.election_timeout,
+                it.heartbeat_interval,
+                it.lease.map(|it| it.drift_ppm),
+            ),
+            Self::Paxos(it) => (
+                it.election_timeout,
+                it.heartbeat_interval,
+                it.lease.map(|it| it.drift_ppm),
+            ),
+            Self::PrimaryBackup(it) => (it.patience, it.heartbeat_interval, None),
+        };
+        match policy.protocol {
+            Protocol::Raft => Self::Raft(RaftConfig {
+                election_timeout,
+                heartbeat_interval,
+                lease: drift_ppm.map(|drift_ppm| RaftLease { drift_ppm }),
+                ..RaftConfig::for_voters(voters)
+            }),
+            Protocol::Paxos => Self::Paxos(PaxosConfig {
+                election_timeout,
+                heartbeat_interval,
+                lease: drift_ppm.map(|drift_ppm| PaxosLease { drift_ppm }),
+                ..PaxosConfig::for_voters(voters)
+            }),
+            Protocol::PrimaryBackup => Self::PrimaryBackup(PrimaryBackupConfig {
+                patience: election_timeout,
+                heartbeat_interval,
+                write_ack: policy.write_ack,
+                ..PrimaryBackupConfig::for_voters(voters)
+            }),
+        }
+    }
+}
+
 /// Returns the policy with the parts that have settings of their own.
 fn policy(options: &Options) -> Result<Policy, ConfigError> {
     let given = options.policy.as_deref().unwrap_or_default();

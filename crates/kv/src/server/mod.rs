@@ -10,6 +10,7 @@
 //! | `commands` | the table of commands, their parsers, and what they do with a state |
 //! | `script` | `EVAL` and its Lua |
 //! | `shard` | the router, the way to the log, and what all connections share about it |
+//! | `cluster` | data sets and shards: the logs of this host, orders about them, and `CLUSTER` |
 //! | `events` | subscriptions to changes of keys |
 //! | `admin` | status, health, metrics, members, users and Sentinel |
 //!
@@ -52,6 +53,7 @@
 //! ```
 
 mod admin;
+mod cluster;
 mod commands;
 mod config;
 mod connection;
@@ -67,26 +69,29 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
-use quorate_node::Node;
+use quorate_node::{Host, LogConfig, Node};
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::KvStore;
 pub use admin::metrics::ServerMetrics;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
+use cluster::host::{Arrival, ShardHost};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
 use connection::budget::Budget;
 use connection::clients::Clients;
 pub use connection::descriptors::raise_descriptor_limit;
 use connection::encryption::ServerTls;
+use connection::routing::Entrance;
 use connection::stream::Stream;
 use connection::{Connection, descriptors, encryption};
 use shard::Member;
-use shard::router::{Database, Route, Router};
+use shard::router::{Route, Router};
 use shared::{Shared, closed};
 
 /// A server that listens for clients.
@@ -100,6 +105,16 @@ pub struct Server {
     metrics: ServerMetrics,
     unread_max: Duration,
     answer_max: Duration,
+    shards: Option<Shards>,
+}
+
+/// Host for the logs of shards, and the source of their configs.
+struct Shards(Host, Arc<cluster::MakeLog>);
+
+impl std::fmt::Debug for Shards {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
 }
 
 /// Default time limit for requests that arrive together: a little longer than a [`NodeConfig`](quorate_node::NodeConfig)
@@ -131,6 +146,7 @@ impl Server {
             metrics: ServerMetrics::default(),
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
+            shards: None,
         })
     }
 
@@ -145,6 +161,18 @@ impl Server {
             answer_max: time,
             ..self
         }
+    }
+
+    /// Offers data sets and shards, whose logs run on `host`. The node that is served must be its first log.
+    ///
+    /// `log` returns the config of a shard for its policy and its voters. Its state has to begin as [`KvStore::without_slots`].
+    pub fn with_host(
+        self,
+        host: Host,
+        log: impl Fn(Policy, &[NodeId]) -> LogConfig<KvStore> + Send + Sync + 'static,
+    ) -> Self {
+        let shards = Some(Shards(host, Arc::new(log)));
+        Self { shards, ..self }
     }
 
     /// Sets the disk that `QUORATE FAULT disk` slows down. Without one, the command has no effect.
@@ -180,30 +208,59 @@ impl Server {
 
     /// Serves clients until `closing` is `true` or its sender is dropped. Then every connection finishes its requests
     /// in progress, within [`CLOSE_GRACE`].
-    pub async fn serve(self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
-        if let Ok(address) = self.local_addr() {
+    pub async fn serve(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
+        let address = self.local_addr().ok();
+        if let Some(address) = address {
             node.set_contact(address.to_string()).await;
         }
         let leadership = node.leadership();
         let backing = shard::node::Backing::new(node.clone(), &self.config, self.disk.clone());
         let following = backing.leaderless.clone().follow(leadership);
+        let router = Arc::new(Router::new(backing, &self.config, self.shards.is_some()));
+        let host = self
+            .shards
+            .take()
+            .zip(address)
+            .map(|(Shards(host, log), address)| {
+                ShardHost::new(
+                    (host, log),
+                    Arc::clone(&router),
+                    self.config.clone(),
+                    address,
+                )
+            });
+        let (arrivals, arrived) = mpsc::channel(1);
+        // A task of its own, so that a connection that is accepted does not poll all of it.
+        let mut shards = JoinSet::new();
+        host.map(|host| shards.spawn(host.run(arrivals)));
         tokio::select! {
             () = following => {}
             never = admin::health::log_fetches(&node) => match never {},
             never = shard::space::free_space(&node) => match never {},
-            () = self.serve_member(backing, closing) => {}
+            () = self.serve_router(router, arrived, closing) => {}
         }
     }
 
-    async fn serve_member<M: Member>(mut self, member: M, closing: watch::Receiver<bool>) {
+    #[cfg(test)]
+    async fn serve_member<M: Member>(self, member: M, closing: watch::Receiver<bool>) {
+        let router = Arc::new(Router::new(member, &self.config, false));
+        self.serve_router(router, mpsc::channel(1).1, closing).await;
+    }
+
+    async fn serve_router<M: Member>(
+        mut self,
+        router: Arc<Router<M>>,
+        arrived: mpsc::Receiver<Arrival>,
+        closing: watch::Receiver<bool>,
+    ) {
         let limits = &mut self.config.limits;
         limits.connections_max = descriptors::clients_max(limits.connections_max);
-        let router = Router::new(member, &self.config);
         let Route {
             member,
             state,
             evaluator,
-        } = router.route(Database::default());
+            ..
+        } = &router.first;
         let shared = Arc::new(Shared {
             metrics: self.metrics,
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
@@ -218,55 +275,59 @@ impl Server {
         tokio::select! {
             never = shared.admission.attend() => match never {},
             never = state.stay_attached(member) => match never {},
-            never = state.events.deliver(member) => match never {},
+            never = state.events.deliver(|| router.is_leaderless(0)) => match never {},
             never = admin::sentinel::announce_leaders(&state.events, member) => match never {},
             never = evaluator.serve(member.clone()) => match never {},
-            () = take_all((&self.listener, self.tls), &router, &shared, closing) => {}
+            () = take_all((&self.listener, arrived, self.tls), &router, &shared, closing) => {}
         }
     }
 }
 
 /// Accepts connections until the server closes, and waits for the remaining ones.
 async fn take_all<M: Member>(
-    (listener, tls): (&TcpListener, Option<ServerTls>),
-    router: &Router<M>,
+    (listener, mut arrived, tls): (&TcpListener, mpsc::Receiver<Arrival>, Option<ServerTls>),
+    router: &Arc<Router<M>>,
     shared: &Arc<Shared>,
     mut closing: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
     let mut last_id = 0;
     loop {
-        tokio::select! {
+        let (stream, address, entrance) = tokio::select! {
             () = closed(&mut closing) => break,
-            Some(_) = connections.join_next() => {}
+            Some(_) = connections.join_next() => continue,
+            Some(arrival) = arrived.recv() => arrival,
             accepted = listener.accept() => match accepted {
-                Ok((stream, address)) => {
-                    last_id += 1;
-                    if connections.len() >= shared.config.limits.connections_max {
-                        if tls.is_none() {
-                            refuse(&stream);
-                        }
-                        continue;
-                    }
-                    if let Err(error) = keep_alive(&stream) {
-                        tracing::debug!(%error, "no keepalive for a client");
-                    }
-                    let (route, shared) = (router.route(Database::default()).clone(), shared.clone());
-                    let Some(tls) = tls.clone() else {
-                        let stream = Stream::new(stream, None);
-                        connections.spawn(Connection::new(stream, last_id, address, route, shared).run());
-                        continue;
-                    };
-                    connections.spawn(async move {
-                        match encryption::accept(stream, &tls).await {
-                            Ok(stream) => Connection::new(stream, last_id, address, route, shared).run().await,
-                            Err(error) => on_tls_error(address, &error),
-                        }
-                    });
+                Ok((stream, address)) => (stream, address, Entrance::default()),
+                Err(error) => {
+                    on_accept_error(&error).await;
+                    continue;
                 }
-                Err(error) => on_accept_error(&error).await,
             },
+        };
+        last_id += 1;
+        if connections.len() >= shared.config.limits.connections_max {
+            if tls.is_none() {
+                refuse(&stream);
+            }
+            continue;
         }
+        if let Err(error) = keep_alive(&stream) {
+            tracing::debug!(%error, "no keepalive for a client");
+        }
+        let (router, shared) = (router.clone(), shared.clone());
+        let connection =
+            move |stream| Connection::new(stream, last_id, (address, entrance), router, shared);
+        let Some(tls) = tls.clone() else {
+            connections.spawn(connection(Stream::new(stream, None)).run());
+            continue;
+        };
+        connections.spawn(async move {
+            match encryption::accept(stream, &tls).await {
+                Ok(stream) => connection(stream).run().await,
+                Err(error) => on_tls_error(address, &error),
+            }
+        });
     }
     shared.clients.close();
     let finished = async { while connections.join_next().await.is_some() {} };

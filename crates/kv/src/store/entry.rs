@@ -134,7 +134,6 @@ impl Entry {
     }
 
     /// Returns `true` if one is a clone of the other, so that nothing has written the key between.
-    #[cfg(feature = "server")]
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.0.ptr() == other.0.ptr()
     }

@@ -8,20 +8,25 @@ mod entry;
 mod filling;
 mod glob;
 mod observer;
+mod ownership;
 mod pages;
 mod read_ahead;
 mod replay;
 mod reply;
+mod slots;
 mod snapshot;
 mod spare_memory;
 mod table;
 mod transaction;
+mod transfer;
 #[cfg(feature = "server")]
 mod trial;
 mod trie;
 mod update;
 mod view;
 mod watches;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{ApplyContext, Batch, MalformedSnapshot, StateMachine, Timestamp};
@@ -40,25 +45,30 @@ pub(crate) use glob::Matcher;
 pub(crate) use observer::KeyChange;
 #[cfg(feature = "server")]
 pub(crate) use observer::Observer;
+pub use ownership::{Copied, NOT_SERVED, Ownership, ShardCommand};
 #[cfg(feature = "server")]
 pub(crate) use pages::PAGE_BYTES;
 use replay::{Batches, replay_sets};
 #[doc(hidden)]
 pub use reply::CommandError as Refusal;
 pub use reply::{CommandError, Reply};
+pub use slots::{Slots, slot_of};
 pub use snapshot::KvSnapshot;
 pub use spare_memory::keep_spare_memory;
 use table::Table;
 pub use transaction::{Outcome, Outcomes, Step, Transaction};
+pub(crate) use transfer::Transfer;
 #[cfg(feature = "server")]
 pub(crate) use trial::{NotTried, Trial, Watch};
 pub use update::Update;
 #[cfg(feature = "server")]
 pub(crate) use update::{Condition, Note};
-#[cfg(feature = "server")]
-pub(crate) use view::value_digest;
 pub use view::{KeysError, Lifetime, ScanPage, View};
+#[cfg(feature = "server")]
+pub(crate) use view::{scan_position, value_digest};
 use watches::Watches;
+
+use crate::catalog::Catalog;
 
 /// A map from keys to values, with expiry by log time.
 ///
@@ -71,6 +81,8 @@ use watches::Watches;
 pub struct KvStore {
     table: Table,
     watches: Watches,
+    ownership: Ownership,
+    catalog: Option<Arc<Catalog>>,
     observers: observer::Observers,
     /// `true` if another store shares the entries, so that dropping them takes no time.
     is_copy: bool,
@@ -93,6 +105,10 @@ struct Version(u16);
 impl Version {
     const fn has_updates(self) -> bool {
         self.0 >= Update::VERSION
+    }
+
+    const fn has_shards(self) -> bool {
+        self.0 >= ShardCommand::VERSION
     }
 }
 
@@ -136,22 +152,33 @@ impl KvStore {
         self.halted = Some(reason.into());
     }
 
+    fn raise_version(&mut self, version: Version) {
+        if version.has_updates() && !self.version.has_updates() {
+            self.table.end_flat_digests();
+            // Earlier snapshots do not hold the count, so members disagree on it.
+            self.table.key_changes = 0;
+        }
+        self.version = self.version.max(version);
+    }
+
     fn decode_and_apply(&mut self, at: ApplyContext, command: &[u8]) -> Reply {
         if let Some(command) = Command::decode(command) {
+            if !self.ownership.serves_command(&command) {
+                return NOT_SERVED;
+            }
             return self.execute(command);
         }
         if let Some(transaction) = Transaction::decode(command) {
-            self.version = self.version.max(Version(Transaction::VERSION));
+            self.raise_version(Version(Transaction::VERSION));
             return self.transact(transaction);
         }
         if let Some(update) = Update::decode(command) {
-            if !self.version.has_updates() {
-                self.version = Version(Update::VERSION);
-                self.table.end_flat_digests();
-                // Earlier snapshots do not hold the count, so members disagree on it.
-                self.table.key_changes = 0;
-            }
+            self.raise_version(Version(Update::VERSION));
             return self.update(at, update);
+        }
+        if let Some(command) = ShardCommand::decode(command) {
+            self.raise_version(Version(ShardCommand::VERSION));
+            return self.reshard(command);
         }
         if let Some(needed) = Command::needed_version(command) {
             self.halt(needed);
@@ -167,20 +194,28 @@ impl KvStore {
         let mut copy = Self::new();
         (copy.table, copy.watches) = (self.table.copy(), Watches(self.watches.0.copy()));
         (copy.time, copy.is_copy) = (self.time.max(now), true);
+        copy.ownership = self.ownership;
         copy.hides_overdue = self.has_overdue(copy.time);
         copy
+    }
+
+    /// Returns the key that is removed first once it has expired.
+    fn next_to_expire(&self) -> Option<&(Timestamp, table::Key)> {
+        (self.table.first_expiry()).filter(|_| !self.ownership.is_filling())
     }
 
     /// Removes up to `limit` expired keys.
     fn sweep(&mut self, limit: usize) {
         for _ in 0..limit {
-            let due = self.table.first_expiry().filter(|(at, _)| *at <= self.time);
+            let due = self.next_to_expire().filter(|(at, _)| *at <= self.time);
             let Some((_, key)) = due.cloned() else {
                 return;
             };
             self.table.remove(key.name());
-            let expired = KeyChange::Expired;
-            self.observers.each(|it| it.on_change(key.name(), expired));
+            if self.ownership.shows(key.name()) {
+                let expired = KeyChange::Expired;
+                self.observers.each(|it| it.on_change(key.name(), expired));
+            }
         }
     }
 
@@ -228,6 +263,10 @@ impl StateMachine for KvStore {
         Command::decode(command).is_some_and(|it| it.adds_data())
             || Transaction::decode(command).is_some_and(|it| adds(&it.steps))
             || Update::decode(command).is_some_and(|it| adds(&it.steps) || !it.edits.is_empty())
+            || matches!(
+                ShardCommand::decode(command),
+                Some(ShardCommand::Fill { .. })
+            )
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {
@@ -236,8 +275,8 @@ impl StateMachine for KvStore {
     }
 
     fn replay(&mut self, batches: &mut Batches<'_>) -> Option<(ApplyContext, Batch)> {
-        // Each command removes some of the keys that have expired.
-        if self.table.first_expiry().is_some() {
+        // Each command removes some of the keys that have expired, and may be refused.
+        if self.table.first_expiry().is_some() || !self.ownership.serves_all() {
             return batches.next();
         }
         replay_sets(self, batches)
@@ -250,7 +289,8 @@ impl StateMachine for KvStore {
     fn reject(&self, command: &[u8]) -> Option<Reply> {
         let known = Command::decode(command).is_some()
             || Transaction::decode(command).is_some()
-            || Update::decode(command).is_some();
+            || Update::decode(command).is_some()
+            || ShardCommand::decode(command).is_some();
         (!known).then_some(Reply::Refused(CommandError::NotACommand))
     }
 
@@ -284,7 +324,7 @@ impl StateMachine for KvStore {
 
     fn wakeup(&self) -> Option<Timestamp> {
         // Expired keys are removed when log time advances.
-        let at = self.table.first_expiry()?.0;
+        let at = self.next_to_expire()?.0;
         Some(at.max(self.time.plus_millis(1)))
     }
 
@@ -307,6 +347,10 @@ impl StateMachine for KvStore {
             return digest;
         }
         let more = [self.watches.0.digest(), self.table.key_changes];
-        xxh3_64_with_seed(more.map(u64::to_le_bytes).as_flattened(), digest)
+        let digest = xxh3_64_with_seed(more.map(u64::to_le_bytes).as_flattened(), digest);
+        if !self.version.has_shards() {
+            return digest;
+        }
+        xxh3_64_with_seed(&self.encode_sharding(), digest)
     }
 }

@@ -48,6 +48,9 @@ pub(crate) trait Observer: Debug + Send + Sync {
     /// A snapshot has replaced the state, so changes were missed.
     fn on_gap(&self);
 
+    /// The store has got other slots, or its catalog may have changed.
+    fn on_sharding(&self);
+
     /// The state holds large values, and no command of version 3 has made changes to them cheap.
     fn on_flat_digests(&self);
 

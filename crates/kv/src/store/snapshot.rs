@@ -5,6 +5,7 @@
 //! header  magic "QKV1" · log time u64 · digest u64 · entries u64
 //!         or magic "QKV2" · latest version of the commands applied u16 · log time u64 · digest u64 · entries u64
 //!         from version 3 of the commands on also: key changes u64 · watches u64
+//!         from version 4 on also: length u32 · slots and catalog in postcard
 //! entry   key length u32 · value length u32 · expiry u64 (all ones: none) · key · value
 //! ```
 //! A state that includes a command of version 2 or later begins with `QKV2`, because a program that knows only version 1 must not
@@ -59,6 +60,11 @@ impl KvSnapshot {
         if store.version.has_updates() {
             header.put_u64_le(store.table.key_changes);
             header.put_u64_le(store.watches.0.len() as u64);
+        }
+        if store.version.has_shards() {
+            let sharding = store.encode_sharding();
+            header.put_u32_le(sharding.len() as u32);
+            header.put_slice(&sharding);
         }
         Self {
             header,
@@ -147,6 +153,11 @@ pub(super) fn restore(
         let mut more = stream.take(8 + 8)?;
         (key_changes, watches) = (more.get_u64_le(), more.get_u64_le());
         store.table.end_flat_digests();
+    }
+    if version.has_shards() {
+        let length = stream.take(4)?.get_u32_le() as usize;
+        (store.ownership, store.catalog) = postcard::from_bytes(&stream.take(length)?)
+            .map_err(|_| MalformedSnapshot("its slots or its catalog cannot be decoded"))?;
     }
     for (table, count) in [(&mut store.table, count), (&mut store.watches.0, watches)] {
         *table = read_entries(&mut stream, std::mem::take(table), count)?;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::{Command, Raw, decode_exactly, encode_marked};
 use super::entry::{Entry, NEVER};
-use super::{KvStore, Reply};
+use super::{KvStore, NOT_SERVED, Reply};
 
 /// Commands that are applied at one position of the log: all of them, or none.
 ///
@@ -121,7 +121,10 @@ impl KvStore {
             steps,
             values_bytes_max,
         } = transaction;
-        let mut conditions = conditions.iter();
+        let (own, mut conditions) = (&self.ownership, conditions.iter());
+        if !own.serves_steps(&steps) || !conditions.clone().all(|it| own.serves(Some(it.0.0))) {
+            return NOT_SERVED;
+        }
         if !conditions.all(|(key, fingerprint)| self.fingerprint(key.0) == *fingerprint) {
             return Reply::Nil;
         }

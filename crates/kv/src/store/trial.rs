@@ -88,6 +88,11 @@ pub(crate) enum NotTried {
         "a command about all keys needs version 3 of the stored commands here: update all members"
     )]
     AllKeys,
+    /// The store does not serve a key.
+    #[error(
+        "the script uses a key of another shard: use keys of one hash slot, and name one in KEYS"
+    )]
+    NotServed,
     /// The limit of the trial.
     #[error(
         "the keys and values of this script or transaction take more than {} bytes",
@@ -134,6 +139,11 @@ impl Trial {
         self.bytes
     }
 
+    /// Returns `true` if the store serves this key, or without one all that it owns.
+    pub(crate) fn serves(&self, key: Option<&[u8]>) -> bool {
+        self.store.ownership.serves(key)
+    }
+
     /// Returns the log time of the trial.
     pub(crate) const fn time(&self) -> Timestamp {
         self.store.time
@@ -146,6 +156,9 @@ impl Trial {
     ) -> Result<&KvStore, NotTried> {
         for key in keys {
             if !self.used.contains_key(key) {
+                if !self.serves(Some(key)) {
+                    return Err(NotTried::NotServed);
+                }
                 self.bytes = self.within(self.bytes + key.len() + Self::ITEM_BYTES)?;
                 self.used
                     .insert(Bytes::copy_from_slice(key), Used::default());
@@ -158,6 +171,9 @@ impl Trial {
     pub(crate) fn list(&mut self) -> Result<&KvStore, NotTried> {
         if !self.has_updates {
             return Err(NotTried::AllKeys);
+        }
+        if !self.serves(None) {
+            return Err(NotTried::NotServed);
         }
         self.listed = true;
         Ok(&self.store)

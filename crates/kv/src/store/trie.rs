@@ -7,6 +7,7 @@
 //! million keys, a search reads three branches and a leaf.
 
 pub(super) mod consumer;
+mod differences;
 mod prefetch;
 
 use std::fmt;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{Raw, decode_exactly, encode_marked};
 use super::entry::{Entry, NEVER};
 use super::table::HashedEntry;
-use super::{KvStore, Outcome, Outcomes, Reply, Step};
+use super::{KvStore, NOT_SERVED, Outcome, Outcomes, Ownership, Reply, Step};
 
 /// Steps that are applied at one position of the log if no watched key was written.
 ///
@@ -110,6 +110,20 @@ impl<'a> Update<'a> {
         }
     }
 
+    fn is_served(&self, own: &Ownership) -> bool {
+        let serves = |key: &Raw<'_>| own.serves(Some(key.0));
+        let checks = self.conditions.iter().all(|condition| match condition {
+            Condition::Watched(key, _) | Condition::Content(key, _) => serves(key),
+            Condition::KeyChanges(_) => own.serves(None),
+            Condition::Never => true,
+        });
+        let edited = self
+            .edits
+            .iter()
+            .flat_map(|it| it.base.iter().chain([&it.key]));
+        checks && own.serves_steps(&self.steps) && edited.chain(&self.watch).all(serves)
+    }
+
     /// Returns the bytes to propose.
     pub fn encode(&self) -> Bytes {
         encode_marked(self, Self::VERSION)
@@ -136,6 +150,9 @@ impl KvStore {
 
     /// Applies an update at the present log time.
     pub(super) fn update(&mut self, at: ApplyContext, update: Update<'_>) -> Reply {
+        if !self.ownership.serves_all() && !update.is_served(&self.ownership) {
+            return NOT_SERVED;
+        }
         let holds = update.conditions.iter().all(|it| self.holds(it));
         self.observers.each(|it| it.on_update(&update, holds));
         if !holds {

@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use quorate_core::Timestamp;
 
-use super::KvStore;
 use super::entry::{Entry, NEVER};
 use super::glob::Matcher;
 use super::table::slot;
 use super::trie::Trie;
+use super::{KvStore, Ownership};
 
 /// Remaining time to live of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +103,12 @@ impl KvStore {
     pub(crate) fn random_key(&self, seed: u64) -> Option<Bytes> {
         let from = seed >> 16;
         let behind = self.table.slots_from(from).chain(self.table.slots_from(0));
-        let mut live = behind.filter(|(.., entry)| entry.expiry() > self.time);
+        let mut live = behind
+            .filter(|(_, key, entry)| entry.expiry() > self.time && self.ownership.shows(key));
         live.next().map(|(_, key, _)| Bytes::copy_from_slice(key))
     }
 
-    /// Returns the number of keys.
+    /// Returns the number of keys. After a split, it includes those that have moved until they are purged.
     pub fn dbsize(&self) -> u64 {
         if self.hides_overdue {
             return self.view().live().count() as u64;
@@ -151,7 +152,7 @@ impl KvStore {
                 return ScanPage { cursor, keys };
             }
             last = Some(cursor);
-            if entry.expiry() > self.time && wanted(name) {
+            if entry.expiry() > self.time && self.ownership.shows(name) && wanted(name) {
                 bytes += name.len();
                 keys.push(Bytes::copy_from_slice(name));
             }
@@ -164,6 +165,7 @@ impl KvStore {
         View {
             entries: self.table.entries().clone(),
             time: self.time,
+            ownership: self.ownership,
             values: Arc::default(),
         }
     }
@@ -174,6 +176,7 @@ impl KvStore {
 pub struct View {
     pub(super) entries: Trie,
     pub(super) time: Timestamp,
+    ownership: Ownership,
     /// Copies of all values, for [`Self::iter`].
     values: Arc<OnceLock<Vec<Bytes>>>,
 }
@@ -197,7 +200,7 @@ impl View {
         let mut keys = Vec::new();
         let mut bytes = 0;
         for (_, name, entry) in self.entries.iter() {
-            if entry.expiry() > self.time && wanted(name) {
+            if entry.expiry() > self.time && self.ownership.shows(name) && wanted(name) {
                 // The constant is the overhead of a key.
                 bytes += name.len() + 64;
                 if bytes > bytes_max {
@@ -226,12 +229,13 @@ impl View {
     #[cfg(feature = "server")]
     pub(crate) fn into_keys(self) -> impl Iterator<Item = (Bytes, bool)> {
         let mut entries = super::trie::consumer::Consumer::new(self.entries);
-        std::iter::from_fn(move || {
+        let all = std::iter::from_fn(move || {
             let (key, entry) = entries.peek()?;
             let next = (Bytes::copy_from_slice(key), entry.expiry() <= self.time);
             entries.advance();
             Some(next)
-        })
+        });
+        all.filter(move |(key, _)| self.ownership.shows(key))
     }
 
     /// Returns the number of keys, with those that have expired and were not removed yet.
@@ -242,7 +246,7 @@ impl View {
 
     fn live(&self) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.iter().map(|(.., entry)| entry);
-        entries.filter(|entry| entry.expiry() > self.time)
+        entries.filter(|entry| entry.expiry() > self.time && self.ownership.shows(entry.key()))
     }
 }
 
@@ -252,6 +256,12 @@ impl View {
 pub struct KeysError {
     /// Largest answer in bytes.
     pub bytes_max: usize,
+}
+
+/// Returns the position of a key in a scan.
+#[cfg(feature = "server")]
+pub(crate) fn scan_position(key: &[u8]) -> u64 {
+    slot(xxhash_rust::xxh3::xxh3_64(key))
 }
 
 /// Returns the hash of a value as `DIGEST` shows it.

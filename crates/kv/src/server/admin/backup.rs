@@ -38,7 +38,7 @@ impl<M: Member> Connection<M> {
 
     async fn begin_backup(&mut self) -> Result<Answer, quorate_core::RequestError> {
         self.read(ReadLevel::Linearizable.into(), |_, _| ()).await?;
-        let backup = self.member.backup().await?;
+        let backup = self.route.member.backup().await?;
         let position = Answer::count(backup.position().get());
         let digest = Answer::text(format!("{:016x}", backup.digest()));
         self.backup = Some(backup);

@@ -11,8 +11,16 @@ use crate::server::commands::answer::Answer;
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
 
+pub(super) const fn mode(is_cluster: bool) -> &'static str {
+    if is_cluster { "cluster" } else { "standalone" }
+}
+
 /// Returns the requested sections of `INFO`.
-pub(crate) fn info(sections: &[Bytes], status: &Status, clients: usize) -> Answer {
+pub(crate) fn info(
+    sections: &[Bytes],
+    status: &Status,
+    (clients, is_cluster): (usize, bool),
+) -> Answer {
     let role = if status.node.log.role == RoleKind::Leader {
         "master"
     } else {
@@ -31,7 +39,8 @@ pub(crate) fn info(sections: &[Bytes], status: &Status, clients: usize) -> Answe
         (
             "Server",
             format!(
-                "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nprocess_id:{}\r\n",
+                "redis_version:{REDIS_VERSION}\r\nredis_mode:{}\r\nprocess_id:{}\r\n",
+                mode(is_cluster),
                 std::process::id()
             ),
         ),
@@ -41,6 +50,10 @@ pub(crate) fn info(sections: &[Bytes], status: &Status, clients: usize) -> Answe
         (
             "Replication",
             format!("role:{role}\r\nmaster_repl_offset:{}\r\n", status.commit()),
+        ),
+        (
+            "Cluster",
+            format!("cluster_enabled:{}\r\n", u8::from(is_cluster)),
         ),
         ("Keyspace", keys.unwrap_or_default()),
     ];

@@ -59,6 +59,14 @@ pub(crate) struct ClientAddress {
     pub(crate) port: u16,
 }
 
+impl ClientAddress {
+    /// Returns the address of the port of a data set.
+    pub(crate) fn with_offset(&self, offset: u16) -> Self {
+        let (host, port) = (self.host.clone(), self.port.saturating_add(offset));
+        Self { host, port }
+    }
+}
+
 impl From<SocketAddr> for ClientAddress {
     fn from(address: SocketAddr) -> Self {
         let (host, port) = (address.ip().to_string(), address.port());

@@ -178,7 +178,7 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 29] = [
+    const LINES: [&str; 39] = [
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
@@ -202,6 +202,16 @@ pub(crate) fn help() -> Answer {
         "    The value, how it was read, up to which index, and how far behind at most.",
         "INDEX | AFTER <index> <command ...>",
         "    The index that includes all this connection has written and read; a read that includes it, on any member.",
+        "DATABASE <n> CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> ...] [CLUSTER] [PORT-OFFSET <n>]",
+        "    Makes a data set, which SELECT <n> reaches.",
+        "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy>>",
+        "    Lets a data set speak Redis Cluster, so that it can be split, or gives it another policy.",
+        "SHARD <n> <SPLIT [slot] | HOSTS <id> ... | STATUS | MEMBERS | POLICY | PROMOTE | TRANSFER | SNAPSHOT | ...>",
+        "    Splits a shard, moves it to other hosts, or passes a subcommand to its log on this host.",
+        "REBALANCE | DRAIN <id> [OFF] | CANCEL <change>",
+        "    Evens out shards and leaders, moves all shards off a host, or undoes a change that is under way.",
+        "DATABASES | SHARDS | CHANGES",
+        "    Shows the data sets, the shards, or the last changes with their progress.",
         "FOUND",
         "    Founds a new cluster with a majority, although --repair waits for all founders.",
         "PROMOTE [ROUND number] [FORCE]",

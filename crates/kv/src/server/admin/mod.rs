@@ -60,7 +60,7 @@ impl Caller {
     }
 
     /// `HELLO [version [AUTH user password] [SETNAME name]]`
-    pub(crate) fn hello(&mut self, words: &[Bytes]) -> Answer {
+    pub(crate) fn hello(&mut self, words: &[Bytes], is_cluster: bool) -> Answer {
         let (mut protocol, mut name) = (self.protocol, None);
         let mut words = words.iter();
         if let Some(version) = words.next() {
@@ -91,7 +91,7 @@ impl Caller {
             ),
             (Answer::text("proto"), Answer::Integer(protocol.number())),
             (Answer::text("id"), Answer::count(self.id)),
-            (Answer::text("mode"), Answer::text("standalone")),
+            (Answer::text("mode"), Answer::text(info::mode(is_cluster))),
             // Drivers read this to learn if they may write. Every member takes writes.
             (Answer::text("role"), Answer::text("master")),
             (Answer::text("modules"), Answer::Array(Vec::new())),

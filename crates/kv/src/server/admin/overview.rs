@@ -73,7 +73,7 @@ impl Status {
 }
 
 /// Returns the address at which a member takes the connections of other members.
-pub(super) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
+pub(crate) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
     let status = node.status().borrow().clone();
     match status.configuration.member(id) {
         Some(member) if !member.address.is_empty() => Some(member.address.clone()),

@@ -111,7 +111,7 @@ impl Status {
     }
 
     /// Returns for each peer whether all its lanes are connected.
-    pub(super) fn links(&self) -> BTreeMap<NodeId, bool> {
+    pub(crate) fn links(&self) -> BTreeMap<NodeId, bool> {
         let mut links = BTreeMap::new();
         for lane in &self.lanes {
             *links.entry(lane.peer).or_insert(true) &= lane.outgoing.connected_for.is_some();
@@ -250,15 +250,15 @@ impl Status {
 }
 
 /// Returns a value as text, or the word for its absence.
-pub(super) fn or(value: Option<impl ToString>, absent: &str) -> String {
+pub(crate) fn or(value: Option<impl ToString>, absent: &str) -> String {
     value.map_or_else(|| absent.to_owned(), |value| value.to_string())
 }
 
-pub(super) fn yes_no(yes: bool) -> String {
+pub(crate) fn yes_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
 }
 
-pub(super) fn joined(all: impl IntoIterator<Item: ToString>) -> String {
+pub(crate) fn joined(all: impl IntoIterator<Item: ToString>) -> String {
     let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
     all.join(",")
 }

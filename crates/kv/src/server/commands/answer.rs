@@ -203,6 +203,10 @@ fn one_line(text: String) -> String {
     }
 }
 
+/// Answer to a request whose keys no shard has served in time.
+pub(crate) const MOVING: &str = "TRYAGAIN the keys are moving to another shard: nothing was done";
+pub(crate) const NO_DATABASE: &str = "DB index is out of range";
+
 /// Conversion of a write's reply to an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
@@ -222,6 +226,7 @@ impl Shape {
             (Reply::Bulk(value), _) => Answer::Bulk(value),
             (Reply::Integer(number), _) => Answer::Integer(number),
             (Reply::Refused(CommandError::ExpireTime), Self::Plain(name)) => invalid_expire(name),
+            (crate::store::NOT_SERVED, _) => Answer::Error(MOVING.into()),
             (Reply::Refused(refusal), _) => Answer::err(refusal),
         }
     }

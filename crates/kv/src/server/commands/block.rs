@@ -7,6 +7,7 @@ use quorate_core::Timestamp;
 
 use super::answer::{Answer, Shape};
 use super::item::{BUSY, Bounds, Exceeded, Item, TIME_MAX};
+use super::keys::KeyTest;
 use super::read::{Read, Work, too_large};
 use crate::store::{
     Command, Entry, KvStore, Note, Outcome, Outcomes, Raw, Step, Transaction, Trial, Update, Watch,
@@ -73,6 +74,12 @@ impl Block {
             (true, false) => Plan::Propose,
             (true, true) => Plan::Evaluate,
         }
+    }
+
+    /// Returns `true` if `test` holds for each key that it names or watches.
+    pub(crate) fn all_keys(&self, test: &mut KeyTest<'_>) -> bool {
+        self.watched.iter().all(|(key, _)| test(Some(key)))
+            && self.items.iter().all(|item| item.all_keys(test))
     }
 
     fn fingerprints(&self) -> impl Iterator<Item = (Raw<'_>, Option<u64>)> {

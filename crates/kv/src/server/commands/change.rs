@@ -50,6 +50,10 @@ impl Arguments<'_> {
 }
 
 impl Change {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.spec.keys.of(&self.words)
+    }
+
     pub(crate) fn detach(&mut self) {
         detach(&mut self.words);
     }

@@ -25,12 +25,14 @@ impl Terms {
         self == Self::default()
     }
 
-    pub(crate) fn call(self, default: ReadLevel) -> ReadOptions {
-        self.level.unwrap_or(default).after(self.after)
+    /// Returns the options for a shard to whose log indexes `base` is added for clients.
+    pub(crate) fn call(self, default: ReadLevel, base: u64) -> ReadOptions {
+        let after = Position(self.after.get().saturating_sub(base));
+        self.level.unwrap_or(default).after(after)
     }
 
     /// Returns the answer with the level, log index and staleness if they were requested.
-    pub(crate) fn say(self, answer: Answer, stamp: ReadStamp) -> Answer {
+    pub(crate) fn say(self, answer: Answer, stamp: ReadStamp, base: u64) -> Answer {
         if !self.stamped || matches!(answer, Answer::Error(_)) {
             return answer;
         }
@@ -42,7 +44,7 @@ impl Terms {
         let pairs = [
             ("value", answer),
             ("level", Answer::text(stamp.level.name())),
-            ("index", Answer::count(stamp.applied.get())),
+            ("index", Answer::count(base + stamp.applied.get())),
             ("behind_ms", behind.unwrap_or(Answer::Nil)),
         ];
         Answer::Map(
@@ -158,7 +160,8 @@ mod tests {
         };
         assert_eq!(terms("after 9 get a"), Ok(plain));
         let default = ReadLevel::Linearizable;
-        assert_eq!(plain.call(default), default.after(Position(9)));
+        assert_eq!(plain.call(default, 0), default.after(Position(9)));
+        assert_eq!(plain.call(default, 7), default.after(Position(2)));
     }
 
     #[test]

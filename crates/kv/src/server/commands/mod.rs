@@ -6,6 +6,7 @@ pub(crate) mod block;
 pub(crate) mod change;
 pub(crate) mod decimal;
 pub(crate) mod item;
+pub(crate) mod keys;
 pub(crate) mod lcs;
 pub(crate) mod level;
 pub(crate) mod multi;
@@ -20,14 +21,14 @@ mod write;
 use bytes::Bytes;
 use quorate_core::SessionId;
 
-use self::answer::{Answer, Shape};
+use self::answer::{Answer, NO_DATABASE, Shape};
 use self::arguments::{Arguments, Sizes, integer, wrong_number};
 use self::item::Item;
 use self::level::Terms;
 use self::read::Read;
 use self::subscription::{NO_PUBLISH, Subscription};
 use self::table::{CommandSpec, find};
-use crate::server::shard::router::Database;
+use crate::catalog::ShardId;
 
 /// Result of a parser: the request, or the answer to an invalid one.
 pub(crate) type Parsed = Result<Request, Answer>;
@@ -55,6 +56,8 @@ pub(crate) struct Write {
     pub(crate) command: Bytes,
     /// Session and number of the command, if it belongs to one.
     pub(crate) place: Option<(SessionId, u64)>,
+    /// Shard of that session.
+    pub(crate) session_shard: ShardId,
     pub(crate) shape: Shape,
     /// `true` if the reply can be as long as a value.
     pub(crate) answers_value: bool,
@@ -68,6 +71,8 @@ pub(crate) enum Alone {
     Client(Vec<Bytes>),
     Config(Vec<Bytes>),
     Info(Vec<Bytes>),
+    Cluster(Vec<Bytes>),
+    Select(u16),
     Role,
     Wait,
     Quorate(Vec<Bytes>),
@@ -139,10 +144,8 @@ fn ping(a: &Arguments<'_>) -> Parsed {
 }
 
 fn select(a: &Arguments<'_>) -> Parsed {
-    match Database::numbered(integer(&a[0])?) {
-        Some(_) => Ok(Request::Ready(Answer::OK)),
-        None => Err(Answer::err("DB index is out of range")),
-    }
+    let number = u16::try_from(integer(&a[0])?).map_err(|_| Answer::err(NO_DATABASE))?;
+    Ok(Request::Alone(Alone::Select(number)))
 }
 
 fn quorate(a: &Arguments<'_>) -> Parsed {
@@ -157,10 +160,11 @@ fn quorate(a: &Arguments<'_>) -> Parsed {
 
 /// Parses `SESSION <id> <sequence> <command …>`.
 fn in_session(words: &[Bytes], sizes: &Sizes) -> Result<Request, Answer> {
-    let (place, command) = session::place(words)?;
+    let (session_shard, place, command) = session::place(words)?;
     match parse(command, sizes) {
         Request::Write(write) => Ok(Request::Write(Write {
             place: Some(place),
+            session_shard,
             ..write
         })),
         Request::Unfit(refusal) | Request::Ready(refusal @ Answer::Error(_)) => Err(refusal),

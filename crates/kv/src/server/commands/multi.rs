@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::answer::Answer;
 use super::block::{Block, Watched};
 use super::item::Item;
+use super::keys::Aim;
 use super::{Alone, Request};
 use crate::server::connection::budget::Budget;
 use crate::store::Watch;
@@ -28,6 +29,8 @@ pub(crate) struct Multi {
     /// `None` outside a transaction.
     queue: Option<Queue>,
     watched: Watched,
+    /// Slot of the queued commands and the watched keys.
+    pub(crate) aim: Aim,
     /// Set if a watched key is known to have changed, or could not be watched.
     broken: bool,
     /// Bytes of the queue and the watched keys.
@@ -91,6 +94,11 @@ impl Multi {
     /// Returns `true` if commands are queued.
     pub(crate) const fn is_open(&self) -> bool {
         self.queue.is_some()
+    }
+
+    /// Returns `true` if keys are watched.
+    pub(crate) const fn watches(&self) -> bool {
+        !self.watched.is_empty()
     }
 
     /// `MULTI`

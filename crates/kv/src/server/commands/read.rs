@@ -6,12 +6,15 @@ use smallvec::SmallVec;
 
 use super::answer::Answer;
 use super::arguments::{Arguments, detach, integer, syntax_error};
+use super::keys::KeyTest;
 use super::lcs::Lcs;
 use super::level::Terms;
 use super::range::Part;
 use super::{Parsed, Request};
 use crate::server::shared::random;
-use crate::store::{Entry, KvStore, Lifetime, Matcher, value_digest};
+use crate::store::{
+    Entry, KeysError, KvStore, Lifetime, Matcher, parse_integer, scan_position, value_digest,
+};
 
 /// Read of the state.
 #[derive(Clone, Debug)]
@@ -140,6 +143,54 @@ impl Read {
     /// Returns `true` if its answer depends only on the keys that it names.
     pub(crate) fn names_keys(&self) -> bool {
         !self.keys.is_empty()
+    }
+
+    /// Returns `true` if `test` holds for each key that it names.
+    pub(crate) fn all_keys(&self, test: &mut KeyTest<'_>) -> bool {
+        self.keys.iter().all(|key| test(Some(key))) && (self.names_keys() || test(None))
+    }
+
+    pub(crate) fn is_served(&self, store: &KvStore) -> bool {
+        self.all_keys(&mut |key| store.ownership().serves(key))
+    }
+
+    /// Joins the answers of several shards to a read that names no keys.
+    pub(crate) fn merge(&self, answers: Vec<Answer>, bytes_max: usize) -> Answer {
+        let (mut count, mut next, mut keys) = (0, None::<u64>, Vec::new());
+        for answer in answers {
+            match (answer, &self.query) {
+                (Answer::Integer(more), _) => count += more,
+                (Answer::Array(page), Query::Scan { .. }) => {
+                    if let Ok([Answer::Bulk(cursor), Answer::Array(found)]) =
+                        <[_; 2]>::try_from(page)
+                    {
+                        let cursor = parse_integer(&cursor).filter(|cursor| *cursor > 0);
+                        next = cursor.map(i64::cast_unsigned).into_iter().chain(next).min();
+                        keys.extend(found);
+                    }
+                }
+                (Answer::Array(found), _) => keys.extend(found),
+                (answer, _) => keys.extend(Some(answer).filter(|it| *it != Answer::Nil)),
+            }
+        }
+        match self.query {
+            Query::Scan { .. } => {
+                // All shards scan in the same order, so the page ends where the shortest does.
+                let is_before = |key: &[u8]| next.is_none_or(|next| scan_position(key) < next);
+                keys.retain(|key| matches!(key, Answer::Bulk(key) if is_before(key)));
+                Answer::Array(vec![
+                    Answer::text(next.unwrap_or(0).to_string()),
+                    Answer::Array(keys),
+                ])
+            }
+            Query::Keys(_) if keys.iter().map(Answer::weight).sum::<usize>() > bytes_max => {
+                Answer::err(KeysError { bytes_max })
+            }
+            Query::Keys(_) => Answer::Array(keys),
+            Query::Random(_) if keys.is_empty() => Answer::Nil,
+            Query::Random(seed) => keys.swap_remove(seed as usize % keys.len()),
+            _ => Answer::Integer(count),
+        }
     }
 
     pub(crate) const fn is_dbsize(&self) -> bool {

@@ -8,6 +8,7 @@ use quorate_core::SessionId;
 
 use super::answer::Answer;
 use super::arguments::integer;
+use crate::catalog::ShardId;
 
 /// Default time to live of a session without a command, in log time.
 const TTL: Duration = Duration::from_secs(300);
@@ -16,7 +17,7 @@ const TTL: Duration = Duration::from_secs(300);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionOrder {
     Open(Duration),
-    Close(SessionId),
+    Close(ShardId, SessionId),
 }
 
 /// Returns `true` if these words, after `QUORATE`, are a command of a session.
@@ -25,10 +26,32 @@ pub(crate) fn holds_command(words: &[Bytes]) -> bool {
     words.len() > 3 && words[0].eq_ignore_ascii_case(b"session") && digit(&words[1])
 }
 
-/// Parses the session and the number of a command. Returns them with the command that follows.
-pub(crate) fn place(words: &[Bytes]) -> Result<((SessionId, u64), &[Bytes]), Answer> {
-    let place = (SessionId(number(&words[1])?), number(&words[2])?);
-    Ok((place, &words[3..]))
+/// Shard, session and number of a command, and the command.
+type Placed<'a> = (ShardId, (SessionId, u64), &'a [Bytes]);
+
+/// Parses the words after `QUORATE`.
+pub(crate) fn place(words: &[Bytes]) -> Result<Placed<'_>, Answer> {
+    let (shard, id) = named(&words[1])?;
+    Ok((shard, (id, number(&words[2])?), &words[3..]))
+}
+
+/// Returns the id of a session for clients. Each log counts its own, so `<shard>-` comes before it, except in the first log.
+pub(crate) fn name(shard: ShardId, id: SessionId) -> Answer {
+    if shard == ShardId::FIRST {
+        return Answer::count(id.0);
+    }
+    Answer::text(format!("{shard}-{}", id.0))
+}
+
+fn named(word: &Bytes) -> Result<(ShardId, SessionId), Answer> {
+    let Some(at @ 1..) = word.iter().position(|byte| *byte == b'-') else {
+        return Ok((ShardId::FIRST, SessionId(number(word)?)));
+    };
+    let shard = u32::try_from(number(&word.slice(..at))?).map_err(Answer::err)?;
+    Ok((
+        ShardId::new(shard),
+        SessionId(number(&word.slice(at + 1..))?),
+    ))
 }
 
 /// Parses the words after `SESSION`.
@@ -39,7 +62,9 @@ pub(crate) fn parse_order(words: &[Bytes]) -> Result<SessionOrder, Answer> {
         [open, ttl] if is(open, b"open") => {
             Ok(SessionOrder::Open(Duration::from_millis(number(ttl)?)))
         }
-        [close, id] if is(close, b"close") => Ok(SessionOrder::Close(SessionId(number(id)?))),
+        [close, id] if is(close, b"close") => {
+            named(id).map(|(shard, id)| SessionOrder::Close(shard, id))
+        }
         _ => Err(Answer::err(
             "usage: QUORATE SESSION <OPEN [ttl ms] | <id> <sequence> <command …> | CLOSE <id>>",
         )),
@@ -99,7 +124,10 @@ mod tests {
         assert_eq!(parse("OPEN"), Ok(SessionOrder::Open(TTL)));
         let second = SessionOrder::Open(Duration::from_secs(1));
         assert_eq!(parse("open 1000"), Ok(second));
-        assert_eq!(parse("close 9"), Ok(SessionOrder::Close(SessionId(9))));
+        assert_eq!(
+            parse("close 9"),
+            Ok(SessionOrder::Close(ShardId::FIRST, SessionId(9)))
+        );
         for bad in [
             "",
             "open 0",

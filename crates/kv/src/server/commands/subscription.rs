@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::answer::Answer;
 use super::arguments::Arguments;
 use super::{Alone, Parsed, Request};
-use crate::server::events::{Topic, is_about_keys};
+use crate::server::events::{Topic, database_of};
 
 /// One of these commands.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) const NO_PUBLISH: &str = "PUBLISH is not offered: members pass on no 
 pub(super) fn subscribe(a: &Arguments<'_>, topic: Topic) -> Parsed {
     // Clients of `SENTINEL` subscribe to its events, which begin with `+` or `-`.
     let is_silent =
-        |name: &&Bytes| !is_about_keys(name) && !matches!(name.first(), Some(b'+' | b'-'));
+        |name: &&Bytes| database_of(name).is_none() && !matches!(name.first(), Some(b'+' | b'-'));
     if let (Topic::Channel, Some(name)) = (topic, a.iter().find(is_silent)) {
         let name = name[..name.len().min(64)].escape_ascii();
         return Ok(Request::Unfit(Answer::err(format_args!(

@@ -113,15 +113,19 @@ const fn ready(answer: Answer) -> Parsed {
 
 /// All commands, sorted by name.
 #[rustfmt::skip]
-pub(crate) static COMMANDS: [CommandSpec; 85] = [
+pub(crate) static COMMANDS: [CommandSpec; 87] = [
     spec("append", 2..=2, Write, Keys::First, write::append,
         "string", "Appends bytes to the value of a key."),
+    spec("asking", 0..=0, Server, Keys::None, |_| ready(Answer::OK),
+        "cluster", "Has no effect: a slot moves at once."),
     spec("auth", 1..=2, Server, Keys::None, |a| alone(Alone::Auth(a.words.to_vec())),
         "connection", "Tells the password of a user."),
     spec("bitcount", 1..=4, Read, Keys::First, range::bitcount,
         "string", "Counts the bits that are set in a value."),
     spec("client", 1..=MANY, Server, Keys::None, |a| alone(Alone::Client(a.words.to_vec())),
         "connection", "Lists and ends connections, and names this one."),
+    spec("cluster", 1..=MANY, Server, Keys::None, |a| alone(Alone::Cluster(a.words.to_vec())),
+        "cluster", "Tells which hosts serve which hash slots."),
     spec("command", 0..=MANY, Server, Keys::None, |a| ready(admin::command(a)),
         "server", "Describes the commands of this server."),
     spec("config", 1..=MANY, Server, Keys::None, |a| alone(Alone::Config(a.words.to_vec())),
@@ -247,7 +251,7 @@ pub(crate) static COMMANDS: [CommandSpec; 85] = [
     spec("script", 1..=MANY, Server, Keys::None, |a| alone(Alone::Script(a.words.to_vec())),
         "scripting", "Stores and forgets scripts."),
     spec("select", 1..=1, Server, Keys::None, super::select,
-        "connection", "Chooses a database. There is only 0."),
+        "connection", "Chooses a data set."),
     spec("sentinel", 1..=MANY, Server, Keys::None, |a| alone(Alone::Sentinel(a.words.to_vec())),
         "sentinel", "Returns the address of the leader."),
     spec("set", 2..=MANY, Write, Keys::First, set::set,

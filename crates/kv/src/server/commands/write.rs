@@ -19,6 +19,7 @@ impl Write {
         Self {
             command: command.encode(),
             place: None,
+            session_shard: crate::catalog::ShardId::FIRST,
             shape,
             answers_value: command.returns_value(),
         }

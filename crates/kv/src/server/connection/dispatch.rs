@@ -6,16 +6,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Connection, End};
+use crate::catalog::ShardId;
 use crate::server::admin::{self, Caller, fault, info, members, order, sentinel};
 use crate::server::commands::Alone;
 use crate::server::commands::answer::{Answer, failure};
+use crate::server::commands::arguments::{integer, is_one_of};
 use crate::server::commands::session::{self, SessionOrder};
 use crate::server::shard::Member;
+
+/// Subcommands of `QUORATE` that each shard takes. The catalog decides on its members.
+const OF_SHARDS: [&str; 9] = [
+    "status", "members", "policy", "promote", "transfer", "snapshot", "backup", "session", "fault",
+];
 
 impl<M: Member> Connection<M> {
     /// Answers a request about the connection or the member.
     pub(crate) async fn attend(&mut self, alone: Alone) -> io::Result<Option<End>> {
+        if !matches!(alone, Alone::Watch(_)) {
+            self.switch(ShardId::FIRST);
+        }
         let answer = match alone {
+            Alone::Select(database) => self.select(database).await,
+            Alone::Cluster(words) => self.cluster(&words).await,
             Alone::Hello(words) => {
                 let answer = self.hello(words).await;
                 self.describe();
@@ -29,23 +41,24 @@ impl<M: Member> Connection<M> {
             }
             Alone::Config(words) => admin::config(&words, &self.shared.config),
             Alone::Info(sections) => {
-                let status = self.member.status().await;
-                info::info(&sections, &status, self.shared.clients.count())
+                let status = self.route.member.status().await;
+                info::info(
+                    &sections,
+                    &status,
+                    (self.shared.clients.count(), self.is_cluster()),
+                )
             }
-            Alone::Role => info::role(&self.member.status().await),
-            Alone::Wait => info::acknowledged(&self.member.status().await),
-            Alone::Quorate(words) if words[0].eq_ignore_ascii_case(b"backup") => {
-                self.back_up(&words).await
-            }
-            Alone::Quorate(words) => self.quorate(&words).await,
+            Alone::Role => info::role(&self.route.member.status().await),
+            Alone::Wait => info::acknowledged(&self.route.member.status().await),
+            Alone::Quorate(words) => Box::pin(self.quorate(&words)).await,
             Alone::Watch(keys) => self.watch(keys).await,
             Alone::Script(words) => {
-                let scripts = Arc::clone(&self.evaluator.scripts);
+                let scripts = Arc::clone(&self.route.evaluator.scripts);
                 self.on_thread(move || scripts.order(&words)).await
             }
             Alone::Sentinel(words) => {
                 let own = self.stream.local_addr().ok();
-                sentinel::answer(&words, &self.member, own).await
+                sentinel::answer(&words, &self.route.member, own).await
             }
             Alone::Subscribe(order) => {
                 self.subscribe(order).await?;
@@ -66,6 +79,7 @@ impl<M: Member> Connection<M> {
                 self.multi.end(&self.shared.large_requests);
                 self.unsubscribe().await;
                 self.caller.reset();
+                self.database = self.entrance.database;
                 self.describe();
                 Answer::Simple("RESET")
             }
@@ -78,45 +92,74 @@ impl<M: Member> Connection<M> {
         Ok(None)
     }
 
-    /// Handles `QUORATE` commands: about this member, the client's session, and the members.
-    async fn quorate(&self, words: &[Bytes]) -> Answer {
+    /// Handles `QUORATE` commands. `SHARD <n>` before one about a log chooses another than the first.
+    async fn quorate(&mut self, words: &[Bytes]) -> Answer {
+        if let Some(answer) = self.about_shards(words).await {
+            return answer;
+        } else if !words[0].eq_ignore_ascii_case(b"shard") {
+            return self.about_log(words, false).await;
+        }
+        let number = |word| integer(word).ok().and_then(|it| u32::try_from(it).ok());
+        let (Some(id), Some(verb)) = (words.get(1).and_then(number), words.get(2)) else {
+            return Answer::err("usage: QUORATE SHARD <n> <subcommand …>");
+        };
+        if !is_one_of(verb, &OF_SHARDS) {
+            let all = OF_SHARDS.join(", ").to_uppercase();
+            return Answer::err(format_args!("a shard takes SPLIT, HOSTS, {all}"));
+        } else if !self.switch(ShardId::new(id)) {
+            return Answer::err(format_args!(
+                "shard {id} does not run on this host: see QUORATE SHARDS"
+            ));
+        }
+        self.about_log(&words[2..], true).await
+    }
+
+    /// Handles those about the log in use, which the client has `chosen` or not.
+    async fn about_log(&mut self, words: &[Bytes], chosen: bool) -> Answer {
         let rest = &words[1..];
         match &words[0].to_ascii_lowercase()[..] {
-            b"status" if rest.is_empty() => admin::map(self.member.status().await.fields()),
-            b"policy" if rest.is_empty() => admin::map(self.member.status().await.policy_fields()),
-            b"policy" => match order::parse_direct(rest, &self.member.peers()) {
-                Ok(order) => match self.member.direct(order) {
+            b"backup" => self.back_up(words).await,
+            b"status" if rest.is_empty() => admin::map(self.route.member.status().await.fields()),
+            b"policy" if rest.is_empty() => {
+                admin::map(self.route.member.status().await.policy_fields())
+            }
+            b"policy" => match order::parse_direct(rest, &self.route.member.peers()) {
+                Ok(order) => match self.route.member.direct(order) {
                     Ok(()) => Answer::OK,
                     Err(refused) => failure(refused),
                 },
                 Err(refusal) => refusal,
             },
-            b"found" if rest.is_empty() => order::founded(self.member.found().await),
+            b"found" if rest.is_empty() => order::founded(self.route.member.found().await),
             b"promote" => match order::parse_promote(rest) {
                 Ok(order) => {
                     tracing::warn!(?order, "promotion ordered by a client");
-                    order::promoted(self.member.promote(order).await)
+                    order::promoted(self.route.member.promote(order).await)
                 }
                 Err(refusal) => refusal,
             },
             b"session" => match session::parse_order(rest) {
-                Ok(order) => self.session(order).await,
+                Ok(order) => self
+                    .session(order, chosen)
+                    .await
+                    .unwrap_or_else(|refusal| refusal),
                 Err(refusal) => refusal,
             },
             b"fault" if !self.shared.config.allow_faults => {
                 Answer::err("faults are off: start this member with --allow-faults")
             }
-            b"fault" => match fault::parse(rest, &self.member.peers()) {
+            b"fault" => match fault::parse(rest, &self.route.member.peers()) {
                 Ok(order) => {
                     tracing::warn!(?order, "fault ordered by a client");
-                    self.member.fault(&order);
+                    self.route.member.fault(&order);
                     Answer::OK
                 }
                 Err(refusal) => refusal,
             },
-            b"index" if rest.is_empty() => Answer::count(self.seen.get()),
+            b"index" if rest.is_empty() => Answer::count(self.seen.index),
             b"members" if rest.is_empty() => Answer::Array(
-                self.member
+                self.route
+                    .member
                     .status()
                     .await
                     .members()
@@ -129,29 +172,43 @@ impl<M: Member> Connection<M> {
     }
 
     /// Answers `QUORATE ADD …` and the other commands about members.
-    async fn order(&self, words: &[Bytes]) -> Answer {
+    async fn order(&mut self, words: &[Bytes]) -> Answer {
         match members::parse(words) {
             Some(Ok(order)) => {
+                if let Err(refusal) = self.check_removal(&order).await {
+                    return refusal;
+                }
                 tracing::warn!(?order, "ordered by a client");
-                members::ordered(self.member.order(order).await)
+                members::ordered(self.route.member.order(order).await)
             }
             Some(Err(refusal)) => refusal,
             None => Answer::err("unknown subcommand of 'quorate', try QUORATE HELP"),
         }
     }
 
-    async fn session(&self, order: SessionOrder) -> Answer {
-        let answer = match order {
+    async fn session(&mut self, order: SessionOrder, chosen: bool) -> Result<Answer, Answer> {
+        match order {
             SessionOrder::Open(ttl) => {
-                let opened = self.member.open_session(ttl).await;
-                opened.map(|id| Answer::count(id.0))
+                let shards = self
+                    .map
+                    .as_ref()
+                    .map_or(1, |map| map.shards(self.database).count());
+                if !chosen && shards > 1 {
+                    return Err(Answer::err(
+                        "a session belongs to one shard: say QUORATE SHARD <n> SESSION OPEN",
+                    ));
+                } else if !chosen {
+                    self.enter(0).await?;
+                }
+                let id = self.route.member.open_session(ttl).await.map_err(failure)?;
+                Ok(session::name(self.route.id, id))
             }
-            SessionOrder::Close(id) => {
-                let closed = self.member.close_session(id).await;
-                closed.map(|()| Answer::OK)
+            SessionOrder::Close(shard, id) => {
+                self.enter_session(shard)?;
+                self.route.member.close_session(id).await.map_err(failure)?;
+                Ok(Answer::OK)
             }
-        };
-        answer.unwrap_or_else(failure)
+        }
     }
 
     /// Updates what `CLIENT LIST` shows of this client.

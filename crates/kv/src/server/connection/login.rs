@@ -80,7 +80,7 @@ impl<M: Member> Connection<M> {
         if self.shared.users.is_some() && self.caller.user.is_none() {
             return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
         }
-        self.caller.hello(&words)
+        self.caller.hello(&words, self.is_cluster())
     }
 }
 
@@ -97,11 +97,19 @@ pub(crate) fn needed(request: &Request) -> Option<Right> {
         Alone::Hello(_) | Alone::Auth(_) | Alone::Quit | Alone::Reset | Alone::Http => None,
         Alone::Script(_) => Some(Right::Write),
         Alone::Client(words) if first(words) == *b"kill" => Some(Right::Admin),
-        Alone::Quorate(words) => Some(match (&first(words)[..], words.len()) {
-            (b"status" | b"members" | b"policy" | b"index" | b"help", 1) => Right::Read,
-            (b"session", _) => Right::Write,
-            _ => Right::Admin,
-        }),
+        Alone::Quorate(words) => {
+            let of_shard = words.len() > 2 && first(words) == *b"shard";
+            let words = &words[if of_shard { 2 } else { 0 }..];
+            Some(match (&first(words)[..], words.len()) {
+                (
+                    b"status" | b"members" | b"policy" | b"index" | b"help" | b"databases"
+                    | b"shards" | b"changes",
+                    1,
+                ) => Right::Read,
+                (b"session", _) => Right::Write,
+                _ => Right::Admin,
+            })
+        }
         _ => Some(Right::Read),
     }
 }

@@ -1,6 +1,7 @@
 //! Connection of one client.
 
 pub(crate) mod admission;
+mod all_keys;
 pub(crate) mod budget;
 pub(crate) mod clients;
 pub(crate) mod descriptors;
@@ -12,6 +13,9 @@ pub(crate) mod login;
 pub(crate) mod output;
 pub(crate) mod pipeline;
 mod reads;
+mod redirect;
+pub(crate) mod routing;
+mod settle;
 pub(crate) mod stream;
 pub(crate) mod subscribe;
 mod timer;
@@ -24,15 +28,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate_core::Position;
 use quorate_node::Backup;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::coop::consume_budget;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
 
 use self::input::Input;
 use self::output::Output;
+use self::routing::{Entrance, Place, Seen};
 use self::stream::Stream;
 use self::subscribe::woken;
 use self::timer::Timer;
@@ -41,8 +45,7 @@ use crate::server::admin::Caller;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::multi::Multi;
 use crate::server::events::Subscriber;
-use crate::server::shard::evaluator::Evaluator;
-use crate::server::shard::router::Route;
+use crate::server::shard::router::{Map, Route, Router};
 use crate::server::shard::{Member, ShardState};
 use crate::server::shared::Shared;
 use crate::store::KvSnapshot;
@@ -62,18 +65,26 @@ const UNREAD: &str = "OVERLOADED answers are not read: this request and all behi
 /// Connection of one client.
 pub(crate) struct Connection<M> {
     pub(crate) stream: Stream,
-    pub(crate) member: M,
-    shard: Arc<ShardState>,
-    evaluator: Arc<Evaluator>,
+    pub(crate) router: Arc<Router<M>>,
+    /// The shard in use.
+    pub(crate) route: Route<M>,
+    place: Place,
+    /// Slot of the last request.
+    slot: u16,
+    /// `None` as long as the first log serves everything.
+    pub(crate) map: Option<Arc<Map<M>>>,
+    maps: watch::Receiver<Option<Arc<Map<M>>>>,
+    pub(crate) database: u16,
+    pub(crate) entrance: Entrance,
     pub(crate) shared: Arc<Shared>,
     /// Resolves when the server closes, or another client ends this connection.
     ended: oneshot::Receiver<()>,
     pub(crate) caller: Caller,
-    /// Last log index that this connection's writes and reads have included.
-    pub(crate) seen: Position,
+    seen: Seen,
     pub(crate) multi: Multi,
     /// Events for the client, if it listens.
     pub(crate) subscriber: Option<Subscriber>,
+    subscribed_at: Option<Arc<ShardState>>,
     /// Copy of the state that the client is fetching.
     pub(crate) backup: Option<Backup<KvSnapshot>>,
     /// Latest time for the answers of this round.
@@ -102,25 +113,33 @@ impl<M: Member> Connection<M> {
     pub(crate) fn new(
         stream: Stream,
         id: u64,
-        address: SocketAddr,
-        route: Route<M>,
+        (address, entrance): (SocketAddr, Entrance),
+        router: Arc<Router<M>>,
         shared: Arc<Shared>,
     ) -> Self {
         let input = Input::new(&shared.config.limits, shared.metrics.clone());
         let address = address.to_string();
         let ended = shared.clients.join(id, &address);
         shared.metrics.on_connected();
+        let mut maps = router.map.subscribe();
+        maps.mark_changed();
         Self {
             stream,
-            member: route.member,
-            shard: route.state,
-            evaluator: route.evaluator,
+            route: router.first.clone(),
+            router,
+            place: Place::default(),
+            slot: 0,
+            map: None,
+            maps,
+            database: entrance.database,
+            entrance,
             caller: Caller::new(id, address),
             shared,
             ended,
-            seen: Position::ZERO,
+            seen: Seen::default(),
             multi: Multi::default(),
             subscriber: None,
+            subscribed_at: None,
             worked: 0,
             recent_bytes: 0,
             backup: None,
@@ -156,6 +175,7 @@ impl<M: Member> Connection<M> {
                 continue;
             }
             self.deadline = Instant::now() + self.shared.answer_max;
+            self.refresh_map();
             let mut end = if self.make_way().await? {
                 self.execute(requests).await?
             } else {
@@ -262,7 +282,8 @@ impl<M: Member> Connection<M> {
                 "STALE ",
                 "UNKNOWN ",
             ];
-            if stalls.iter().any(|word| text.starts_with(word)) && self.member.is_disk_full() {
+            if stalls.iter().any(|word| text.starts_with(word)) && self.route.member.is_disk_full()
+            {
                 text.push_str(". This member has no room on disk");
             }
         }

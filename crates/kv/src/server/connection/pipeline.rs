@@ -5,50 +5,30 @@
 //! has to wait for the answers before it. Two rules avoid most of that: reads among writes are
 //! proposed, too, and small reads and writes behind a script join its job.
 
-use std::collections::VecDeque;
-use std::future::Future;
 use std::io;
 
-use quorate_core::{ReadLevel, RequestError};
-use quorate_node::Applied;
+use bytes::Bytes;
+use quorate_core::ReadLevel;
 use tokio::time::Instant;
 
-use super::reads::Asking;
-use super::transactions::Proposed;
+use super::redirect::Sent;
+use super::settle::{Open, Slot, Then};
 use super::{Connection, End};
-use crate::server::commands::answer::{Answer, LATE, NO_ANSWER, Shape, failure, refused};
+use crate::server::commands::answer::{Answer, LATE};
 use crate::server::commands::block::{Block, Plan};
 use crate::server::commands::item::Item;
+use crate::server::commands::keys::Aim;
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Alone, Request, Write};
 use crate::server::shard::Member;
-use crate::server::shard::evaluator::Items;
-use crate::store::{Command, PAGE_BYTES, Reply};
+use crate::store::{Command, PAGE_BYTES};
 
 /// Largest number of reads for each write at which reads are proposed. If there are more, waiting
 /// for the writes costs less.
 const READS_PER_WRITE_MAX: usize = 4;
 /// Largest number of keys of a read that is proposed, or that joins the job of a script.
 const KEYS_MAX: usize = 16;
-
-/// Request that waits for its answer.
-enum Slot<F> {
-    Ready(Answer),
-    /// Outcome of a write, its conversion, and `true` if it belongs to a session.
-    Write(F, Shape, bool),
-    /// Outcome of a block, and `false` if it stands for a single read.
-    Block(F, Box<Proposed>, bool),
-    Read,
-    Evaluated,
-}
-
-/// Requests of this round that are not answered yet.
-struct Open<F> {
-    slots: Vec<Slot<F>>,
-    asking: Asking,
-    items: Vec<Item>,
-}
 
 /// Next step for a request of this round.
 enum Step {
@@ -65,6 +45,8 @@ enum Step {
     Evaluate(Item),
     /// Transaction that only reads.
     ReadBlock(Block),
+    /// Request about all keys of several shards.
+    AllKeys(Box<Request>),
     Attend(Alone),
 }
 
@@ -87,9 +69,31 @@ impl<F> Open<F> {
             Step::Write(_) | Step::Propose { .. } => reads || !self.items.is_empty(),
             Step::Ask(_, terms) => reads && *terms != self.asking.terms,
             Step::Evaluate(_) => reads,
-            Step::ReadBlock(_) | Step::Attend(_) => true,
+            Step::ReadBlock(_) | Step::AllKeys(_) | Step::Attend(_) => true,
         }
     }
+
+    /// Returns `true` if some of them are only sent to their shard when they are settled.
+    fn has_unsent(&self) -> bool {
+        !self.asking.reads.is_empty() || !self.items.is_empty()
+    }
+}
+
+impl Step {
+    /// Returns `true` if one shard has to carry it out.
+    const fn needs_shard(&self) -> bool {
+        !matches!(
+            self,
+            Self::Answer(_) | Self::Leaderless | Self::AllKeys(_) | Self::Attend(_)
+        ) || matches!(self, Self::Attend(Alone::Watch(_)))
+    }
+}
+
+const fn ends_watch(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Alone(Alone::Exec | Alone::Discard | Alone::Unwatch)
+    )
 }
 
 /// Returns `true` if it is faster to propose the reads among these requests. `queued` is `true` if
@@ -111,29 +115,26 @@ fn mixes_reads_and_writes(requests: &[Request], mut queued: bool) -> bool {
 impl<M: Member> Connection<M> {
     /// Executes the requests of a round and writes the answers in order.
     pub(crate) async fn execute(&mut self, requests: Vec<Request>) -> io::Result<Option<End>> {
-        let mut open = Open {
-            slots: Vec::with_capacity(requests.len()),
-            asking: Asking::default(),
-            items: Vec::new(),
-        };
+        let mut open = Open::with_capacity(requests.len());
         let mut mode = self.mode(&requests).await;
         let (mut sent_away, mut late) = (false, false);
         for request in requests {
             // The reads before `EXEC` may show that a key has changed which is only compared.
-            let decides = matches!(
-                request,
-                Request::Alone(Alone::Exec | Alone::Discard | Alone::Unwatch)
-            );
-            if decides && self.multi.compares_keys() && !self.settle(&mut open).await? {
+            if ends_watch(&request) && self.multi.compares_keys() && !self.settle(&mut open).await?
+            {
                 return Ok(Some(End::Unread));
             }
-            mode.joins = !open.items.is_empty() && self.shard.version.has_updates();
-            let step = self.prepare(request, mode);
-            if open.blocks(&step) {
+            mode.joins = !open.items.is_empty() && self.route.state.version.has_updates();
+            let (mut step, aim) = self.prepare(request, mode);
+            let slot = (self.map.is_some() && step.needs_shard()).then(|| self.slot_for(aim));
+            if open.blocks(&step) || (open.has_unsent() && slot.is_some_and(|it| !self.is_at(it))) {
                 if !self.settle(&mut open).await? {
                     return Ok(Some(End::Unread));
                 }
                 late = !self.go_on()?;
+            }
+            if let Some(slot) = slot {
+                step = self.route_step(step, slot).await;
             }
             let slot = match step {
                 Step::Answer(answer) => Slot::Ready(answer),
@@ -149,16 +150,19 @@ impl<M: Member> Connection<M> {
                 Step::Write(write) => {
                     self.before_write(&write).await;
                     let in_session = write.place.is_some();
-                    let outcome = self.member.propose(write.place, write.command);
-                    Slot::Write(outcome, write.shape, in_session)
+                    self.note_sent(&mut open, Some(&write.command).filter(|_| !in_session));
+                    let outcome = self.route.member.propose(write.place, write.command);
+                    Slot::Proposed(outcome, Then::Write(write.shape, in_session))
                 }
                 Step::Propose { block, is_exec } => match self.encode(block).await {
                     Ok((command, block)) => {
-                        let outcome = self.member.propose(None, command);
-                        Slot::Block(outcome, Box::new(block), is_exec)
+                        self.note_sent(&mut open, Some(&command));
+                        let outcome = self.route.member.propose(None, command);
+                        Slot::Proposed(outcome, Then::Block(Box::new(block), is_exec))
                     }
                     Err(refusal) => Slot::Ready(refusal),
                 },
+                Step::AllKeys(request) => Slot::Ready(Box::pin(self.on_all_keys(*request)).await),
                 Step::Ask(read, terms) => {
                     open.asking.terms = terms;
                     open.asking.reads.push_back(read);
@@ -179,8 +183,44 @@ impl<M: Member> Connection<M> {
         })
     }
 
+    fn note_sent<F>(&self, open: &mut Open<F>, command: Option<&Bytes>) {
+        if self.map.is_some() {
+            open.sent.push(Sent {
+                index: open.slots.len(),
+                place: self.place,
+                slot: self.slot,
+                command: command.cloned(),
+            });
+        }
+    }
+
+    /// Uses the shard of a step from now on, or returns the step that refuses it.
+    async fn route_step(&mut self, step: Step, slot: u16) -> Step {
+        let entered = match &step {
+            Step::Write(write) if write.place.is_some() => {
+                self.slot = slot;
+                return self
+                    .enter_session(write.session_shard)
+                    .map_or_else(Step::Answer, |()| step);
+            }
+            _ => self.enter(slot).await,
+        };
+        let is_local = self.route.policy.read_level == ReadLevel::Local;
+        match (entered, &step) {
+            (Err(refusal), Step::Attend(_)) => {
+                self.multi.break_watch();
+                Step::Answer(refusal)
+            }
+            (Err(refusal), _) => Step::Answer(refusal),
+            (Ok(()), Step::Ask(_, terms)) if is_local || !terms.is_plain() => step,
+            (Ok(()), _) if self.route.member.is_leaderless() => Step::Leaderless,
+            (Ok(()), _) => step,
+        }
+    }
+
     async fn mode(&mut self, requests: &[Request]) -> Mode {
-        let leaderless = self.member.is_leaderless();
+        // With shards, that depends on the request.
+        let leaderless = self.map.is_none() && self.route.member.is_leaderless();
         let mixes = !leaderless && mixes_reads_and_writes(requests, self.multi.is_open());
         let proposes_reads = mixes && self.ask_version().await > 1;
         Mode {
@@ -191,20 +231,33 @@ impl<M: Member> Connection<M> {
     }
 
     /// Queues a request if a transaction is open. Otherwise returns the next step for it.
-    fn prepare(&mut self, request: Request, mode: Mode) -> Step {
+    fn prepare(&mut self, request: Request, mode: Mode) -> (Step, Aim) {
         if let Some(answer) = self.while_listening(&request) {
-            return Step::Answer(answer);
+            return (Step::Answer(answer), Aim::Nothing);
         }
-        let request = self.permitted(request);
-        let budget = &self.shared.large_requests;
-        let request = match self.multi.queue(request, budget) {
-            Ok(queued) => return Step::Answer(queued),
-            Err(request) => request,
+        let request = match self.permitted(request) {
+            Request::Alone(Alone::Select(it)) if it == self.database => Request::Ready(Answer::OK),
+            request => request,
         };
+        let (request, aim) = self.aim(request);
+        let step = match self.multi.queue(request, &self.shared.large_requests) {
+            Ok(queued) => Step::Answer(queued),
+            Err(request @ (Request::Read(..) | Request::Write(Write { place: None, .. })))
+                if aim == Aim::AllKeys =>
+            {
+                Step::AllKeys(Box::new(request))
+            }
+            Err(request) => self.plan(request, mode),
+        };
+        (step, aim)
+    }
+
+    fn plan(&mut self, request: Request, mode: Mode) -> Step {
+        let budget = &self.shared.large_requests;
         if mode.leaderless && self.needs_leader(&request) {
             return Step::Leaderless;
         }
-        let has_updates = self.shard.version.has_updates();
+        let has_updates = self.route.state.version.has_updates();
         let is_small = |read: &Read, terms: Terms| {
             terms.is_plain() && (1..=KEYS_MAX).contains(&read.keys().len())
         };
@@ -257,7 +310,7 @@ impl<M: Member> Connection<M> {
 
     /// Returns `true` if only a member with a leader can answer. Commands for operators always work.
     fn needs_leader(&self, request: &Request) -> bool {
-        let local = self.shared.config.policy.read_level == ReadLevel::Local;
+        let local = self.route.policy.read_level == ReadLevel::Local;
         match request {
             Request::Write(write) => write.place.is_none(),
             Request::Read(_, terms) => terms.is_plain() && !local,
@@ -269,7 +322,7 @@ impl<M: Member> Connection<M> {
 
     /// Does what has to precede a write. Most need nothing.
     async fn before_write(&mut self, write: &Write) {
-        let version = &self.shard.version;
+        let version = &self.route.state.version;
         if write.command.len() > PAGE_BYTES {
             version.on_large_value();
         }
@@ -280,104 +333,14 @@ impl<M: Member> Connection<M> {
         {
             Box::pin(self.ask_version()).await;
         }
-        if self.shard.turns.has_claims() {
+        if self.route.state.turns.has_claims() {
             Box::pin(self.await_turn([&write.command].into_iter())).await;
         }
     }
 
-    /// Waits for the open requests, and writes their answers. Reads and jobs start once the writes
-    /// before them are applied, so that they see them.
-    ///
-    /// Returns `false` if the client reads no answers. Then nothing after the last answer was executed.
-    async fn settle<F>(&mut self, open: &mut Open<F>) -> io::Result<bool>
-    where
-        F: Future<Output = Result<Applied<Reply>, RequestError>>,
-    {
-        let (mut found, mut evaluated) = (VecDeque::new(), VecDeque::new());
-        let mut items = (!open.items.is_empty()).then(|| Items {
-            all: std::mem::take(&mut open.items).into(),
-            done: 0,
-            is_slow: false,
-        });
-        for slot in open.slots.drain(..) {
-            let answer = match slot {
-                Slot::Ready(answer) => answer,
-                Slot::Write(outcome, shape, in_session) => match self.applied(outcome).await {
-                    Ok(reply) => shape.say(reply),
-                    Err(cause) if in_session => failure(cause),
-                    Err(cause) => refused(cause),
-                },
-                Slot::Block(outcome, block, is_exec) => match self.applied(outcome).await {
-                    Ok(reply) => match self.answer(*block, reply).await {
-                        Answer::Array(mut one) if !is_exec => one.swap_remove(0),
-                        answer => answer,
-                    },
-                    // A read has no effect, so its outcome is never unknown.
-                    Err(RequestError::Unknown) if !is_exec => refused(NO_ANSWER),
-                    Err(cause) => refused(cause),
-                },
-                Slot::Read => {
-                    if found.is_empty() {
-                        if !self.make_way().await? {
-                            return Ok(false);
-                        }
-                        self.go_on()?;
-                        found = self.ask(&mut open.asking).await;
-                    }
-                    found.pop_front().expect("every read is answered")
-                }
-                Slot::Evaluated => {
-                    let items = items.as_mut().expect("each of these slots has an item");
-                    if evaluated.is_empty() {
-                        if !self.make_way().await? {
-                            return Ok(false);
-                        }
-                        evaluated = self.evaluate(items).await?.into();
-                    }
-                    evaluated.pop_front().expect("every item is answered")
-                }
-            };
-            self.reply(answer).await?;
-        }
-        Ok(true)
-    }
-
-    /// Answers at least the next of these items.
-    async fn evaluate(&mut self, items: &mut Items) -> io::Result<Vec<Answer>> {
-        if !self.go_on()? {
-            return Ok(vec![
-                Answer::Error(LATE.into());
-                items.all.len() - items.done
-            ]);
-        }
-        loop {
-            let done = self
-                .evaluator
-                .evaluate(&self.member, items, self.deadline)
-                .await;
-            self.seen = self.seen.max(done.position);
-            (items.done, items.is_slow) = (items.done + done.answers.len(), done.is_slow);
-            if !done.answers.is_empty() {
-                return Ok(done.answers);
-            }
-        }
-    }
-
-    /// Waits for the outcome of a command, but no longer than this round may take.
-    pub(crate) async fn applied(
-        &mut self,
-        outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
-    ) -> Result<Reply, RequestError> {
-        // The member answers in time unless it is blocked. Then the outcome is unknown.
-        let outcome = self.timer.limit(self.deadline, outcome).await;
-        let applied = outcome.unwrap_or(Err(RequestError::Unknown))?;
-        self.seen = self.seen.max(applied.position);
-        Ok(applied.reply)
-    }
-
     /// Starts the time limit again for the remaining requests, because clients wait for each answer
     /// separately. Returns `false` if it is over, so that no further request may start.
-    fn go_on(&mut self) -> io::Result<bool> {
+    pub(super) fn go_on(&mut self) -> io::Result<bool> {
         let (now, most) = (Instant::now(), self.shared.answer_max);
         if now >= self.deadline {
             return Ok(false);

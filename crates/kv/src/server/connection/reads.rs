@@ -15,6 +15,7 @@ use crate::server::commands::block::{Block, Watched};
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::{Read, Work};
 use crate::server::shard::Member;
+use crate::store::slot_of;
 
 /// Reads that share one request to the member, with their options.
 #[derive(Default)]
@@ -28,6 +29,8 @@ enum Found<T> {
     Quick(T),
     /// It takes too long there. This copy of the state is for another thread.
     Slow(Box<KvStore>, Timestamp),
+    /// The shard does not serve its keys.
+    Moved,
 }
 
 impl<T> Found<T> {
@@ -48,6 +51,7 @@ fn answer_some(
     let mut work = Work::QUICK;
     while weight < ROUND_WEIGHT_MAX
         && let Some(read) = reads.front()
+        && read.is_served(store)
         && let Some(answer) = read.answer(store, now, bytes_max, &mut work)
     {
         weight += answer.weight();
@@ -66,10 +70,10 @@ impl<M: Member> Connection<M> {
     ) -> Result<(R, ReadStamp), RequestError> {
         let answer = self
             .timer
-            .limit(self.deadline, self.member.read(call, query))
+            .limit(self.deadline, self.route.member.read(call, query))
             .await;
         let (found, stamp) = answer.unwrap_or(Err(NO_ANSWER))?;
-        self.seen = self.seen.max(stamp.applied);
+        self.seen.note(self.place, stamp.applied);
         Ok((found, stamp))
     }
 
@@ -93,20 +97,38 @@ impl<M: Member> Connection<M> {
 
     /// Sends these reads as one request, and removes those that it answers: at least the first.
     pub(super) async fn ask(&mut self, asking: &mut Asking) -> VecDeque<Answer> {
+        let mut hops = 0;
+        loop {
+            if let Some(answers) = self.ask_shard(asking).await {
+                return answers;
+            }
+            let slot = asking.reads[0].keys().first().map(|key| slot_of(key));
+            if let Err(refusal) = self.hop(slot, &mut hops).await {
+                asking.reads.pop_front();
+                return [refusal].into();
+            }
+        }
+    }
+
+    /// Does the same with the shard in use. Returns `None` if that does not serve the first read.
+    async fn ask_shard(&mut self, asking: &mut Asking) -> Option<VecDeque<Answer>> {
         let (mut reads, terms) = (std::mem::take(&mut asking.reads), asking.terms);
         let (count, bytes_max) = (reads.len(), self.shared.config.limits.answer_bytes_max);
         let compared: Watched = self.multi.compared_keys();
         let query = move |store: &KvStore, now| {
+            if !reads[0].is_served(store) {
+                return (reads, Found::Moved, true);
+            }
             let answers = answer_some(&mut reads, store, now, bytes_max);
             // A value that the client sees must count, even if it is changed back before `EXEC`.
             let is_unchanged = compared.iter().all(|(key, watch)| watch.holds(store, key));
             (reads, Found::or_copy(answers, store, now), is_unchanged)
         };
-        let call = terms.call(self.shared.config.policy.read_level);
+        let call = terms.call(self.route.policy.read_level, self.place.base);
         let ((reads, found, is_unchanged), stamp) = match self.read(call, query).await {
             Ok(read) => read,
-            Err(cause) if terms.is_plain() => return vec![refused(cause); count].into(),
-            Err(cause) => return vec![failure(cause); count].into(),
+            Err(cause) if terms.is_plain() => return Some(vec![refused(cause); count].into()),
+            Err(cause) => return Some(vec![failure(cause); count].into()),
         };
         asking.reads = reads;
         if !is_unchanged {
@@ -114,6 +136,7 @@ impl<M: Member> Connection<M> {
         }
         let answers = match found {
             Found::Quick(answers) => answers,
+            Found::Moved => return None,
             Found::Slow(store, now) => {
                 let read = asking.reads.pop_front().expect("no read was answered");
                 let answer = move || {
@@ -124,30 +147,36 @@ impl<M: Member> Connection<M> {
             }
         };
         if terms.is_plain() {
-            return answers;
+            return Some(answers);
         }
-        answers
-            .into_iter()
-            .map(|answer| terms.say(answer, stamp))
-            .collect()
+        let say = |answer| terms.say(answer, stamp, self.place.base);
+        Some(answers.into_iter().map(say).collect())
     }
 
     /// Answers a transaction that only reads.
-    pub(super) async fn read_block(&mut self, block: Block) -> Answer {
-        let bytes_max = self.shared.config.limits.answer_bytes_max;
-        let query = move |store: &KvStore, now| {
-            let answer = block.read(store, now, bytes_max, Work::QUICK);
-            (block, Found::or_copy(answer, store, now))
-        };
-        let level = self.shared.config.policy.read_level;
-        match self.read(level.into(), query).await {
-            Ok(((_, Found::Quick(answer)), _)) => answer,
-            Ok(((block, Found::Slow(store, now)), _)) => {
-                let answer = move || block.read(&store, now, bytes_max, Work::ANY);
-                self.on_thread(move || answer().expect("the work has no limit"))
-                    .await
+    pub(super) async fn read_block(&mut self, mut block: Block) -> Answer {
+        let (bytes_max, mut hops) = (self.shared.config.limits.answer_bytes_max, 0);
+        loop {
+            let query = move |store: &KvStore, now| {
+                if !block.all_keys(&mut |key| store.ownership().serves(key)) {
+                    return (block, Found::Moved);
+                }
+                let answer = block.read(store, now, bytes_max, Work::QUICK);
+                (block, Found::or_copy(answer, store, now))
+            };
+            block = match self.read(self.route.policy.read_level.into(), query).await {
+                Ok(((_, Found::Quick(answer)), _)) => return answer,
+                Ok(((block, Found::Slow(store, now)), _)) => {
+                    let answer = move || block.read(&store, now, bytes_max, Work::ANY);
+                    let answer = move || answer().expect("the work has no limit");
+                    return self.on_thread(answer).await;
+                }
+                Ok(((block, Found::Moved), _)) => block,
+                Err(cause) => return refused(cause),
+            };
+            if let Err(refusal) = self.hop(None, &mut hops).await {
+                return refusal;
             }
-            Err(cause) => refused(cause),
         }
     }
 }

@@ -10,8 +10,8 @@ use super::Connection;
 use crate::server::commands::answer::{Answer, Protocol, refused};
 use crate::server::commands::subscription::Subscription;
 use crate::server::commands::{Alone, Request};
-use crate::server::events::{Subscriber, Topic, is_about_keys};
-use crate::server::shard::Member;
+use crate::server::events::{Subscriber, Topic, database_of};
+use crate::server::shard::{Member, ShardState};
 
 /// Number of events that are written before other tasks run.
 const EVENTS_AT_ONCE: usize = 1024;
@@ -27,18 +27,22 @@ pub(super) async fn woken(subscriber: Option<&Subscriber>) {
 impl<M: Member> Connection<M> {
     /// Executes `SUBSCRIBE`, `UNSUBSCRIBE` and the like.
     pub(crate) async fn subscribe(&mut self, mut order: Subscription) -> io::Result<()> {
-        let shard = Arc::clone(&self.shard);
-        let (events, topic) = (&shard.events, order.topic);
-        let about_keys =
-            topic == Topic::Pattern || order.channels.iter().any(|it| is_about_keys(it));
-        if !order.ends && about_keys {
-            // Writes that were acknowledged before must not look like news.
-            let level = self.shared.config.policy.read_level;
-            let caught_up = self.read(level.into(), |_, _| ()).await;
-            if let Err(cause) = caught_up.and(shard.attach(&self.member).await) {
-                return self.say(refused(cause));
-            }
+        let topic = order.topic;
+        let mut databases = order.channels.iter().filter_map(|it| database_of(it));
+        let about_keys = topic == Topic::Pattern || databases.clone().next().is_some();
+        if let Some(other) = databases.find(|it| *it != self.database && !order.ends) {
+            return self.say(Answer::err(format_args!(
+                "SELECT {other} first to get its events"
+            )));
         }
+        if !order.ends
+            && about_keys
+            && let Err(refusal) = self.catch_up().await
+        {
+            return self.say(refusal);
+        }
+        let shard = self.events_state();
+        let events = &shard.events;
         let id = self.caller.id;
         let client = self.subscriber.get_or_insert_with(|| events.subscriber(id));
         if order.channels.is_empty() {
@@ -64,15 +68,51 @@ impl<M: Member> Connection<M> {
         Ok(())
     }
 
+    /// Waits until this host has applied all acknowledged writes to the data set, so that they do not look like news.
+    async fn catch_up(&mut self) -> Result<(), Answer> {
+        let slots: Vec<_> = match &self.map {
+            None => vec![0],
+            Some(map) => (map
+                .shards(self.database)
+                .filter(|(_, shard)| map.holds(shard)))
+            .map(|(_, shard)| shard.slots.start())
+            .collect(),
+        };
+        if slots.is_empty() {
+            return Err(Answer::err(
+                "this host has no shard of this database, and so no events",
+            ));
+        }
+        for slot in slots {
+            self.enter(slot).await?;
+            let level = self.route.policy.read_level;
+            self.read(level.into(), |_, _| ()).await.map_err(refused)?;
+        }
+        let first = &self.router.first;
+        first.state.attach(&first.member).await.map_err(refused)
+    }
+
+    /// Returns the state that has the client's subscriptions, or is to get them.
+    fn events_state(&mut self) -> Arc<ShardState> {
+        if self.subscriber.is_none() {
+            let mut routes = self.map.iter().flat_map(|map| map.routes.values());
+            let route = routes.find(|route| route.state.events.database == self.database);
+            self.subscribed_at = Some(Arc::clone(&route.unwrap_or(&self.router.first).state));
+        }
+        Arc::clone(
+            self.subscribed_at
+                .as_ref()
+                .expect("it is set before a subscriber is"),
+        )
+    }
+
     /// Ends all subscriptions of the client.
     pub(crate) async fn unsubscribe(&mut self) {
+        let shard = self.events_state();
         if let Some(mut client) = self.subscriber.take() {
             for topic in [Topic::Channel, Topic::Pattern] {
                 for name in client.names(topic) {
-                    self.shard
-                        .events
-                        .unsubscribe(&mut client, topic, &name)
-                        .await;
+                    shard.events.unsubscribe(&mut client, topic, &name).await;
                 }
             }
         }

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::Connection;
-use crate::server::commands::answer::{Answer, NO_ANSWER, refused};
+use crate::server::commands::answer::{Answer, MOVING, NO_ANSWER, refused};
 use crate::server::commands::arguments::Sizes;
 use crate::server::commands::block::{Block, Watched};
 use crate::server::commands::item::Item;
@@ -18,7 +18,7 @@ use crate::server::shard::Member;
 use crate::server::shard::readers::Reader;
 use crate::server::shard::turns::Writer;
 use crate::server::shard::version::TOO_OLD;
-use crate::store::{Command, KvStore, Outcomes, Raw, Reply, Update, Watch};
+use crate::store::{Command, KvStore, NOT_SERVED, Outcomes, Raw, Reply, Update, Watch};
 
 /// Block that is proposed, and the receiver of its reads.
 pub(super) struct Proposed {
@@ -30,12 +30,18 @@ impl<M: Member> Connection<M> {
     /// Returns the version of commands that may be proposed, as far as it is known without waiting
     /// for the other members.
     pub(super) async fn ask_version(&mut self) -> u16 {
-        let asked = timeout_at(self.deadline, self.shard.ask_version(&self.member));
+        let asked = timeout_at(
+            self.deadline,
+            self.route.state.ask_version(&self.route.member),
+        );
         asked.await.ok().and_then(Result::ok).unwrap_or(1)
     }
 
     async fn await_version(&mut self) -> Result<u16, RequestError> {
-        let known = timeout_at(self.deadline, self.shard.await_version(&self.member));
+        let known = timeout_at(
+            self.deadline,
+            self.route.state.await_version(&self.route.member),
+        );
         known.await.unwrap_or(Err(NO_ANSWER))
     }
 
@@ -44,7 +50,7 @@ impl<M: Member> Connection<M> {
         let keys = |command: &'c Bytes| Command::decode(command)?.keys();
         let keys = commands.map(keys).collect::<Option<Vec<_>>>();
         let writer = Writer::new(None, keys.map(|keys| keys.concat()).as_deref());
-        let turns = &self.shard.turns;
+        let turns = &self.route.state.turns;
         // The write itself needs time, too.
         let latest = self.deadline - self.shared.answer_max / 4;
         let _ = timeout_at(latest, turns.wait(&writer)).await;
@@ -60,37 +66,43 @@ impl<M: Member> Connection<M> {
             self.multi.break_watch();
             return refusal;
         }
-        match self.note(keys).await {
-            Ok(watched) => self.multi.watch(watched, &self.shared.large_requests),
-            Err(cause) => {
-                // A client that sends a whole transaction at once relies on the watch.
-                self.multi.break_watch();
-                refused(cause)
+        let mut hops = 0;
+        let refusal = loop {
+            match self.note(keys.clone()).await {
+                Ok(Some(watched)) => return self.multi.watch(watched, &self.shared.large_requests),
+                Ok(None) => {}
+                Err(cause) => break refused(cause),
             }
-        }
+            if let Err(refusal) = self.hop(None, &mut hops).await {
+                break refusal;
+            }
+        };
+        // A client that sends a whole transaction at once relies on the watch.
+        self.multi.break_watch();
+        refusal
     }
 
-    async fn note(&mut self, keys: Vec<Bytes>) -> Result<Watched, RequestError> {
+    /// Returns `None` if the shard does not serve the keys.
+    async fn note(&mut self, keys: Vec<Bytes>) -> Result<Option<Watched>, RequestError> {
         if self.await_version().await? >= Update::VERSION {
             let command = Update::watch(keys.iter().map(|key| Raw(key)).collect()).encode();
-            let outcome = self.member.propose(None, command);
-            let tokens = match self.applied(outcome).await {
+            let outcome = self.route.member.propose(None, command);
+            let tokens = match self.applied(self.place, outcome).await {
+                Ok(NOT_SERVED) => return Ok(None),
                 Ok(reply) => Update::tokens(&reply).ok_or(NO_ANSWER)?,
                 // A watch changes no key, so its outcome does not matter.
                 Err(RequestError::Unknown) => return Err(NO_ANSWER),
                 Err(cause) => return Err(cause),
             };
-            return Ok(keys
-                .into_iter()
-                .zip(tokens.into_iter().map(Watch::Token))
-                .collect());
+            let tokens = tokens.into_iter().map(Watch::Token);
+            return Ok(Some(keys.into_iter().zip(tokens).collect()));
         }
         let query = move |store: &KvStore, _| {
             let note = |key: Bytes| (key.clone(), Watch::Fingerprint(store.fingerprint(&key)));
             keys.into_iter().map(note).collect()
         };
-        let level = self.shared.config.policy.read_level;
-        Ok(self.read(level.into(), query).await?.0)
+        let level = self.route.policy.read_level;
+        Ok(Some(self.read(level.into(), query).await?.0))
     }
 
     /// Returns the command for a block, once it may be proposed.
@@ -102,7 +114,7 @@ impl<M: Member> Connection<M> {
         if version == 1 {
             return Err(Answer::err(TOO_OLD));
         }
-        if self.shard.turns.has_claims() {
+        if self.route.state.turns.has_claims() {
             let commands = block.items.iter().filter_map(|item| match item {
                 Item::Write(command, _) => Some(command),
                 _ => None,
@@ -112,7 +124,7 @@ impl<M: Member> Connection<M> {
                 self.await_turn(commands.into_iter()).await;
             }
         }
-        let reader = (version >= Update::VERSION).then(|| self.shard.readers.register());
+        let reader = (version >= Update::VERSION).then(|| self.route.state.readers.register());
         let bytes_max = self.shared.config.limits.answer_bytes_max;
         let command = block.encode(reader.as_ref().map(|reader| reader.tag), bytes_max);
         Ok((command, Proposed { block, reader }))
@@ -123,6 +135,9 @@ impl<M: Member> Connection<M> {
         let Proposed { block, reader } = proposed;
         let (taken, bytes) = match &reply {
             Reply::Bulk(bytes) => (reader.map(Reader::take).unwrap_or_default(), bytes.len()),
+            Reply::Refused(_) if self.route.state.version.has_updates() => {
+                return Answer::Error(MOVING.into());
+            }
             Reply::Refused(_) => return Answer::err(TOO_OLD),
             _ => return Answer::NilArray,
         };

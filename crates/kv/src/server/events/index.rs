@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::listener::Listener;
-use super::{KEYEVENT, KEYSPACE, Topic, is_about_keys};
+use super::{Topic, database_of};
 use crate::store::Matcher;
 
 /// Longest anchor, in bytes.
@@ -41,10 +41,12 @@ fn anchor(pattern: &[u8]) -> &[u8] {
         .split(|byte| matches!(byte, b'*' | b'?'));
     // All channels of keys begin alike, which sets no pattern apart.
     let own = |literal: &&[u8]| {
-        let shared = [KEYSPACE, KEYEVENT].into_iter().flat_map(|header| {
-            let rests = (0..header.len()).map(|from| &header.as_bytes()[from..]);
-            rests.filter(|rest| literal.starts_with(rest) || rest.starts_with(literal))
-        });
+        let shared = ["__keyspace@0__:", "__keyevent@0__:"]
+            .into_iter()
+            .flat_map(|header| {
+                let rests = (0..header.len()).map(|from| &header.as_bytes()[from..]);
+                rests.filter(|rest| literal.starts_with(rest) || rest.starts_with(literal))
+            });
         literal
             .len()
             .saturating_sub(shared.map(<[u8]>::len).max().unwrap_or(0))
@@ -60,7 +62,7 @@ impl Index {
 
     /// Adds a subscription that the listener does not have yet.
     pub(super) fn add(&mut self, topic: Topic, name: &Bytes, listener: &Arc<Listener>, from: u64) {
-        self.about_keys += usize::from(topic == Topic::Pattern || is_about_keys(name));
+        self.about_keys += usize::from(topic == Topic::Pattern || database_of(name).is_some());
         let subscribers = match topic {
             Topic::Channel => self.channels.entry(name.clone()).or_default(),
             Topic::Pattern => {
@@ -75,7 +77,7 @@ impl Index {
 
     /// Removes a subscription that the listener has.
     pub(super) fn remove(&mut self, topic: Topic, name: &[u8], id: u64) -> Option<()> {
-        self.about_keys -= usize::from(topic == Topic::Pattern || is_about_keys(name));
+        self.about_keys -= usize::from(topic == Topic::Pattern || database_of(name).is_some());
         let leaves_none = |all: &mut Subscribers| all.remove(&id).filter(|_| all.is_empty());
         if topic == Topic::Channel {
             leaves_none(self.channels.get_mut(name)?)?;

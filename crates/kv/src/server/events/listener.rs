@@ -1,13 +1,14 @@
 //! Events that wait for one subscriber.
 
 use std::collections::VecDeque;
+use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::{KEYEVENT, KEYSPACE};
+use super::{AFTER_DATABASE, KEYEVENT, KEYSPACE};
 use crate::server::commands::answer::Answer;
 use crate::server::shared::lock;
 use crate::store::KeyChange;
@@ -27,21 +28,21 @@ pub(super) const UNREAD: &str =
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Channel {
     /// That of the key, which gets the name of the change.
-    Keyspace(KeyChange),
+    Keyspace(u16, KeyChange),
     /// That of the change, which gets the key.
-    Keyevent(KeyChange),
+    Keyevent(u16, KeyChange),
     SwitchMaster,
 }
 
 impl Channel {
     /// Appends the name of the channel for `subject`, a key or a text.
     pub(super) fn write(self, subject: &[u8], name: &mut Vec<u8>) {
-        let (header, rest) = match self {
-            Self::Keyspace(_) => (KEYSPACE, subject),
-            Self::Keyevent(change) => (KEYEVENT, change.name().as_bytes()),
-            Self::SwitchMaster => ("+switch-master", &[][..]),
+        let (header, database, rest) = match self {
+            Self::Keyspace(database, _) => (KEYSPACE, database, subject),
+            Self::Keyevent(database, change) => (KEYEVENT, database, change.name().as_bytes()),
+            Self::SwitchMaster => return name.extend_from_slice(b"+switch-master"),
         };
-        name.extend_from_slice(header.as_bytes());
+        write!(name, "{header}{database}{AFTER_DATABASE}").expect("a vector takes all");
         name.extend_from_slice(rest);
     }
 }
@@ -62,7 +63,7 @@ impl Event {
         let mut name = Vec::new();
         self.channel.write(&self.subject, &mut name);
         let text = match self.channel {
-            Channel::Keyspace(change) => change.name().into(),
+            Channel::Keyspace(_, change) => change.name().into(),
             _ => Bytes::from_owner(self.subject),
         };
         let kind = if self.pattern.is_some() {
@@ -200,7 +201,7 @@ mod tests {
         let subject: Arc<[u8]> = [b'k'; 1000].into();
         for _ in 0..2 * BYTES_MAX / 1000 {
             for listener in &listeners {
-                let (channel, subject) = (Channel::Keyevent(KeyChange::Set), subject.clone());
+                let (channel, subject) = (Channel::Keyevent(0, KeyChange::Set), subject.clone());
                 listener.push(Event {
                     channel,
                     subject,

@@ -21,13 +21,14 @@ use tokio::time::{Instant, sleep};
 use self::changes::{Changes, Piece};
 use self::index::Index;
 use self::listener::{Channel, Event, Listener};
-use crate::server::shard::Shard;
-use crate::store::KeyChange;
+use crate::store::{KeyChange, parse_integer};
 
 /// Channels with the events of one key.
-const KEYSPACE: &str = "__keyspace@0__:";
+const KEYSPACE: &str = "__keyspace@";
 /// Channels with the keys of one event.
-const KEYEVENT: &str = "__keyevent@0__:";
+const KEYEVENT: &str = "__keyevent@";
+/// Text between the number of the database and the key or the event.
+const AFTER_DATABASE: &str = "__:";
 /// Bytes of the channels and patterns of one client.
 const NAMES_BYTES_MAX: usize = 1 << 20;
 /// Approximate overhead of a channel or a pattern, in bytes.
@@ -53,16 +54,19 @@ pub(crate) enum Topic {
     Pattern,
 }
 
-/// Returns `true` if events of keys are told on this channel.
-pub(crate) fn is_about_keys(channel: &[u8]) -> bool {
-    [KEYSPACE, KEYEVENT]
-        .iter()
-        .any(|header| channel.starts_with(header.as_bytes()))
+/// Returns the database whose events of keys are told on this channel.
+pub(crate) fn database_of(channel: &[u8]) -> Option<u16> {
+    let mut headers = [KEYSPACE, KEYEVENT].into_iter();
+    let rest = headers.find_map(|header| channel.strip_prefix(header.as_bytes()))?;
+    let (number, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'_')?);
+    let number = u16::try_from(parse_integer(number)?).ok();
+    number.filter(|_| rest.starts_with(AFTER_DATABASE.as_bytes()))
 }
 
-/// Subscribers of a shard, and the changes that they are not told yet.
+/// Subscribers of a data set, and the changes that they are not told yet.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
+    pub(crate) database: u16,
     pub(crate) changes: Changes,
     index: Arc<Mutex<Index>>,
     queued_bytes: Arc<AtomicUsize>,
@@ -164,7 +168,7 @@ impl Events {
     }
 
     /// Tells subscribers of changes. Never returns.
-    pub(crate) async fn deliver(&self, shard: &impl Shard) -> Infallible {
+    pub(crate) async fn deliver(&self, is_leaderless: impl Fn() -> bool) -> Infallible {
         let changes = async {
             loop {
                 match self.changes.next().await {
@@ -176,7 +180,7 @@ impl Events {
         let leaderless = async {
             loop {
                 sleep(Duration::from_millis(100)).await;
-                if shard.is_leaderless() {
+                if is_leaderless() {
                     self.end_all(u64::MAX, LEADERLESS).await;
                 }
             }
@@ -200,8 +204,9 @@ impl Events {
         let (mut changes, latest) = (Some(piece.into_changes()), Instant::now() + FLUSH_MAX);
         while let Some(mut rest) = changes {
             let index = Arc::clone(&self.index).lock_owned().await;
+            let database = self.database;
             let step = spawn_blocking(move || {
-                let crowded = tell_some(&index, &mut rest, number, waits);
+                let crowded = tell_some(&index, &mut rest, (database, number), waits);
                 (
                     crowded.is_some().then_some(rest),
                     crowded.unwrap_or_default(),
@@ -245,13 +250,16 @@ impl Events {
 fn tell_some(
     index: &Index,
     changes: &mut dyn Iterator<Item = (Bytes, KeyChange)>,
-    piece: u64,
+    (database, piece): (u16, u64),
     waits: bool,
 ) -> Option<Vec<Arc<Listener>>> {
     let mut told = Vec::new();
     for _ in 0..STEP {
         let (key, change) = changes.next()?;
-        for channel in [Channel::Keyspace(change), Channel::Keyevent(change)] {
+        for channel in [
+            Channel::Keyspace(database, change),
+            Channel::Keyevent(database, change),
+        ] {
             tell(index, channel, &key, piece, &mut told);
         }
         told.retain(|listener| waits && listener.crowding().is_some());

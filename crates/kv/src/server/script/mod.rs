@@ -146,6 +146,10 @@ impl Call {
         })))
     }
 
+    pub(crate) fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         let script = match &self.source {
             Source::Text(script) => script.len(),

@@ -84,6 +84,8 @@ pub(crate) struct Done {
     pub(crate) answers: Vec<Answer>,
     /// `true` if the item after them needs a lane of its own.
     pub(crate) is_slow: bool,
+    /// `true` if the shard does not serve the keys of the item after them.
+    pub(crate) has_moved: bool,
     /// Log index that the answers include.
     pub(crate) position: Position,
 }
@@ -142,10 +144,10 @@ impl Job {
 }
 
 impl Evaluator {
-    pub(crate) fn new(state: Arc<ShardState>, config: ServerConfig) -> Self {
+    pub(crate) fn new(state: Arc<ShardState>, config: ServerConfig, scripts: Arc<Scripts>) -> Self {
         Self {
             state,
-            scripts: Arc::default(),
+            scripts,
             config,
             waiting: Mutex::default(),
             arrived: Notify::new(),
@@ -211,6 +213,7 @@ impl Evaluator {
         let (begun, limits) = (Instant::now(), &self.config.limits);
         let mut bounds = Bounds {
             scripts: Arc::clone(&self.scripts),
+            database: self.state.events.database,
             sizes: Sizes::new(limits),
             answer_bytes_max: limits.answer_bytes_max,
             quick,
@@ -220,6 +223,10 @@ impl Evaluator {
         for job in jobs {
             let mut done = Done::default();
             for item in job.rest() {
+                done.has_moved = !item.all_keys(&mut |key| trial.serves(key));
+                if done.has_moved {
+                    break;
+                }
                 bounds.until = Instant::now() + if quick { QUICK_TIME } else { TIME_MAX };
                 match trial.all_or_nothing(|trial| item.evaluate(trial, &bounds)) {
                     Err(_) if quick => done.is_slow = true,
@@ -341,6 +348,11 @@ impl<S: Shard> Lane<S> {
                     self.has_claim = state.version.has_updates();
                     let writer = Writer::new(Some(self.tag), proposal.written.as_deref());
                     state.turns.wait(&writer).await;
+                    return Ok(());
+                }
+                // Its slots were frozen meanwhile, which the next attempt finds.
+                Ok(Reply::Refused(_)) if state.version.has_updates() && !self.quick => {
+                    self.unmark(counts);
                     return Ok(());
                 }
                 // On its own, an item may fit, or need no proposal at all.

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{ReadOptions, ReadStamp, RequestError, SessionId, Timestamp};
 use quorate_node::Applied;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::readers::Readers;
@@ -77,17 +78,31 @@ pub(crate) trait Shard: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), RequestError>> + Send;
 }
 
-/// State of one shard that all connections share. It observes the store.
+/// State of the shards of one data set that all connections share. It observes their stores.
 #[derive(Debug, Default)]
 pub(crate) struct ShardState {
     pub(crate) version: KnownVersion,
     pub(crate) events: Events,
     pub(crate) turns: Turns,
     pub(crate) readers: Readers,
+    /// Tells all data sets that the catalog or the slots of a store may have changed.
+    pub(crate) news: watch::Sender<()>,
     observes: AtomicBool,
 }
 
 impl ShardState {
+    /// Creates the state of a further data set. Its shards know all versions, and are observed when they are opened.
+    pub(crate) fn of_data_set(database: u16, news: watch::Sender<()>) -> Self {
+        let mut this = Self {
+            news,
+            observes: AtomicBool::new(true),
+            ..Self::default()
+        };
+        this.events.database = database;
+        this.version.on_update();
+        this
+    }
+
     /// Becomes an observer of the store, unless it is one.
     pub(crate) async fn attach(self: &Arc<Self>, shard: &impl Shard) -> Result<(), RequestError> {
         if !self.observes.load(Ordering::Acquire) {
@@ -117,6 +132,11 @@ impl Observer for ShardState {
 
     fn on_gap(&self) {
         self.events.changes.on_gap();
+        self.on_sharding();
+    }
+
+    fn on_sharding(&self) {
+        self.news.send_replace(());
     }
 
     fn on_flat_digests(&self) {

@@ -27,7 +27,7 @@ use crate::store::{KvSnapshot, Observer, Reply};
 /// A [`Node`] with the settings that its status shows.
 #[derive(Clone, Debug)]
 pub(crate) struct Backing {
-    node: Node<KvStore>,
+    pub(crate) node: Node<KvStore>,
     policy: Policy,
     disk: SyncDelay,
     pub(crate) leaderless: Leaderless,
@@ -39,6 +39,16 @@ impl Backing {
             node,
             policy: config.policy,
             disk,
+            leaderless: Leaderless::default(),
+        }
+    }
+
+    /// Returns that of another log on the same host.
+    pub(crate) fn beside(&self, node: Node<KvStore>, policy: Policy) -> Self {
+        Self {
+            node,
+            policy,
+            disk: self.disk.clone(),
             leaderless: Leaderless::default(),
         }
     }

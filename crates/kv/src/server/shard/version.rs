@@ -56,7 +56,7 @@ impl KnownVersion {
         self.has_large_values.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn on_update(&self) {
+    pub(crate) fn on_update(&self) {
         self.version.store(Update::VERSION, Ordering::Relaxed);
     }
 

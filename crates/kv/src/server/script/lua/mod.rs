@@ -23,7 +23,7 @@ use super::{Call, Failure, Script};
 use crate::server::commands::answer::Answer;
 use crate::server::commands::item::{Bounds, Exceeded, Item, TIME_MAX};
 use crate::server::commands::table::{Access, find};
-use crate::server::commands::{Request, parse};
+use crate::server::commands::{Alone, Request, parse};
 use crate::store::Trial;
 
 /// Memory limit while others wait, in bytes. It also keeps each instruction short.
@@ -269,6 +269,9 @@ fn execute(
         }
         Some(Some(_)) => match Item::of(parse(words, &bounds.sizes)) {
             Err(Request::Unfit(answer)) => return Ok(answer),
+            Err(Request::Alone(Alone::Select(it))) if it == bounds.database => {
+                return Ok(Answer::OK);
+            }
             Ok(Item::Call(_)) | Err(_) => "This Redis command is not allowed from script",
             Ok(item) => return item.evaluate(trial, bounds),
         },

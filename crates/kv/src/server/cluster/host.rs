@@ -1,0 +1,344 @@
+//! Shards of this host: their tasks, the map of the connections, and the ports of data sets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_core::{NodeId, RequestError};
+use quorate_node::{Host, Node, StopReason};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::MakeLog;
+use crate::KvStore;
+use crate::catalog::{Catalog, Shard, ShardId};
+use crate::server::admin::health::log_fetches;
+use crate::server::admin::overview::{client_address, peer_address};
+use crate::server::config::ServerConfig;
+use crate::server::connection::routing::Entrance;
+use crate::server::on_accept_error;
+use crate::server::shard::node::Backing;
+use crate::server::shard::router::{KnownHost, Map, Route, Router};
+use crate::server::shard::space::free_space;
+use crate::server::shard::{Shard as _, ShardState};
+use crate::server::shared::lock;
+use crate::shards::{keep_logs, lead};
+use crate::store::Slots;
+
+/// Time between two looks at the addresses and links of the other hosts.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Client that has connected at the port of a data set.
+pub(crate) type Arrival = (TcpStream, SocketAddr, Entrance);
+
+/// Value whose task ends when it is dropped.
+type WithTask<T> = (T, JoinSet<()>);
+
+/// Logs of this host, and what the server has for each.
+pub(crate) struct ShardHost {
+    pub(super) id: NodeId,
+    pub(super) host: Host,
+    pub(super) make_log: Arc<MakeLog>,
+    pub(super) router: Arc<Router<Backing>>,
+    pub(super) config: ServerConfig,
+    pub(super) began: Instant,
+    /// Time and reason of the last failure of each log that does not run.
+    pub(super) failures: Mutex<BTreeMap<ShardId, (Instant, String)>>,
+    /// Address of the client port.
+    address: SocketAddr,
+    open: Mutex<BTreeMap<ShardId, WithTask<Route<Backing>>>>,
+    data_sets: Mutex<BTreeMap<u16, WithTask<Arc<ShardState>>>>,
+}
+
+impl ShardHost {
+    pub(crate) fn new(
+        (host, make_log): (Host, Arc<MakeLog>),
+        router: Arc<Router<Backing>>,
+        config: ServerConfig,
+        address: SocketAddr,
+    ) -> Arc<Self> {
+        let id = router.first.member.node.status().borrow().id;
+        Arc::new(Self {
+            id,
+            host,
+            make_log,
+            router,
+            config,
+            began: Instant::now(),
+            failures: Mutex::default(),
+            address,
+            open: Mutex::default(),
+            data_sets: Mutex::default(),
+        })
+    }
+
+    /// Runs the shards once there is a catalog. Until then it only waits.
+    pub(crate) async fn run(self: Arc<Self>, arrivals: mpsc::Sender<Arrival>) -> Infallible {
+        /// The tasks hold the host, so they have to be ended.
+        struct Tasks(Arc<ShardHost>);
+
+        impl Drop for Tasks {
+            fn drop(&mut self) {
+                lock(&self.0.open).clear();
+                lock(&self.0.data_sets).clear();
+            }
+        }
+
+        let (first, mut news) = (&self.router.first, self.router.news().subscribe());
+        let catalog = loop {
+            let attached = first.state.attach(&first.member).await;
+            match (attached, self.catalog().await) {
+                (Ok(()), Ok(Some(catalog))) => break catalog,
+                (Ok(()), Ok(None)) => drop(news.changed().await),
+                _ => sleep(LOOK_EVERY).await,
+            }
+        };
+        first.state.version.on_update();
+        self.publish(catalog, &mut BTreeMap::new());
+        let _tasks = Tasks(Arc::clone(&self));
+        tokio::select! {
+            never = self.keep_map() => never,
+            never = self.keep_ports(arrivals) => never,
+            never = keep_logs(&self) => never,
+            never = lead(&self, ShardId::FIRST) => never,
+        }
+    }
+
+    async fn catalog(&self) -> Result<Option<Arc<Catalog>>, RequestError> {
+        let first = &self.router.first.member.node;
+        first.inspect(|store, _| store.catalog().cloned()).await
+    }
+
+    pub(super) fn node(&self, id: ShardId) -> Result<Node<KvStore>, RequestError> {
+        if id == ShardId::FIRST {
+            return Ok(self.router.first.member.node.clone());
+        }
+        let open = lock(&self.open);
+        let (route, _) = open.get(&id).ok_or(RequestError::Stopped)?;
+        Ok(route.member.node.clone())
+    }
+
+    /// Serves a log that was opened.
+    pub(super) fn adopt(self: &Arc<Self>, id: ShardId, shard: &Shard, node: Node<KvStore>) {
+        let member = self.router.first.member.beside(node, shard.policy);
+        let state = self.state_of(shard.data_set);
+        let route = self.router.route((id, shard.policy), member, state);
+        // Queued before any command of a client.
+        let observer = Arc::clone(&route.state);
+        let attached = route
+            .member
+            .node
+            .inspect(|store, _| store.observe(observer));
+        let (this, own, mut task) = (Arc::clone(self), route.clone(), JoinSet::new());
+        let mut open = lock(&self.open);
+        task.spawn(async move {
+            let _ = attached.await;
+            let reason = this.serve(&own).await;
+            if !matches!(reason, StopReason::Asked) {
+                this.on_failure(id, &reason);
+            }
+            this.forget(id);
+        });
+        open.insert(id, (route, task));
+        lock(&self.failures).remove(&id);
+        self.router.news().send_replace(());
+    }
+
+    /// Does the work beside a log until it ends.
+    async fn serve(self: &Arc<Self>, route: &Route<Backing>) -> StopReason {
+        let Backing {
+            node, leaderless, ..
+        } = &route.member;
+        node.set_contact(self.address.to_string()).await;
+        tokio::select! {
+            reason = node.stopped() => reason,
+            () = leaderless.clone().follow(node.leadership()) => node.stopped().await,
+            never = observe_each_start(route) => match never {},
+            never = route.evaluator.serve(route.member.clone()) => match never {},
+            never = log_fetches(node) => match never {},
+            never = free_space(node) => match never {},
+            never = lead(self, route.id) => match never {},
+        }
+    }
+
+    /// Stops serving a log.
+    pub(super) fn forget(&self, id: ShardId) -> Option<Node<KvStore>> {
+        let (route, _) = lock(&self.open).remove(&id)?;
+        self.router.news().send_replace(());
+        Some(route.member.node)
+    }
+
+    pub(super) fn on_failure(&self, id: ShardId, why: &dyn Display) {
+        let why = crate::config::with_flags(&why.to_string());
+        let before = lock(&self.failures).insert(id, (Instant::now(), why.clone()));
+        if before.is_none_or(|(_, before)| before != why) {
+            tracing::error!(shard = %id, why, "the log of a shard does not run; it is tried again");
+        }
+    }
+
+    fn state_of(&self, database: u16) -> Arc<ShardState> {
+        if database == 0 {
+            return Arc::clone(&self.router.first.state);
+        }
+        let mut all = lock(&self.data_sets);
+        let (state, _) = all.entry(database).or_insert_with(|| {
+            let state = Arc::new(ShardState::of_data_set(
+                database,
+                self.router.news().clone(),
+            ));
+            let (own, router, mut task) = (state.clone(), self.router.clone(), JoinSet::new());
+            task.spawn(async move {
+                match own.events.deliver(|| router.is_leaderless(database)).await {}
+            });
+            (state, task)
+        });
+        Arc::clone(state)
+    }
+
+    async fn keep_map(&self) -> Infallible {
+        let (mut news, mut addresses) = (self.router.news().subscribe(), BTreeMap::new());
+        loop {
+            if let Ok(Some(catalog)) = self.catalog().await {
+                self.publish(catalog, &mut addresses);
+            }
+            let _ = timeout(LOOK_EVERY, news.changed()).await;
+        }
+    }
+
+    /// Gives the connections a new map if anything has changed. The shards have been told these `addresses` of hosts.
+    fn publish(&self, catalog: Arc<Catalog>, addresses: &mut BTreeMap<NodeId, String>) {
+        let first = &self.router.first;
+        let node = &first.member.node;
+        let (members, links) = (node.status().borrow().configuration.clone(), node.links());
+        let mut hosts = BTreeMap::new();
+        for id in members.members().iter().map(|member| member.id) {
+            let mut lanes = links.iter().filter(|lane| lane.peer == id);
+            let is_up = id == self.id || lanes.any(|lane| lane.outgoing.connected_for.is_some());
+            let address = client_address(node, id);
+            hosts.insert(id, KnownHost { address, is_up });
+            if let Some(address) =
+                peer_address(node, id).filter(|it| id != self.id && !it.is_empty())
+                && addresses.insert(id, address.clone()).as_ref() != Some(&address)
+            {
+                self.host.set_peer_of_named_logs(id, address);
+            }
+        }
+        let open = lock(&self.open);
+        let routes = || open.values().map(|(route, _)| route).chain([first]);
+        let former = self.router.map.borrow().clone();
+        let is_same = former.as_ref().is_some_and(|map| {
+            let has = |route: &Route<_>| {
+                (map.routes.get(&route.id))
+                    .is_some_and(|it| Arc::ptr_eq(&it.evaluator, &route.evaluator))
+            };
+            Arc::ptr_eq(&map.catalog, &catalog)
+                && map.hosts == hosts
+                && map.routes.len() == open.len() + 1
+                && routes().all(has)
+        });
+        if is_same {
+            return;
+        }
+        let routes = routes().map(|route| (route.id, route.clone())).collect();
+        let map = Arc::new(Map::new(self.id, catalog, hosts, routes));
+        drop(open);
+        if let Some(former) = former {
+            end_subscriptions(&former, &map);
+        }
+        self.router.map.send_replace(Some(map));
+        self.router.news().send_replace(());
+    }
+
+    /// Listens at the port of each data set that has one.
+    async fn keep_ports(&self, arrivals: mpsc::Sender<Arrival>) -> Infallible {
+        let (mut ports, mut failed) = (BTreeMap::new(), BTreeSet::new());
+        let mut maps = self.router.map.subscribe();
+        loop {
+            let catalog = maps
+                .borrow_and_update()
+                .as_ref()
+                .map(|map| map.catalog.clone());
+            let all = catalog.iter().flat_map(|catalog| &catalog.data_sets);
+            let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
+            ports.retain(|port, _| wanted.contains(port));
+            for (database, offset) in wanted {
+                if offset == 0 || ports.contains_key(&(database, offset)) {
+                    continue;
+                }
+                match listen(
+                    self.address,
+                    Entrance { database, offset },
+                    arrivals.clone(),
+                )
+                .await
+                {
+                    Ok(task) => drop(ports.insert((database, offset), task)),
+                    Err(error) if failed.insert((database, offset)) => {
+                        tracing::error!(database, offset, %error, "cannot listen at the port of a data set");
+                    }
+                    Err(_) => {}
+                }
+            }
+            let _ = timeout(10 * LOOK_EVERY, maps.changed()).await;
+        }
+    }
+}
+
+async fn listen(
+    client_port: SocketAddr,
+    entrance: Entrance,
+    arrivals: mpsc::Sender<Arrival>,
+) -> std::io::Result<JoinSet<()>> {
+    let port = client_port.port().checked_add(entrance.offset);
+    let port = port.ok_or_else(|| std::io::Error::other("it is above 65535"))?;
+    let (listener, mut task) = (
+        TcpListener::bind((client_port.ip(), port)).await?,
+        JoinSet::new(),
+    );
+    task.spawn(async move {
+        loop {
+            match listener.accept().await {
+                Ok((stream, address)) => drop(arrivals.send((stream, address, entrance)).await),
+                Err(error) => on_accept_error(&error).await,
+            }
+        }
+    });
+    Ok(task)
+}
+
+/// Observes the new state of a log that was repaired. Its leader changes before it serves.
+async fn observe_each_start(route: &Route<Backing>) -> Infallible {
+    let (status, mut leadership) = (route.member.node.status(), route.member.node.leadership());
+    let mut observed = status.borrow().life;
+    while leadership.changed().await.is_ok() {
+        let life = status.borrow().life;
+        if life != observed && route.member.observe(route.state.clone()).await.is_ok() {
+            observed = life;
+            route.state.events.changes.on_gap();
+        }
+    }
+    std::future::pending().await
+}
+
+/// Disconnects the subscribers of each data set of which this host has lost slots, because they would miss events.
+fn end_subscriptions(former: &Map<Backing>, map: &Map<Backing>) {
+    let holds = |map: &Map<_>, id, shard: &Shard| map.holds(shard) && map.routes.contains_key(&id);
+    for (id, old) in former
+        .catalog
+        .serving()
+        .filter(|(id, old)| holds(former, *id, old))
+    {
+        let overlaps = |new: Slots| new.start() < old.slots.end() && old.slots.start() < new.end();
+        let mut heirs = map
+            .shards(old.data_set)
+            .filter(|(_, new)| overlaps(new.slots));
+        if !heirs.all(|(id, new)| holds(map, id, new)) {
+            former.routes[&id].state.events.changes.on_gap();
+        }
+    }
+}

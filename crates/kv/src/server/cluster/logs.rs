@@ -1,0 +1,164 @@
+//! The logs of a [`Host`](quorate_node::Host), for the code that makes them follow the catalog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Change, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind};
+use quorate_node::{HostError, Node};
+use tokio::time::{sleep, timeout};
+
+use super::host::ShardHost;
+use crate::catalog::{Shard, ShardId};
+use crate::server::shared::lock;
+use crate::shards::{LogState, Logs, Peer};
+use crate::store::{KvStore, Reply};
+
+/// Time before a log that has failed is opened again.
+const REOPEN_AFTER: Duration = Duration::from_secs(5);
+/// Largest size of the keys and values that are copied with one command, in bytes.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+/// Beginning of the name of a shard's log. Its number follows.
+const PREFIX: &str = "shard-";
+
+fn name(id: ShardId) -> String {
+    format!("{PREFIX}{id}")
+}
+
+fn state_of(node: &Node<KvStore>) -> LogState {
+    let status = node.status();
+    let status = status.borrow();
+    LogState {
+        leads: (status.log.role == RoleKind::Leader).then_some(status.log.epoch),
+        configuration: Arc::clone(&status.configuration),
+        configured: status.log.configured,
+        committed: status.log.committed,
+        durable: status.log.durable,
+    }
+}
+
+impl Logs for Arc<ShardHost> {
+    fn id(&self) -> NodeId {
+        self.id
+    }
+
+    fn now(&self) -> Instant {
+        Instant::ZERO + self.began.elapsed()
+    }
+
+    fn chunk_bytes_max(&self) -> usize {
+        CHUNK_BYTES_MAX.min(self.config.limits.request_bytes_max)
+    }
+
+    async fn sleep(&self, time: Duration) {
+        sleep(time).await;
+    }
+
+    async fn pause(&self, log: ShardId, time: Duration) {
+        let mut news = self.router.news().subscribe();
+        let Ok(mut leadership) = self.node(log).map(|node| node.leadership()) else {
+            return sleep(time).await;
+        };
+        leadership.mark_unchanged();
+        tokio::select! {
+            _ = timeout(time, news.changed()) => {}
+            Ok(()) = leadership.changed() => {}
+        }
+    }
+
+    async fn compute<R: Send + 'static>(&self, work: impl FnOnce() -> R + Send + 'static) -> R {
+        match tokio::task::spawn_blocking(work)
+            .await
+            .map_err(tokio::task::JoinError::try_into_panic)
+        {
+            Ok(result) => result,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime ends.
+            Err(Err(_)) => std::future::pending().await,
+        }
+    }
+
+    async fn propose(&self, log: ShardId, command: Bytes) -> Result<Reply, RequestError> {
+        Ok(self.node(log)?.propose(command).await?.reply)
+    }
+
+    async fn read<R: Send + 'static>(
+        &self,
+        log: ShardId,
+        level: ReadLevel,
+        query: impl FnOnce(&KvStore, Position) -> R + Send + 'static,
+    ) -> Result<R, RequestError> {
+        let node = self.node(log)?;
+        node.read(level, |store, stamp| query(store, stamp.applied))
+            .await
+    }
+
+    fn state(&self, log: ShardId) -> Option<LogState> {
+        Some(state_of(&self.node(log).ok()?))
+    }
+
+    async fn peers(&self, log: ShardId) -> Vec<Peer> {
+        let Ok(node) = self.node(log) else {
+            return Vec::new();
+        };
+        let peers = node.peers().await.unwrap_or_default().into_iter();
+        let peer = |it: quorate_node::PeerProgress| Peer {
+            id: it.id,
+            matched: it.matched,
+            silent_for: it.silent_for,
+        };
+        peers.map(peer).collect()
+    }
+
+    async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String> {
+        let node = self.node(log).map_err(|error| error.to_string())?;
+        let changed = node.reconfigure(change).await;
+        changed.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn transfer(&self, log: ShardId, to: NodeId) -> Result<(), String> {
+        let node = self.node(log).map_err(|error| error.to_string())?;
+        let transferred = node.transfer(Some(to)).await;
+        transferred.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn stored(&self) -> Vec<ShardId> {
+        let names = self.host.logs().unwrap_or_default();
+        let number = |name: &String| name.strip_prefix(PREFIX)?.parse().ok();
+        names.iter().filter_map(number).map(ShardId::new).collect()
+    }
+
+    async fn open(&self, log: ShardId, shard: &Shard, founds: bool) {
+        let failed = lock(&self.failures).get(&log).map(|(at, _)| at.elapsed());
+        if failed.is_some_and(|since| since < REOPEN_AFTER) {
+            return;
+        }
+        let (name, config) = (name(log), (self.make_log)(shard.policy, &shard.hosts));
+        let opened = if founds {
+            self.host.found(&name, config).await
+        } else {
+            self.host.join(&name, config).await
+        };
+        match opened {
+            Ok(node) => self.adopt(log, shard, node),
+            Err(HostError::Stopped) => {}
+            Err(error) => self.on_failure(log, &error),
+        }
+    }
+
+    async fn close(&self, log: ShardId) -> Option<LogState> {
+        let node = self.forget(log)?;
+        node.stop().await;
+        Some(state_of(&node))
+    }
+
+    async fn remove(&self, log: ShardId) {
+        self.forget(log);
+        lock(&self.failures).remove(&log);
+        match self.host.remove(&name(log)).await {
+            Ok(()) => tracing::info!(shard = %log, "the log of a shard was deleted"),
+            Err(HostError::Stopped) => {}
+            Err(error) => tracing::warn!(shard = %log, %error, "cannot delete the log of a shard"),
+        }
+    }
+}

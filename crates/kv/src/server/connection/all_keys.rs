@@ -1,0 +1,126 @@
+//! `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` in a data set that speaks Redis Cluster.
+//!
+//! They cover the shards for which the map names this host first, because clients ask every such host.
+
+use quorate_core::{ReadLevel, RequestError};
+
+use super::Connection;
+use super::reads::Asking;
+use super::routing::HOPS_MAX;
+use crate::server::commands::answer::{Answer, MOVING, refused};
+use crate::server::commands::level::Terms;
+use crate::server::commands::read::Read;
+use crate::server::commands::{Request, Write};
+use crate::server::shard::Member;
+use crate::store::{KvStore, NOT_SERVED, Slots};
+
+impl<M: Member> Connection<M> {
+    /// Answers a request about all keys.
+    pub(super) async fn on_all_keys(&mut self, request: Request) -> Answer {
+        match request {
+            Request::Read(read, terms) => self.read_all(&read, terms).await,
+            Request::Write(write) => self.flush_all(&write).await,
+            _ => unreachable!("only these are about all keys"),
+        }
+    }
+
+    /// Returns the slots of each shard that clients expect here.
+    fn own_slots(&self) -> Vec<Slots> {
+        let Some(map) = &self.map else {
+            return Vec::new();
+        };
+        let own = map.shards(self.database).filter(|(_, shard)| {
+            (map.servers(shard).first()).is_some_and(|(id, _)| *id == map.own)
+        });
+        own.map(|(_, shard)| shard.slots).collect()
+    }
+
+    /// Returns `true` if the shard in use has not been split since the map gave it these slots.
+    async fn still_owns(&mut self, slots: Slots) -> bool {
+        let owns = move |store: &KvStore, _| store.ownership().owned == slots;
+        let read = self.read(ReadLevel::Local.into(), owns).await;
+        let owns = read.is_ok_and(|(owns, _)| owns);
+        if !owns {
+            let _ = self.follow(slots.end() - 1).await;
+        }
+        owns
+    }
+
+    async fn read_all(&mut self, read: &Read, terms: Terms) -> Answer {
+        if !terms.is_plain() {
+            return Answer::err("a log index belongs to one shard: read all keys without a level");
+        }
+        'again: for _ in 0..HOPS_MAX {
+            let mut answers = Vec::new();
+            for slots in self.own_slots() {
+                if let Err(refusal) = self.enter(slots.start()).await {
+                    return without_redirection(refusal);
+                }
+                let reads = [read.clone()].into();
+                for answer in self.ask(&mut Asking { terms, reads }).await {
+                    match answer {
+                        Answer::Error(_) => return without_redirection(answer),
+                        answer => answers.push(answer),
+                    }
+                }
+                if !self.still_owns(slots).await {
+                    continue 'again;
+                }
+            }
+            return read.merge(answers, self.shared.config.limits.answer_bytes_max);
+        }
+        Answer::Error(MOVING.into())
+    }
+
+    async fn flush_all(&mut self, write: &Write) -> Answer {
+        let mut left = self.own_slots();
+        if left.is_empty() {
+            return Answer::Error("READONLY this host leads no shard of this database".into());
+        }
+        let (mut has_flushed, mut hops) = (false, 0);
+        while let Some(slots) = left.pop() {
+            let refusal = match self.flush_from(write, slots).await {
+                Ok(Some(end)) => {
+                    has_flushed = true;
+                    left.extend(Some(Slots::new(end, slots.end())).filter(|it| !it.is_empty()));
+                    continue;
+                }
+                Ok(None) if hops < HOPS_MAX => {
+                    hops += 1;
+                    left.push(slots);
+                    continue;
+                }
+                Ok(None) => Answer::Error(MOVING.into()),
+                Err(refusal) => without_redirection(refusal),
+            };
+            return if has_flushed {
+                refused(RequestError::Unknown)
+            } else {
+                refusal
+            };
+        }
+        Answer::OK
+    }
+
+    /// Empties the shard with the first of these slots. Returns the end of its slots, or `None` if it has refused.
+    async fn flush_from(&mut self, write: &Write, slots: Slots) -> Result<Option<u16>, Answer> {
+        self.follow(slots.start()).await?;
+        let outcome = self.route.member.propose(None, write.command.clone());
+        if self.applied(self.place, outcome).await.map_err(refused)? == NOT_SERVED {
+            return Ok(None);
+        }
+        // It may have been split since the map was made. If that was after the flush, the rest is flushed twice.
+        let end = |store: &KvStore, _| store.ownership().owned.end();
+        let end = self.read(ReadLevel::Local.into(), end).await;
+        let end = end.map_err(|_| refused(RequestError::Unknown))?.0;
+        Ok(Some(end).filter(|end| *end > slots.start()))
+    }
+}
+
+/// Replaces `MOVED`, because the other host would answer for other shards.
+fn without_redirection(refusal: Answer) -> Answer {
+    match refusal {
+        Answer::Error(text) if text.starts_with("MOVED ") => Answer::Error(MOVING.into()),
+        refusal => refusal,
+    }
+}

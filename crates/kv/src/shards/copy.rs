@@ -1,0 +1,233 @@
+//! Copy of slots into a new, empty shard. That is a split, and with all slots a change of policy.
+//!
+//! It is a two-phase commit whose decision is an entry of the catalog. One host that has both logs copies the keys in
+//! rounds, freezes the slots in the source, copies the rest and compares digests. Neither shard serves the slots from
+//! the freeze until the catalog has ended the change, and granted them to one of the two.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
+
+use super::{Logs, Why, command, failed, members, order, persist, run_change};
+use crate::catalog::{Catalog, Change, Order, ShardId};
+use crate::store::{KvStore, ShardCommand, Slots, Transfer};
+
+/// Size of a round after which the slots are frozen, in bytes.
+const FEW_BYTES: usize = 32 << 10;
+/// Number of rounds that do not shrink after which they are frozen anyway.
+const STALLS_MAX: u32 = 3;
+/// Size of the first chunk, and of the smallest, in bytes.
+const CHUNK_BYTES_MIN: usize = 16 << 10;
+/// Time that a chunk may take beyond the quickest one. The writes of clients wait behind it.
+const CHUNK_DELAY_MAX: Duration = Duration::from_millis(10);
+/// Time by which the target's log time may be ahead of the source's, in milliseconds. Locks end that much earlier.
+const SKEW_MAX: u64 = 50;
+
+/// One of the two logs.
+#[derive(Clone, Copy)]
+struct Side {
+    id: ShardId,
+    /// Epoch in which this host leads it, if the log can lose entries that it has acknowledged.
+    weak: Option<Epoch>,
+}
+
+struct Copy<'a, H> {
+    host: &'a H,
+    source: Side,
+    target: Side,
+    slots: Slots,
+    /// Number of the source's grant while the change is open.
+    generation: u64,
+    chunk_bytes: usize,
+    quickest: Duration,
+    percent: &'a AtomicU8,
+}
+
+/// Runs a change that waits. Returns `false` if the source does not have its slots yet.
+pub(super) async fn run(
+    host: &impl Logs,
+    catalog: &Catalog,
+    (number, change): (u32, &Change),
+    target: ShardId,
+) -> Result<bool, Why> {
+    let (source, slots) = (&catalog.shards[&change.shard], change.goal.slots);
+    let granted = look(host, change.shard, |store, _| store.ownership().generation).await?;
+    if granted != source.generation {
+        return Ok(false);
+    }
+    let next = change.goal.hosts[0];
+    if change.shard == ShardId::FIRST
+        && next != host.id()
+        && host.transfer(target, next).await.is_ok()
+    {
+        return Ok(true);
+    }
+    let percent = AtomicU8::new(0);
+    let work = async {
+        let mut copy = Copy {
+            host,
+            target: side(host, target, change.goal.policy).await?,
+            source: side(host, change.shard, source.policy).await?,
+            slots,
+            generation: source.generation,
+            chunk_bytes: CHUNK_BYTES_MIN,
+            quickest: Duration::MAX,
+            percent: &percent,
+        };
+        let frozen = copy.prepare().await?;
+        if persist(host, || order(host, Order::Finish(number, frozen))).await? {
+            // The target's leader would do that, too, but clients wait.
+            let generation = 1;
+            let _ = command(
+                host,
+                target,
+                ShardCommand::Grant { generation, slots }.encode(),
+            )
+            .await;
+        }
+        Ok(())
+    };
+    run_change(host, number, &percent, work).await?;
+    Ok(true)
+}
+
+async fn look<R: Send + 'static>(
+    host: &impl Logs,
+    id: ShardId,
+    query: impl FnOnce(&KvStore, Position) -> R + Send + 'static,
+) -> Result<R, Why> {
+    let read = host.read(id, ReadLevel::Local, query).await;
+    read.map_err(|error| failed(id, error))
+}
+
+/// Takes the lead of a log. That has to succeed with a weak one, because only its leader knows what the other voters have.
+async fn side(host: &impl Logs, id: ShardId, policy: Policy) -> Result<Side, Why> {
+    let is_weak = !policy.protocol.is_consensus() || policy.durability == Durability::Memory;
+    let leads = || host.state(id)?.leads;
+    if id == ShardId::FIRST {
+        // It is never weak, and this host may have no vote in it.
+        return Ok(Side { id, weak: None });
+    }
+    let epoch = persist(host, || async {
+        if leads().is_none() {
+            let transferred = host.transfer(id, host.id()).await;
+            transferred.map_err(|why| failed(id, why))?;
+        }
+        leads().ok_or_else(|| failed(id, "another host leads it"))
+    });
+    let epoch = epoch.await;
+    let weak = if is_weak { Some(epoch?) } else { None };
+    Ok(Side { id, weak })
+}
+
+impl<H: Logs> Copy<'_, H> {
+    /// Makes the target equal to the frozen slots of the source, and returns the log index of that state.
+    async fn prepare(&mut self) -> Result<Position, Why> {
+        let (host, source, target) = (self.host, self.source.id, self.target.id);
+        let (mut transfer, mut least, mut stalls) = (Transfer::new(self.slots), usize::MAX, 0);
+        while least > FEW_BYTES && stalls < STALLS_MAX {
+            let bytes;
+            (transfer, bytes, _) = self.round(transfer, false).await?;
+            stalls += u32::from(bytes > least / 4 * 3);
+            least = least.min(bytes);
+        }
+        let filled = persist(host, || look(host, target, |store, at| (store.time(), at))).await?;
+        // A voter that is down would otherwise be noticed while clients wait.
+        self.settle(self.target, filled.1).await?;
+        let reached = persist(host, || look(host, source, |_, at| at)).await?;
+        self.settle(self.source, reached).await?;
+        let freeze = ShardCommand::Freeze {
+            generation: self.generation,
+            slots: self.slots,
+            not_before: Timestamp(filled.0.as_millis().saturating_sub(SKEW_MAX)),
+        };
+        if !persist(host, || command(host, source, freeze.encode())).await? {
+            return Err(format!(
+                "the log time of shard {target} is more than {SKEW_MAX} ms ahead of that of shard {source}: set the clocks"
+            ));
+        }
+        let (transfer, _, frozen) = self.round(transfer, true).await?;
+        let digest = |store: &KvStore, at| (store.keys_digest(), at);
+        let (digest, filled) = persist(host, || look(host, target, digest)).await?;
+        if digest != transfer.digest() {
+            return Err(format!(
+                "shard {target} differs from the slots of shard {source}"
+            ));
+        }
+        self.settle(self.source, frozen).await?;
+        self.settle(self.target, filled).await?;
+        Ok(frozen)
+    }
+
+    /// Copies what has changed since the last round. Returns its size, and the log index of the state that it was read from.
+    async fn round(
+        &mut self,
+        mut transfer: Transfer,
+        is_last: bool,
+    ) -> Result<(Transfer, usize, Position), Why> {
+        let (host, source, target) = (self.host, self.source.id, self.target.id);
+        let take = |store: &KvStore, at| (store.moment(), *store.ownership(), at);
+        let (moment, own, at) = persist(host, || look(host, source, take)).await?;
+        if own.generation != self.generation || (is_last && own.frozen != self.slots) {
+            return Err(failed(source, "it has lost entries"));
+        }
+        let mut transfer = host
+            .compute(move || {
+                transfer.advance(moment);
+                transfer
+            })
+            .await;
+        let (bytes, is_first) = (transfer.bytes, transfer.chunks == 0);
+        // Even an empty chunk tells the log time.
+        loop {
+            let (chunk, begun) = (transfer.next_chunk(self.chunk_bytes), host.now());
+            if !persist(host, || command(host, target, chunk.clone())).await? {
+                return Err(failed(target, "it has lost entries"));
+            }
+            self.adapt(host.now().since(begun));
+            if is_first {
+                let percent = 99 - 99 * transfer.bytes / bytes.max(1);
+                self.percent.store(percent as u8, Ordering::Relaxed);
+            }
+            if transfer.bytes == 0 {
+                return Ok((transfer, bytes, at));
+            }
+        }
+    }
+
+    /// Chooses the size of the next chunk by the time that the last one took.
+    fn adapt(&mut self, took: Duration) {
+        self.quickest = self.quickest.min(took);
+        let next = if took > self.quickest + CHUNK_DELAY_MAX {
+            self.chunk_bytes / 4 * 3
+        } else {
+            self.chunk_bytes / 2 * 3
+        };
+        self.chunk_bytes = next.max(CHUNK_BYTES_MIN).min(self.host.chunk_bytes_max());
+    }
+
+    /// Waits until no later leader of a log can lack the entries up to `position`.
+    async fn settle(&self, Side { id, weak }: Side, position: Position) -> Result<(), Why> {
+        let (host, Some(epoch)) = (self.host, weak) else {
+            return Ok(());
+        };
+        let begun = host.now();
+        loop {
+            let peers = host.peers(id).await;
+            let state = members::steady(host, (id, epoch))?;
+            let has_it = |voter: NodeId| match peers.iter().find(|peer| peer.id == voter) {
+                Some(peer) => peer.matched >= position,
+                None => voter == host.id() && state.durable >= position,
+            };
+            let voters = state.configuration.voters();
+            let Some(behind) = voters.into_iter().find(|voter| !has_it(*voter)) else {
+                return Ok(());
+            };
+            if host.now().since(begun) >= super::PATIENCE {
+                return Err(failed(id, format_args!("host {behind} does not catch up")));
+            }
+            host.sleep(Duration::from_millis(1)).await;
+        }
+    }
+}
