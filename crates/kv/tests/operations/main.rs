@@ -10,6 +10,7 @@ mod metrics;
 #[path = "../../../transport/tests/ports.rs"]
 mod ports;
 mod process;
+mod shards;
 mod status;
 mod tls;
 mod upgrade;

@@ -68,7 +68,12 @@ impl Member {
     ) -> Self {
         let (id, dir) = (id.to_string(), dir.to_str().unwrap());
         let words = ["--id", &id, "--data", dir, "--client-addr", "127.0.0.1:0"];
-        let mut command = command(program, &[&words, more].concat());
+        let words = &words[..if more.contains(&"--client-addr") {
+            4
+        } else {
+            6
+        }];
+        let mut command = command(program, &[words, more].concat());
         command.stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().unwrap();
         let mut line = String::new();

@@ -130,3 +130,42 @@ fn a_map_that_has_shrunk_takes_no_more_than_one_that_has_not_grown() {
     }
     assert_eq!((trie.len(), trie.root.children.len()), (5, 1));
 }
+
+#[test]
+fn the_differences_to_a_clone_are_the_keys_that_were_written_since() {
+    let (mut rng, mut trie) = (Rng::new(5), Trie::default());
+    let mut places = BTreeMap::new();
+    for round in 0..40 {
+        let former = trie.clone();
+        // The map grows and shrinks, so that leaves are divided and joined.
+        for _ in 0..rng.below(400) {
+            let (hash, key) = draw(&mut rng);
+            if round % 10 < 6 {
+                let number = places.len() as u64;
+                places.insert(number, (hash, key));
+                trie.insert(hash, entry(&key, number));
+            } else {
+                let (hash, key) = places[&rng.below(places.len() as u64)];
+                trie.remove(hash, &key);
+            }
+        }
+        let (before, after): (Model, Model) = (
+            listed(&former).into_iter().collect(),
+            listed(&trie).into_iter().collect(),
+        );
+        let mut expected: BTreeMap<_, _> = (before.keys().chain(after.keys()))
+            .map(|place| {
+                (
+                    *place,
+                    (before.get(place).copied(), after.get(place).copied()),
+                )
+            })
+            .collect();
+        expected.retain(|_, (one, other)| one != other);
+        let mut found = Vec::new();
+        trie.differences(&former, &mut |one, other| {
+            found.push((one.map(number), other.map(number)))
+        });
+        assert_eq!(found, expected.into_values().collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,272 @@
+//! Data sets and shards, as clients and operators see them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use quorate_kv::store::slot_of;
+use redis::{Connection, FromRedisValue};
+
+use crate::ports::reserved_address;
+use crate::process::{Member, peers, until};
+
+type Row = BTreeMap<String, String>;
+
+const QUIET: [&str; 4] = ["--metrics-addr", "off", "--log", "error"];
+
+fn alone(dir: &Path, more: &[&str]) -> Member {
+    let member = Member::start(
+        1,
+        dir,
+        &[&["--peer-addr", "127.0.0.1:0"], &QUIET[..], more].concat(),
+    );
+    member.until("EXISTS none\n", ":0\r\n");
+    member
+}
+
+fn connect(address: &str) -> Connection {
+    let client = redis::Client::open(format!("redis://{address}")).unwrap();
+    client.get_connection().unwrap()
+}
+
+fn ask<T: FromRedisValue>(client: &mut Connection, request: &str) -> T {
+    let mut words = request.split(' ');
+    let mut command = redis::cmd(words.next().unwrap());
+    command.arg(words.collect::<Vec<_>>());
+    command
+        .query(client)
+        .unwrap_or_else(|error| panic!("{request}: {error}"))
+}
+
+fn rows(member: &Member, what: &str) -> Vec<Row> {
+    ask(&mut connect(&member.client), &format!("QUORATE {what}"))
+}
+
+/// Gives an order, and waits until its changes are done.
+fn change(member: &Member, order: &str) {
+    let numbers: Vec<u32> = ask(&mut connect(&member.client), &format!("QUORATE {order}"));
+    assert!(!numbers.is_empty(), "{order}");
+    until(|| {
+        let all = rows(member, "CHANGES");
+        assert!(all.iter().all(|it| it["state"] != "undone"), "{all:?}");
+        let is_done = |it: &&Row| it["state"] == "done";
+        all.iter().filter(is_done).count() == *numbers.last().unwrap() as usize
+    });
+}
+
+#[test]
+fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = |address: &str| address.rsplit_once(':').unwrap().1.parse::<u16>().unwrap();
+    let mut ports = [reserved_address(), reserved_address()];
+    ports.sort_by_key(|address| port(address));
+    let offset = port(&ports[1]) - port(&ports[0]);
+    let member = alone(dir.path(), &["--client-addr", &ports[0]]);
+    // An order that is refused leaves the directory to older programs.
+    assert!(
+        member
+            .ask("QUORATE SHARD 0 SPLIT\n")
+            .contains("DATABASE 0 CLUSTER")
+    );
+    assert!(
+        member
+            .ask("QUORATE DATABASE 256 CREATE raft\n")
+            .contains("0 to 255")
+    );
+    assert!(
+        member
+            .ask("QUORATE DATABASE 1 CREATE raft COPIES 2\n")
+            .contains("2 copies need")
+    );
+    assert_eq!(rows(&member, "SHARDS")[0]["leader"], "none");
+    assert_eq!(
+        member.ask("SELECT 1\n"),
+        "-ERR DB index is out of range\r\n"
+    );
+
+    let create = format!("QUORATE DATABASE 1 CREATE paxos/pull PORT-OFFSET {offset}\n");
+    assert_eq!(member.ask(&create), "+OK\r\n");
+    assert!(member.ask(&create).contains("database 1 exists"));
+    assert!(
+        member
+            .ask("SUBSCRIBE __keyspace@1__:k\n")
+            .contains("SELECT 1 first")
+    );
+    let mut listener = connect(&format!("{}/1", member.client));
+    let mut events = listener.as_pubsub();
+    events.psubscribe("__keyspace@*").unwrap();
+    let said = member.ask("SET k zero\nSELECT 1\nGET k\nSET k one\nRESET\nGET k\n");
+    assert_eq!(said, "+OK\r\n+OK\r\n$-1\r\n+OK\r\n+RESET\r\n$4\r\nzero\r\n");
+    assert_eq!(
+        events.get_message().unwrap().get_channel_name(),
+        "__keyspace@1__:k"
+    );
+    assert!(
+        member
+            .ask("QUORATE SHARD 1 POLICY\n")
+            .contains("paxos/pull")
+    );
+
+    drop(member);
+    let member = alone(dir.path(), &["--client-addr", &ports[0]]);
+    assert_eq!(member.ask("SELECT 1\nGET k\n"), "+OK\r\n$3\r\none\r\n");
+    until(|| std::net::TcpStream::connect(&ports[1]).is_ok());
+    assert_eq!(ask::<String>(&mut connect(&ports[1]), "GET k"), "one");
+}
+
+#[test]
+fn a_first_log_that_can_lose_entries_takes_no_catalog() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &["--protocol", "primary-backup"]);
+    assert!(
+        member
+            .ask("QUORATE DATABASE 1 CREATE raft\n")
+            .contains("needs raft or paxos")
+    );
+}
+
+/// Counts in a key with each kind of request, in one pipeline. Returns the fence behind them.
+fn count(client: &mut Connection, key: &str, before: u64) -> u64 {
+    let script = "return redis.call('INCR', KEYS[1])";
+    let mut all = redis::pipe();
+    all.incr(key, 1).incr(key, 1).get(key);
+    all.cmd("EVAL").arg(script).arg(1).arg(key);
+    all.cmd("MULTI").ignore().incr(key, 1).ignore().cmd("EXEC");
+    all.cmd("QUORATE").arg("AFTER").arg(0).arg("GET").arg(key);
+    all.cmd("QUORATE").arg("INDEX");
+    let said: (u64, u64, u64, u64, [u64; 1], u64, u64) = all.query(client).unwrap();
+    let counts = [said.0, said.1, said.2, said.3, said.4[0], said.5];
+    assert_eq!(counts, [1, 2, 2, 3, 4, 4].map(|more| before + more));
+    said.6
+}
+
+#[test]
+fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
+    assert_eq!(
+        member.ask("SET lock me PXAT 99999999999999\nQUORATE DATABASE 0 CLUSTER\n"),
+        "+OK\r\n+OK\r\n"
+    );
+    let (is_over, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
+    std::thread::scope(|scope| {
+        let client = |key| {
+            let (mut client, mut counted, mut fence) = (connect(&member.client), 0, 0);
+            while !is_over.load(Ordering::Relaxed) {
+                let next = count(&mut client, key, counted);
+                assert!(next > fence);
+                (counted, fence) = (counted + 4, next);
+                rounds.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        let clients = ["a", "b", "c"].map(|key| scope.spawn(move || client(key)));
+        let orders = scope.spawn(|| {
+            for order in [
+                "DATABASE 0 POLICY paxos",
+                "SHARD 1 SPLIT",
+                "DATABASE 0 POLICY primary-backup",
+                "DATABASE 0 POLICY raft",
+            ] {
+                let before = rounds.load(Ordering::Relaxed);
+                until(|| {
+                    rounds.load(Ordering::Relaxed) > before
+                        || clients.iter().any(|it| it.is_finished())
+                });
+                change(&member, order);
+            }
+            clients
+        });
+        let ordered = orders.join();
+        is_over.store(true, Ordering::Relaxed);
+        ordered.unwrap();
+    });
+    assert_eq!(member.ask("PEXPIRETIME lock\n"), ":99999999999999\r\n");
+    // The logs of the former shards are deleted.
+    until(|| !dir.path().join("logs/shard-1.head").exists());
+}
+
+#[test]
+fn commands_about_all_keys_and_sessions_are_right_after_a_split() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &[]);
+    let keys: BTreeSet<_> = (0..300).map(|number| format!("key{number}")).collect();
+    let mut requests = String::from("QUORATE DATABASE 1 CREATE raft CLUSTER\nSELECT 1\n");
+    keys.iter()
+        .for_each(|key| writeln!(requests, "SET {key} 1").unwrap());
+    assert_eq!(member.ask(&requests), "+OK\r\n".repeat(302));
+    let client = &mut connect(&format!("{}/1", member.client));
+    let moved = keys
+        .iter()
+        .find(|key| slot_of(key.as_bytes()) >= 8192)
+        .unwrap();
+    let session: String = ask(client, "QUORATE SESSION OPEN");
+    let numbered =
+        |number: u32| format!("SELECT 1\nQUORATE SESSION {session} {number} INCR {moved}\n");
+    assert_eq!(member.ask(&numbered(1)), "+OK\r\n:2\r\n");
+
+    change(&member, "SHARD 1 SPLIT");
+    assert_eq!(member.ask(&numbered(1)), "+OK\r\n:2\r\n");
+    assert!(member.ask(&numbered(2)).contains("-OTHERSHARD "));
+    assert!(member.ask(&numbered(3)[9..]).contains("another database"));
+    assert!(member.ask("SELECT 1\nMGET a b\n").contains("-CROSSSLOT "));
+    assert!(
+        member
+            .ask("SELECT 1\nMULTI\nGET a\nGET b\nEXEC\n")
+            .contains("-EXECABORT ")
+    );
+    let other_shard = "SELECT 1\nEVAL \"return redis.call('SET','a',1)\" 1 b\n";
+    assert!(member.ask(other_shard).contains("another shard"));
+    let (mut cursor, mut scanned) = (0_u64, Vec::new());
+    while cursor > 0 || scanned.is_empty() {
+        let page: Vec<String>;
+        (cursor, page) = ask(client, &format!("SCAN {cursor} COUNT 7"));
+        scanned.extend(page);
+    }
+    for mut listed in [scanned, ask(client, "KEYS *")] {
+        listed.sort();
+        assert!(listed.iter().eq(&keys));
+    }
+    until(|| ask::<u64>(client, "DBSIZE") == 300);
+    assert_eq!(
+        member
+            .ask("SET other 1\nSELECT 1\nFLUSHDB\nDBSIZE\nSELECT 0\nDBSIZE\n")
+            .replace("+OK\r\n", ""),
+        ":0\r\n:1\r\n"
+    );
+}
+
+#[test]
+fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let start = |id: u64, more: &[&str]| {
+        Member::start(
+            id,
+            &dir.path().join(id.to_string()),
+            &[more, &QUIET].concat(),
+        )
+    };
+    let founders = (1..).zip(&addresses);
+    let hosts: Vec<_> = founders
+        .map(|(id, address)| start(id, &["--peers", &list, "--peer-addr", address]))
+        .collect();
+    hosts[0].until("SET zero 0\n", "+OK\r\n");
+    hosts[0].until("QUORATE DATABASE 1 CREATE paxos HOSTS 3\n", "+OK\r\n");
+    hosts[2].until("SELECT 1\nSET a 1\n", "+OK\r\n+OK\r\n");
+    let moved = |to: &Member| format!("+OK\r\n-MOVED 0 {}\r\n", to.client);
+    assert_eq!(hosts[0].ask("SELECT 1\nGET a\n"), moved(&hosts[2]));
+    assert!(
+        hosts[0]
+            .ask("QUORATE REMOVE 3\n")
+            .contains("QUORATE DRAIN 3")
+    );
+    assert!(hosts[0].ask("QUORATE DRAIN 3\n").contains("too few hosts"));
+
+    change(&hosts[0], "SHARD 0 HOSTS 2");
+    change(&hosts[0], "DRAIN 3");
+    assert_eq!(hosts[0].ask("SELECT 1\nGET a\n"), "+OK\r\n$1\r\n1\r\n");
+    hosts[2].until("SELECT 1\nGET a\n", &moved(&hosts[0]));
+    until(|| !dir.path().join("3/logs/shard-1.head").exists());
+    until(|| hosts[0].ask("QUORATE REMOVE 3\n").contains("configured"));
+    hosts[1].until("GET zero\n", "$1\r\n0\r\n");
+}
