@@ -25,6 +25,8 @@ mod new_cluster;
 mod on_disk;
 #[path = "../examples/protocol.rs"]
 mod protocol;
+#[path = "../examples/shards.rs"]
+mod shards;
 
 #[test]
 fn a_client_that_is_no_member_calls_a_cluster() {
@@ -39,6 +41,11 @@ fn a_job_queue_survives_a_kill_and_an_upgrade() {
 #[test]
 fn three_logs_with_three_protocols_get_a_fourth_host() {
     hosts::main().unwrap();
+}
+
+#[test]
+fn one_of_three_logs_moves_to_a_new_host() {
+    shards::main().unwrap();
 }
 
 #[test]
