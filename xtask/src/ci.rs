@@ -167,6 +167,7 @@ fn clusters() -> Result<[Step; 4]> {
             needs::VENV,
             needs::NODE,
             needs::NPM,
+            needs::REDIS_CLI,
         ]),
         script("deployment files", "deploy/check.sh").needs(&[
             needs::VENV,

@@ -17,11 +17,11 @@ from redis.sentinel import Sentinel
 SERVER = sys.argv[1]
 
 
-def reserved_port():
-    """Returns a port for a server. The socket stays open, so that the port is not given to anyone else."""
+def reserved_port(port: int = 0) -> int:
+    """Returns this port, or any, for a server. The socket stays open, so that the port is not given to anyone else."""
     one = socket.socket()
+    one.bind(("127.0.0.1", port))
     one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    one.bind(("127.0.0.1", 0))
     port = one.getsockname()[1]
     one.detach()
     return port
@@ -383,4 +383,5 @@ def main():
             print(f"ok   {test.__name__} {time.monotonic() - began:.1f} s", flush=True)
 
 
-main()
+if __name__ == "__main__":
+    main()
