@@ -9,7 +9,7 @@ use quorate_kv::store::slot_of;
 use redis::{Connection, FromRedisValue};
 
 use crate::ports::reserved_address;
-use crate::process::{Member, peers, until};
+use crate::process::{Member, peers, set, until};
 
 type Row = BTreeMap<String, String>;
 
@@ -113,6 +113,22 @@ fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
     assert_eq!(member.ask("SELECT 1\nGET k\n"), "+OK\r\n$3\r\none\r\n");
     until(|| std::net::TcpStream::connect(&ports[1]).is_ok());
     assert_eq!(ask::<String>(&mut connect(&ports[1]), "GET k"), "one");
+}
+
+#[test]
+fn large_values_move_whole_and_the_first_log_keeps_no_copy_of_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
+    member.ask(&(set('a', 2 << 20) + "SETRANGE a 70000 changed\nAPPEND a more\n"));
+    let digest = member.ask("DIGEST a\n");
+    assert!(member.ask("QUORATE SNAPSHOT\n").contains("position"));
+    change(&member, "DATABASE 0 POLICY paxos");
+    assert_eq!(member.ask("DIGEST a\n"), digest);
+    until(|| {
+        let files = std::fs::read_dir(dir.path()).unwrap().flatten();
+        let mut snapshots = files.filter(|it| it.path().extension() == Some("snapshot".as_ref()));
+        snapshots.all(|it| it.metadata().is_ok_and(|it| it.len() < 1 << 20))
+    });
 }
 
 #[test]

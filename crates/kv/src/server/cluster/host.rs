@@ -24,7 +24,7 @@ use crate::server::connection::routing::Entrance;
 use crate::server::on_accept_error;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::{KnownHost, Map, Route, Router};
-use crate::server::shard::space::free_space;
+use crate::server::shard::space::{free_space, free_space_of_moved_slots};
 use crate::server::shard::{Shard as _, ShardState};
 use crate::server::shared::lock;
 use crate::shards::{keep_logs, lead};
@@ -104,6 +104,7 @@ impl ShardHost {
         tokio::select! {
             never = self.keep_map() => never,
             never = self.keep_ports(arrivals) => never,
+            never = free_space_of_moved_slots(&first.member.node, 0, news) => never,
             never = keep_logs(&self) => never,
             never = lead(&self, ShardId::FIRST) => never,
         }
@@ -162,6 +163,7 @@ impl ShardHost {
             never = route.evaluator.serve(route.member.clone()) => match never {},
             never = log_fetches(node) => match never {},
             never = free_space(node) => match never {},
+            never = free_space_of_moved_slots(node, 1, self.router.news().subscribe()) => match never {},
             never = lead(self, route.id) => match never {},
         }
     }

@@ -1,4 +1,4 @@
-//! Return of the space that deletes have freed on a full disk.
+//! Return of the space that deletes have freed on a full disk, or a split.
 //!
 //! Deletes only add to the files. They shrink when snapshots of the smaller state replace them, and
 //! none is due while only deletes are taken.
@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_node::Node;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::server::admin::status::StoreStatus;
@@ -30,6 +31,30 @@ pub(crate) async fn free_space(node: &Node<KvStore>) -> Infallible {
         }
         while missing > 0 && take_snapshot(node).await {
             missing -= 1;
+        }
+    }
+}
+
+/// Replaces the files after each grant behind the one with this number, once the keys of other slots are removed.
+///
+/// A log that has lost all its slots gets no more writes, so no snapshot would ever be due.
+pub(crate) async fn free_space_of_moved_slots(
+    node: &Node<KvStore>,
+    mut generation: u64,
+    mut news: watch::Receiver<()>,
+) -> Infallible {
+    loop {
+        match node.inspect(|store, _| *store.ownership()).await {
+            Ok(own) if own.generation <= generation => drop(news.changed().await),
+            Ok(own) if own.purge_from.is_none() => {
+                generation = own.generation;
+                let mut missing = if has_shrunk(node).await { 2 } else { 0 };
+                while missing > 0 {
+                    sleep(CHECK_EVERY).await;
+                    missing -= u8::from(take_snapshot(node).await);
+                }
+            }
+            _ => sleep(CHECK_EVERY).await,
         }
     }
 }
