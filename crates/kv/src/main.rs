@@ -7,6 +7,8 @@ mod certificates;
 mod metrics;
 mod protocol;
 mod repairs;
+#[cfg(feature = "metrics")]
+mod shard_metrics;
 mod start;
 mod tools;
 
@@ -237,7 +239,7 @@ async fn run(
     let serving = async {
         check_addresses(settings, &node)?;
         if let Some(metrics) = &metrics {
-            metrics.serve(&node, &counters).await?;
+            metrics.serve(&node, host.as_ref(), &counters).await?;
         }
         // Clients are accepted last: they are better refused than kept waiting.
         serve(

@@ -3,7 +3,7 @@
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_kv::server::ServerMetrics;
-use quorate_node::Node;
+use quorate_node::{Host, Node};
 #[cfg(feature = "metrics")]
 use tokio::net::TcpListener;
 
@@ -39,6 +39,7 @@ impl Endpoint {
     pub(crate) async fn serve(
         &self,
         node: &Node<KvStore>,
+        host: Option<&Host>,
         server: &ServerMetrics,
     ) -> Result<(), End> {
         let Self {
@@ -50,11 +51,17 @@ impl Endpoint {
             Ok(listener) => {
                 tracing::info!(address, "metrics");
                 let sources = (node.clone(), server.clone(), options.clone());
+                let host = host.cloned();
                 let more = move || {
                     let (node, server, options) = sources.clone();
+                    let host = host.clone();
                     async move {
                         let files = tokio::task::spawn_blocking(move || of_files(&options));
-                        server.text(&node).await + &files.await.unwrap_or_default()
+                        let text = server.text(&node).await + &files.await.unwrap_or_default();
+                        match host {
+                            Some(host) => text + &crate::shard_metrics::text(&node, &host).await,
+                            None => text,
+                        }
                     }
                 };
                 tokio::spawn(quorate_node::serve_metrics_with(
@@ -78,7 +85,12 @@ impl Endpoint {
     /// Refuses an address that was given.
     #[cfg(not(feature = "metrics"))]
     #[allow(clippy::unused_async, reason = "the other version waits")]
-    pub(crate) async fn serve(&self, _: &Node<KvStore>, _: &ServerMetrics) -> Result<(), End> {
+    pub(crate) async fn serve(
+        &self,
+        _: &Node<KvStore>,
+        _: Option<&Host>,
+        _: &ServerMetrics,
+    ) -> Result<(), End> {
         let Self { address, required } = self;
         let why = format!(
             "--metrics-addr {address}: this program was built without metrics; build quorate-kv with its feature 'metrics'"
@@ -95,9 +107,8 @@ impl Endpoint {
 #[cfg(feature = "metrics")]
 fn of_files(options: &Options) -> String {
     use std::fmt::Write;
-    let files = options
-        .data
-        .iter()
+    let files = (options.data.iter())
+        .flat_map(|dir| [dir.clone(), dir.join(crate::tools::LOGS)])
         .flat_map(std::fs::read_dir)
         .flatten()
         .flatten();

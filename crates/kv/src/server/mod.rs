@@ -79,6 +79,7 @@ use tokio::task::JoinSet;
 
 use crate::KvStore;
 pub use admin::metrics::ServerMetrics;
+use admin::shards::Failures;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
 use cluster::host::{Arrival, ShardHost};
 pub use config::{Limits, ServerConfig};
@@ -106,6 +107,7 @@ pub struct Server {
     unread_max: Duration,
     answer_max: Duration,
     shards: Option<Shards>,
+    failures: Failures,
 }
 
 /// Host for the logs of shards, and the source of their configs.
@@ -147,6 +149,7 @@ impl Server {
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
             shards: None,
+            failures: Failures::default(),
         })
     }
 
@@ -227,6 +230,7 @@ impl Server {
                     Arc::clone(&router),
                     self.config.clone(),
                     address,
+                    Arc::clone(&self.failures),
                 )
             });
         let (arrivals, arrived) = mpsc::channel(1);
@@ -263,6 +267,7 @@ impl Server {
         } = &router.first;
         let shared = Arc::new(Shared {
             metrics: self.metrics,
+            failures: self.failures,
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
             config: self.config,
             admission: AdmissionQueue::new(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
 use crate::server::admin::metrics::ServerMetrics;
+use crate::server::admin::shards::Failures;
 use crate::server::admin::users::Users;
 use crate::server::config::ServerConfig;
 use crate::server::connection::admission::AdmissionQueue;
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) slow_reads: Arc<Semaphore>,
     pub(crate) clients: Clients,
     pub(crate) metrics: ServerMetrics,
+    pub(crate) failures: Failures,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
     pub(crate) unread_max: Duration,

@@ -7,6 +7,7 @@ mod damage;
 mod entry;
 mod filling;
 mod glob;
+mod merge;
 mod observer;
 mod ownership;
 mod pages;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const READ_BYTES: usize = 64 << 10;
 // Settings of a connection. A doc comment would replace the help of the commands that use them.
 #[derive(clap::Args)]
 pub(super) struct Login {
-    /// User: a backup needs the right `admin`, a status `read`. The variable `REDISCLI_AUTH` holds the password
+    /// User: a backup needs the right `admin`, a load `write`, a status `read`. The variable `REDISCLI_AUTH` holds the password
     #[arg(long, value_name = "NAME", default_value = "default")]
     user: String,
     /// Encrypt the connection, and accept only a member whose certificate one of these authorities has signed
@@ -81,13 +81,51 @@ pub(super) fn fields(answer: &BytesFrame) -> Fields {
         return Fields::new();
     };
     let text = |part: &BytesFrame| match part {
-        BytesFrame::BulkString(text) => Some(String::from_utf8_lossy(text).into_owned()),
+        BytesFrame::BulkString(text) => Some(printable(&String::from_utf8_lossy(text))),
         _ => None,
     };
     let pairs = parts.as_chunks().0.iter();
     pairs
         .filter_map(|[name, value]| text(name).zip(text(value)))
         .collect()
+}
+
+/// Reads an answer that is a list of such.
+pub(super) fn rows(answer: &BytesFrame) -> Vec<Fields> {
+    match answer {
+        BytesFrame::Array(rows) => rows.iter().map(fields).collect(),
+        _ => Vec::new(),
+    }
+}
+
+pub(super) fn get<'a>(fields: &'a Fields, name: &str) -> &'a str {
+    fields.get(name).map_or("", String::as_str)
+}
+
+/// Replaces the control characters in a text of a member, because a terminal would obey them.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Returns the address for clients in a row of `QUORATE MEMBERS`, if it can be used from here.
+/// `is_local` says whether the member that has told it runs on this host.
+pub(super) fn address_of(member: &Fields, is_local: bool) -> Option<&str> {
+    let address = get(member, "client_address");
+    // On this host, another program may listen there, and would get the password.
+    let is_hidden = address
+        .parse::<SocketAddr>()
+        .is_ok_and(|it| it.ip().is_loopback() && !is_local);
+    (address.contains(':') && !is_hidden).then_some(address)
+}
+
+/// Appends a command to `requests`.
+pub(super) fn encode(words: &[impl AsRef<[u8]>], requests: &mut Vec<u8>) {
+    requests.extend(format!("*{}\r\n", words.len()).bytes());
+    for word in words.iter().map(AsRef::as_ref) {
+        requests.extend(format!("${}\r\n", word.len()).bytes());
+        requests.extend_from_slice(word);
+        requests.extend(b"\r\n");
+    }
 }
 
 pub(super) struct Client {
@@ -105,15 +143,23 @@ impl<T: Read + Write> Stream for T {}
 impl Client {
     /// Sends a command and returns its answer. An error of the member is an error here.
     pub(super) fn ask(&mut self, words: &[&str]) -> io::Result<BytesFrame> {
-        let words = words
-            .iter()
-            .map(|word| format!("${}\r\n{word}\r\n", word.len()));
-        let request = format!("*{}\r\n{}", words.len(), words.collect::<String>());
-        self.stream.write_all(request.as_bytes())?;
+        let mut request = Vec::new();
+        encode(words, &mut request);
+        self.send(&request)?;
+        match self.answer()? {
+            BytesFrame::Error(error) => Err(io::Error::other(printable(&error))),
+            answer => Ok(answer),
+        }
+    }
+
+    pub(super) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.stream.write_all(requests)
+    }
+
+    /// Returns the next answer, also if it is an error.
+    pub(super) fn answer(&mut self) -> io::Result<BytesFrame> {
         loop {
-            let decoded = decode_bytes_mut(&mut self.received).map_err(io::Error::other)?;
-            match decoded {
-                Some((BytesFrame::Error(error), ..)) => return Err(io::Error::other(&*error)),
+            match decode_bytes_mut(&mut self.received).map_err(io::Error::other)? {
                 Some((frame, ..)) => return Ok(frame),
                 None => self.receive()?,
             }

@@ -33,6 +33,15 @@ pub(super) struct Backup {
     pub(super) state: Restored<KvStore>,
 }
 
+/// Fails if the file exists.
+pub(super) fn check_new(path: &Path) -> Result<(), End> {
+    if path.exists() {
+        let why = format!("{} exists already", path.display());
+        return Err(End::new(78, why));
+    }
+    Ok(())
+}
+
 /// Writes a backup and reads it back. The file gets its name once it is complete and durable.
 pub(super) fn write(
     path: &Path,
@@ -40,10 +49,7 @@ pub(super) fn write(
     protocol: Option<Protocol>,
     mut next: impl FnMut() -> Result<Option<Bytes>, End>,
 ) -> Result<SnapshotMeta, End> {
-    if path.exists() {
-        let why = format!("{} exists already", path.display());
-        return Err(End::new(78, why));
-    }
+    check_new(path)?;
     let dir = sibling(path, ".unfinished");
     let failed = |error| End::new(74, format_args!("{}: {error}", path.display()));
     let broken = |error: quorate_journal::SnapshotError| End::new(error.exit_code(), error);
@@ -89,13 +95,17 @@ pub(super) fn read(path: &Path) -> Result<Backup, End> {
     if let Some(error) = failed {
         return Err(invalid(&error));
     }
+    let state: Restored<KvStore> = restored.map_err(|error| invalid(&error))?;
+    if state.machine().catalog().is_some() {
+        return Err(invalid(&"it has a catalog, but not the keys of the shards"));
+    }
     let known = PROTOCOLS
         .into_iter()
         .find(|(_, round)| *round == meta.epoch.round);
     Ok(Backup {
         cluster,
         protocol: known.map(|(protocol, _)| protocol),
-        state: restored.map_err(|error| invalid(&error))?,
+        state,
     })
 }
 

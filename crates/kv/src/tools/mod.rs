@@ -5,13 +5,23 @@ mod backup;
 mod client;
 mod cluster;
 mod file;
+mod hosts;
+mod load;
 mod recover;
+mod recover_shards;
 mod restore;
+mod restore_shard;
+mod slots;
 mod status;
+mod status_shards;
+mod stopped_host;
 
 pub(crate) use client::Stream;
 
 use crate::End;
+
+/// Folder of a host with the logs of its shards.
+pub(crate) const LOGS: &str = "logs";
 
 /// Runs the subcommand on the command line. Returns `None` if there is none, so that the process becomes a member.
 pub(crate) fn run() -> Option<Result<(), End>> {
@@ -21,6 +31,7 @@ pub(crate) fn run() -> Option<Result<(), End>> {
         "backup" => backup::run(words()),
         "cluster" => cluster::run(words()),
         "restore" => restore::run(words()),
+        "load" => load::run(words()),
         "password" => password(),
         "recover" => recover::run(words()),
         "status" => status::run(words()),

@@ -5,17 +5,20 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
+use quorate_core::{Epoch, NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
 use super::arguments::{invalid, parse, protocol, settings_of, with_log};
-use super::file;
+use super::hosts::no_database;
+use super::recover_shards::Remains;
+use super::slots::tell_scope;
+use super::{LOGS, file};
 use crate::End;
 
-type Member = StoppedMember<KvStore>;
+pub(super) type Member = StoppedMember<KvStore>;
 
 /// Inspect the directories that are left after the loss of a quorum, and save the most complete state to a backup.
 ///
@@ -34,13 +37,16 @@ struct Arguments {
     /// New file for the state
     #[arg(long, value_name = "FILE", requires = "accept")]
     to: Option<PathBuf>,
+    /// Data set to save. Without this, database 0 is saved, and the exit code is 1 if there are others
+    #[arg(long, value_name = "NUMBER")]
+    database: Option<u16>,
     #[command(flatten)]
     member: Options,
 }
 
 pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
-    let options = arguments.member.complete().map_err(invalid)?;
+    let options = arguments.member.clone().complete().map_err(invalid)?;
     let mut found = Vec::new();
     for dir in &arguments.dirs {
         read(dir, &options, &mut found)?;
@@ -59,34 +65,83 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
             return Err(End::new(78, why));
         }
     }
-    // As in an election, the later epoch is better, then the longer log.
-    found.sort_by_key(|one| Reverse((!one.history.is_blank(), one.last.1, one.position)));
+    found.sort_by_key(rank);
     if found.is_empty() {
         return Err(End::new(65, "none of these directories has any data"));
     }
-    println!("{}", missing(&found, needs_all(&options)));
+    let policy = options.policy.as_deref().and_then(|text| text.parse().ok());
+    println!(
+        "{}",
+        missing(&found, policy.is_some_and(is_short_of_quorum))
+    );
     let best = found.swap_remove(0);
-    let (Some(accepted), Some(path)) = (arguments.accept, arguments.to) else {
-        println!(
-            "nothing was changed. To go on with this: --accept {} --to FILE",
-            best.position
-        );
+    let protocol = protocol(&options).or(Some(Protocol::Raft));
+    if let Some(catalog) = best.state.machine().catalog() {
+        let remains = Remains {
+            dirs: &arguments.dirs,
+            first: &best,
+            catalog,
+        };
+        return save_data_set(&arguments, &remains, protocol);
+    } else if let Some(database @ 1..) = arguments.database {
+        return Err(no_database(database));
+    } else if arguments.dirs.iter().any(|dir| dir.join(LOGS).is_dir()) {
+        println!("ALL KEYS of shards are missing: this state is older than their catalog");
+    }
+    let Some(path) = arguments.accepted(best.position)? else {
         return Ok(());
     };
-    if Position(accepted) != best.position {
-        let why = format!(
-            "--accept {accepted}: the most complete state ends at {}",
-            best.position
-        );
-        return Err(End::new(78, why));
-    }
-    let protocol = protocol(&options).or(Some(Protocol::Raft));
     let mut stream = best.state.into_new_cluster();
-    file::write(&path, best.position, protocol, || {
+    file::write(path, best.position, protocol, || {
         Ok(stream.next_chunk(256 << 10))
     })?;
     println!("position={} file={}", best.position, path.display());
     Ok(())
+}
+
+fn save_data_set(
+    arguments: &Arguments,
+    remains: &Remains,
+    protocol: Option<Protocol>,
+) -> Result<(), End> {
+    let (database, all) = (arguments.database.unwrap_or(0), &remains.catalog.data_sets);
+    if !all.contains_key(&database) {
+        return Err(no_database(database));
+    }
+    let numbers: Vec<_> = all.keys().map(u16::to_string).collect();
+    println!(
+        "that is the first log. Its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
+        numbers.join(",")
+    );
+    let gathered = remains.gather(database);
+    let position = gathered.position;
+    let Some(path) = arguments.accepted(position)? else {
+        return Ok(());
+    };
+    gathered.write(path, protocol)?;
+    println!("position={position} file={}", path.display());
+    tell_scope(arguments.database, all.keys().copied().collect())
+}
+
+impl Arguments {
+    /// Returns the file for a state that ends at `position`, or prints how to accept that.
+    fn accepted(&self, position: Position) -> Result<Option<&Path>, End> {
+        let (Some(accepted), Some(path)) = (self.accept, &self.to) else {
+            println!("nothing was changed. To go on with this: --accept {position} --to FILE");
+            return Ok(None);
+        };
+        if Position(accepted) != position {
+            let why = format!("--accept {accepted}: the most complete state ends at {position}");
+            return Err(End::new(78, why));
+        }
+        Ok(Some(path))
+    }
+}
+
+/// Returns the key that sorts the best state first. As in an election, the later epoch is better,
+/// then the longer log.
+pub(super) fn rank(one: &Member) -> Reverse<(bool, Epoch, Position)> {
+    Reverse((!one.history.is_blank(), one.last.1, one.position))
 }
 
 /// Prints what a directory has, also in files that a repair has set aside, and adds that to `found`.
@@ -156,17 +211,13 @@ fn describe(dir: &Path, member: &Member) -> String {
     line
 }
 
-/// Returns `true` if less than a majority acknowledges a write under these settings.
-fn needs_all(options: &Options) -> bool {
-    let policy = options
-        .policy
-        .as_deref()
-        .and_then(|text| text.parse::<Policy>().ok());
-    policy.is_some_and(|policy| !matches!(policy.write_ack, WriteAck::Quorum | WriteAck::All))
+/// Returns `true` if less than a majority acknowledges a write under this policy.
+pub(super) fn is_short_of_quorum(policy: Policy) -> bool {
+    !matches!(policy.write_ack, WriteAck::Quorum | WriteAck::All)
 }
 
 /// Describes which acknowledged writes may be missing in the first of these states.
-fn missing(found: &[Member], needs_all: bool) -> String {
+pub(super) fn missing(found: &[Member], needs_all: bool) -> String {
     let best = &found[0];
     let is_whole = |id: NodeId| {
         let mut own = found.iter().filter(|one| one.id == id && !one.is_set_aside);

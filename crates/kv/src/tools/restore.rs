@@ -5,12 +5,17 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use quorate_core::{Position, Restored, StateMachine};
 use quorate_kv::KvStore;
+use quorate_kv::catalog::ShardId;
 use quorate_kv::config::Options;
 use quorate_node::{StoppedMember, create_from_state, read_stopped_member};
 
 use super::arguments::{invalid, parse, settings, settings_of, with_log};
 use super::file;
+use super::restore_shard::{Source, replace};
 use crate::End;
+
+/// Log index behind every entry.
+const END: Position = Position(u64::MAX - 1);
 
 /// Make the directory of a member of a new cluster from a backup.
 ///
@@ -31,6 +36,10 @@ struct Arguments {
     /// Raise the log index by this much, so that lock fences stay above those of the old cluster. Give every founder the same number
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1 << 48))]
     skip: u64,
+    /// Make no new cluster: delete the log of this lost shard in the directory of a stopped host, and begin it again with the keys of
+    /// its slots. Do so on all its hosts
+    #[arg(long, value_name = "NUMBER", conflicts_with = "replay")]
+    replace_shard: Option<u32>,
     #[command(flatten)]
     member: Options,
 }
@@ -46,6 +55,24 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     if options.protocol.is_none() && options.policy.is_none() {
         options.protocol = protocol.map(|protocol| protocol.to_string());
     }
+    let position = state
+        .snapshot()
+        .map_or(Position::ZERO, |meta| meta.position);
+    if let Some(id) = arguments.replace_shard.map(ShardId::new) {
+        let dir = settings(&options)?.node.data_dir;
+        let first = read_log(&dir, &options, None, END)?;
+        let (store, skip) = (state.machine(), arguments.skip);
+        return replace(
+            &dir,
+            &first,
+            id,
+            &Source {
+                store,
+                position,
+                skip,
+            },
+        );
+    }
     if let Some(given) = options.cluster.filter(|given| *given != cluster.get()) {
         let why = format!(
             "--cluster {given}: the restored cluster has the number {cluster}. Use that, or remove the setting"
@@ -54,28 +81,16 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     }
     let settings = settings(&options)?;
     let (dir, id) = (settings.node.data_dir, settings.node.id);
-    let position = state
-        .snapshot()
-        .map_or(Position::ZERO, |meta| meta.position);
     let state = match &arguments.replay {
         None => (position, state),
         Some(old) => {
-            let upto = arguments.until.map_or(Position(u64::MAX - 1), Position);
+            let upto = arguments.until.map_or(END, Position);
             // The new cluster may have another protocol than the log.
             if let Some(protocol) = protocol {
                 (options.protocol, options.policy) = (Some(protocol.to_string()), None);
                 (options.read_level, options.lease_drift_ppm) = (None, None);
             }
-            let own = read_log(old, &options, None, position).ok();
-            if own.is_some_and(|own| {
-                own.position == position && own.state.machine().digest() != state.machine().digest()
-            }) {
-                let why = format!(
-                    "{} had another state at position {position}: it belongs to another cluster than the backup",
-                    old.display()
-                );
-                return Err(End::new(78, why));
-            }
+            check_log(old, &options, (position, &state), upto)?;
             let replayed = read_log(old, &options, Some(state), upto)?;
             (replayed.position, replayed.state)
         }
@@ -96,6 +111,38 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         dir.display(),
         settings.server.policy.protocol
     );
+    Ok(())
+}
+
+/// Fails unless the log in `dir` holds all writes between the backup and `upto`.
+fn check_log(
+    dir: &Path,
+    options: &Options,
+    (position, backup): (Position, &Restored<KvStore>),
+    upto: Position,
+) -> Result<(), End> {
+    let has_catalog = read_log(dir, options, None, upto).map_or_else(
+        |_| dir.join(super::LOGS).is_dir(),
+        |own| own.state.machine().catalog().is_some(),
+    );
+    if has_catalog {
+        let why = format!(
+            "{} belongs to a cluster with data sets or shards, whose writes --replay cannot apply. Restore \
+             without it, or with an --until from before the first order about them, or use `quorate-kv recover`",
+            dir.display()
+        );
+        return Err(End::new(78, why));
+    }
+    let own = read_log(dir, options, None, position).ok();
+    if own.is_some_and(|own| {
+        own.position == position && own.state.machine().digest() != backup.machine().digest()
+    }) {
+        let why = format!(
+            "{} had another state at position {position}: it belongs to another cluster than the backup",
+            dir.display()
+        );
+        return Err(End::new(78, why));
+    }
     Ok(())
 }
 

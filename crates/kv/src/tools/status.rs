@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
@@ -11,7 +10,8 @@ use clap::Parser;
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::arguments::parse;
-use super::client::{Connector, Fields, Login, fields};
+use super::client::{Connector, Fields, Login, address_of, fields, get};
+use super::status_shards::ShardReport;
 use crate::End;
 
 /// Time limit for a connection, and for each answer.
@@ -32,6 +32,8 @@ type Row<T = String> = [T; 7];
 
 /// Print role, version, lag and health of all members, and the next step for each one that is unwell.
 ///
+/// A cluster with data sets or shards also gets a table of its shards, and one of their changes.
+///
 /// The member at the address tells where the others are. It needs no leader for that. Exit codes: 0 all are well, 1 one is not, 69 none
 /// answers.
 #[derive(Parser)]
@@ -50,6 +52,8 @@ struct Report {
     is_local: bool,
     status: Fields,
     members: Vec<Fields>,
+    /// `None` without a catalog.
+    shards: Option<ShardReport>,
 }
 
 /// Answers of the members by their ids, or the address of one and the reason why it has given none.
@@ -71,19 +75,16 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     }
     ask_the_others(&connector, &mut reports);
     let rows = rows(&reports);
-    // The output may be closed.
-    let _ = io::stdout().write_all(table(&rows).as_bytes());
     let unwell = rows.iter().filter(|[.., health, _]| health != "ok");
     problems.extend(unwell.map(|[id, .., health, _]| format!("member {id}: {health}")));
+    let shards = shard_tables(&reports, &mut problems).unwrap_or_default();
+    // The output may be closed.
+    let _ = io::stdout().write_all((table(HEAD, &rows) + &shards).as_bytes());
     if problems.is_empty() {
         Ok(())
     } else {
         Err(End::new(1, problems.join("; ")))
     }
-}
-
-fn get<'a>(fields: &'a Fields, name: &str) -> &'a str {
-    fields.get(name).map_or("", String::as_str)
 }
 
 fn id(fields: &Fields) -> u64 {
@@ -112,7 +113,10 @@ fn ask(connector: &Connector, address: &str) -> io::Result<Report> {
     let BytesFrame::Array(members) = client.ask(&["QUORATE", "MEMBERS"])? else {
         return Err(io::Error::other("it answers as no member does"));
     };
+    let has_catalog = get(&status, "catalog") == "yes";
+    let shards = has_catalog.then(|| ShardReport::ask(&mut client, get(&status, "id")));
     Ok(Report {
+        shards: shards.transpose()?,
         address: address.to_owned(),
         is_local: client.is_local,
         status,
@@ -142,12 +146,9 @@ fn ask_the_others(connector: &Connector, reports: &mut Reports) {
         let mut found = BTreeMap::new();
         for report in reports.values().flatten() {
             for member in &report.members {
-                let address = get(member, "client_address");
-                // On this host, another program may listen there, and would get the password.
-                let is_hidden = address
-                    .parse::<SocketAddr>()
-                    .is_ok_and(|it| it.ip().is_loopback() && !report.is_local);
-                if address.contains(':') && !is_hidden && !reports.contains_key(&id(member)) {
+                if let Some(address) = address_of(member, report.is_local)
+                    && !reports.contains_key(&id(member))
+                {
                     found.insert(id(member), address.to_owned());
                 }
             }
@@ -166,15 +167,27 @@ fn ask_the_others(connector: &Connector, reports: &mut Reports) {
     }
 }
 
+fn leads(report: &Report) -> bool {
+    get(&report.status, "role") == "leader"
+}
+
+/// Returns the report of the member that knows the most.
+fn best_informed<'a>(reports: impl Iterator<Item = &'a Report>) -> Option<&'a Report> {
+    let commit = |report: &Report| get(&report.status, "commit").parse::<u64>().ok();
+    reports.max_by_key(|it| (leads(it), commit(it)))
+}
+
+/// Returns the tables of shards and changes, if there is a catalog.
+fn shard_tables(reports: &Reports, problems: &mut Vec<String>) -> Option<String> {
+    let answered = || reports.values().flatten();
+    let all = answered().map(|it| (id(&it.status).to_string(), it.shards.as_ref()));
+    let best = best_informed(answered().filter(|it| it.shards.is_some()))?;
+    Some(best.shards.as_ref()?.tables(&all.collect(), problems))
+}
+
 /// Returns a row for each member that has answered, or that the best informed one lists.
 fn rows(reports: &Reports) -> Vec<Row> {
-    let leads = |report: &Report| get(&report.status, "role") == "leader";
-    let commit = |report: &Report| get(&report.status, "commit").parse::<u64>().ok();
-    let best = reports
-        .values()
-        .flatten()
-        .max_by_key(|it| (leads(it), commit(it)));
-    let best = best.expect("one member has answered");
+    let best = best_informed(reports.values().flatten()).expect("one member has answered");
     let listed: BTreeMap<_, _> = best.members.iter().map(|it| (id(it), it)).collect();
     let answered = reports.iter().filter(|(_, report)| report.is_ok());
     let mut ids: Vec<_> = answered.map(|(id, _)| id).chain(listed.keys()).collect();
@@ -223,7 +236,7 @@ fn version(status: &Fields) -> &str {
 }
 
 /// Returns health and next step of a member that has answered.
-fn health(status: &Fields, lag: Option<u64>) -> (&str, String) {
+pub(super) fn health(status: &Fields, lag: Option<u64>) -> (&str, String) {
     let (health, next_step) = match get(status, "health") {
         // Older versions do not judge themselves.
         "" if get(status, "room") == "no" => ("disk full", "add space"),
@@ -255,11 +268,11 @@ fn absent(is_linked: bool, error: Option<&io::Error>) -> (&'static str, String) 
     }
 }
 
-fn table(rows: &[Row]) -> String {
-    let head = HEAD.map(str::to_owned);
+pub(super) fn table<const N: usize>(head: [&str; N], rows: &[[String; N]]) -> String {
+    let head = head.map(str::to_owned);
     let all = || std::iter::once(&head).chain(rows);
     let width = |column: usize| all().map(|row| row[column].len()).max().unwrap_or_default();
-    let line = |row: &Row| {
+    let line = |row: &[String; N]| {
         let cells = row.iter().enumerate();
         let cells: Vec<_> = cells
             .map(|(column, cell)| format!("{cell:0$}", width(column)))

@@ -5,6 +5,7 @@
 #[path = "../../../transport/tests/authority.rs"]
 mod authority;
 mod backup;
+mod data_sets;
 mod limits;
 mod metrics;
 #[path = "../../../transport/tests/ports.rs"]

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use crate::process::{Member, NEW, peers, run, set, start_three, until};
 
 /// Returns the exit code of the command, and the lines of its table with single spaces.
-fn status(addresses: &[&str]) -> (i32, Vec<String>) {
+pub(crate) fn status(addresses: &[&str]) -> (i32, Vec<String>) {
     let output = run(&[&["status"], addresses].concat());
     let table = String::from_utf8(output.stdout).unwrap();
     let lines = table

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::status::Status;
 use crate::KvStore;
+use crate::catalog::ShardId;
 
 /// Time between two lines of the log about one fetch, in seconds.
 const LOG_EVERY: u32 = 5;
@@ -76,9 +77,18 @@ impl Health {
         } else {
             ("ok", "none")
         };
-        let next_step = next_step.to_owned();
+        let next_step = for_shard(next_step, status.shard);
         Self { name, next_step }
     }
+}
+
+/// Rewrites a step for a shard. Without its number, an order would go to the first log.
+fn for_shard(step: &str, shard: ShardId) -> String {
+    if shard == ShardId::FIRST {
+        return step.to_owned();
+    }
+    step.replace("QUORATE PROMOTE", &format!("QUORATE SHARD {shard} PROMOTE"))
+        .replace(", and that QUORATE ADD has added it", "")
 }
 
 fn without_leader(status: &Status) -> &'static str {

@@ -1,11 +1,12 @@
 //! `INFO`, `ROLE` and `WAIT`, which clients and tools of Redis use to learn the state of a server.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_core::{RoleKind, WriteAck};
+use quorate_core::{Policy, RoleKind, WriteAck};
 
-use super::status::Status;
+use super::status::{Status, StoreStatus};
 use crate::server::commands::answer::Answer;
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
@@ -15,10 +16,24 @@ pub(super) const fn mode(is_cluster: bool) -> &'static str {
     if is_cluster { "cluster" } else { "standalone" }
 }
 
+/// Keys on this host, by data set.
+pub(super) type Keyspace = BTreeMap<u16, StoreStatus>;
+
+/// Returns `true` if the arguments of `INFO` ask for this section.
+pub(super) fn is_wanted(sections: &[Bytes], name: &str) -> bool {
+    let names = [name, "default", "all", "everything"];
+    let is = |section: &Bytes, name: &str| section.eq_ignore_ascii_case(name.as_bytes());
+    sections.is_empty()
+        || sections
+            .iter()
+            .any(|it| names.iter().any(|name| is(it, name)))
+}
+
 /// Returns the requested sections of `INFO`.
-pub(crate) fn info(
+pub(super) fn info(
     sections: &[Bytes],
     status: &Status,
+    keyspace: &Keyspace,
     (clients, is_cluster): (usize, bool),
 ) -> Answer {
     let role = if status.node.log.role == RoleKind::Leader {
@@ -26,8 +41,15 @@ pub(crate) fn info(
     } else {
         "slave"
     };
-    let keys = status.store.filter(|store| store.keys > 0);
-    let keys = keys.map(|it| format!("db0:keys={},expires={},avg_ttl=0\r\n", it.keys, it.expiring));
+    let mut keys = String::new();
+    for (database, store) in keyspace.iter().filter(|(_, store)| store.keys > 0) {
+        let (count, expires) = (store.keys, store.expiring);
+        write!(
+            keys,
+            "db{database}:keys={count},expires={expires},avg_ttl=0\r\n"
+        )
+        .expect("a string takes all");
+    }
     let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
     for (name, value) in status.fields() {
         write!(own, "{name}:{value}\r\n").expect("a string takes all");
@@ -55,17 +77,9 @@ pub(crate) fn info(
             "Cluster",
             format!("cluster_enabled:{}\r\n", u8::from(is_cluster)),
         ),
-        ("Keyspace", keys.unwrap_or_default()),
+        ("Keyspace", keys),
     ];
-    let everything = ["default", "all", "everything"];
-    let wanted = |name: &str| {
-        let mut sections = sections.iter();
-        let is = |section: &Bytes, word: &str| section.eq_ignore_ascii_case(word.as_bytes());
-        sections.len() == 0
-            || sections
-                .any(|section| is(section, name) || everything.iter().any(|word| is(section, word)))
-    };
-    let shown = all.iter().filter(|(name, _)| wanted(name));
+    let shown = all.iter().filter(|(name, _)| is_wanted(sections, name));
     let shown = shown.map(|(name, lines)| format!("# {name}\r\n{lines}"));
     Answer::text(shown.collect::<Vec<_>>().join("\r\n"))
 }
@@ -105,13 +119,12 @@ pub(crate) fn role(status: &Status) -> Answer {
     ])
 }
 
-/// Answers `WAIT` with the number of members besides the leader that have each acknowledged write. No write is
-/// acknowledged earlier.
-pub(crate) fn acknowledged(status: &Status) -> Answer {
-    let members = status.node.configuration.voters().len().max(1);
-    Answer::count(match status.policy.write_ack {
-        WriteAck::Quorum => members / 2,
-        WriteAck::All => members - 1,
+/// Returns the number of voters besides the leader that have each acknowledged write, for `WAIT`. No
+/// write is acknowledged earlier.
+pub(super) fn acknowledged(policy: Policy, voters: usize) -> u64 {
+    (match policy.write_ack {
+        WriteAck::Quorum => voters / 2,
+        WriteAck::All => voters.saturating_sub(1),
         _ => 0,
-    } as u64)
+    }) as u64
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::members::{MemberOrder, Ordered};
 use super::order::{DirectOrder, PromoteOrder};
-use super::status::Status;
+use super::status::{Status, StoreStatus};
 use crate::store::KvSnapshot;
 
 /// Status and control of a member. Tests have their own.
@@ -25,6 +25,9 @@ pub(crate) trait Admin {
     fn client_address(&self, id: NodeId) -> Option<ClientAddress>;
 
     fn status(&self) -> impl Future<Output = Status> + Send;
+
+    /// Returns the size of the store. `None` if the member is overloaded or has stopped.
+    fn store(&self) -> impl Future<Output = Option<StoreStatus>> + Send;
 
     /// Returns the ids of the other members.
     fn peers(&self) -> Vec<NodeId>;

@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 pub(crate) mod order;
 pub(crate) mod overview;
 pub(crate) mod sentinel;
+pub(crate) mod shards;
 pub(crate) mod status;
 pub(crate) mod users;
 

@@ -15,6 +15,7 @@ use super::health::{Health, describe_fetch};
 use super::member::ClientAddress;
 use super::overview::{client_address, peer_address};
 use crate::KvStore;
+use crate::catalog::ShardId;
 
 /// Names and values in display order.
 pub(crate) type Fields = Vec<(&'static str, String)>;
@@ -22,6 +23,8 @@ pub(crate) type Fields = Vec<(&'static str, String)>;
 /// Everything that a member knows about itself and the others.
 pub(crate) struct Status {
     pub(crate) node: NodeStatus,
+    /// Shard that the next step has to name.
+    pub(super) shard: ShardId,
     /// Policy in force. Its replication mode is that of all links, if they have the same.
     pub(crate) policy: Policy,
     /// `None` if the member is overloaded or has stopped, as `store` is.
@@ -49,6 +52,7 @@ pub(crate) struct StoreStatus {
     /// Length of a snapshot, in bytes.
     pub(crate) bytes: u64,
     time: Timestamp,
+    pub(super) has_catalog: bool,
 }
 
 impl StoreStatus {
@@ -58,6 +62,7 @@ impl StoreStatus {
             expiring: store.expiring(),
             bytes: store.snapshot_bytes().unwrap_or_default(),
             time: store.time(),
+            has_catalog: store.catalog().is_some(),
         };
         node.inspect(look).await.ok()
     }
@@ -84,6 +89,7 @@ impl Status {
         Self {
             addresses: addresses.collect(),
             node: status,
+            shard: ShardId::FIRST,
             policy: Policy {
                 strategy: common.unwrap_or(policy.strategy),
                 ..policy
@@ -183,6 +189,9 @@ impl Status {
             ("health", health.name.to_owned()),
             ("next_step", health.next_step),
         ]);
+        if store.is_some_and(|it| it.has_catalog) {
+            fields.push(("catalog", yes_no(true)));
+        }
         fields
     }
 

@@ -19,6 +19,7 @@ use crate::KvStore;
 use crate::catalog::{Catalog, Shard, ShardId};
 use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, peer_address};
+use crate::server::admin::shards::Failures;
 use crate::server::config::ServerConfig;
 use crate::server::connection::routing::Entrance;
 use crate::server::on_accept_error;
@@ -47,8 +48,7 @@ pub(crate) struct ShardHost {
     pub(super) router: Arc<Router<Backing>>,
     pub(super) config: ServerConfig,
     pub(super) began: Instant,
-    /// Time and reason of the last failure of each log that does not run.
-    pub(super) failures: Mutex<BTreeMap<ShardId, (Instant, String)>>,
+    pub(super) failures: Failures,
     /// Address of the client port.
     address: SocketAddr,
     open: Mutex<BTreeMap<ShardId, WithTask<Route<Backing>>>>,
@@ -61,6 +61,7 @@ impl ShardHost {
         router: Arc<Router<Backing>>,
         config: ServerConfig,
         address: SocketAddr,
+        failures: Failures,
     ) -> Arc<Self> {
         let id = router.first.member.node.status().borrow().id;
         Arc::new(Self {
@@ -70,7 +71,7 @@ impl ShardHost {
             router,
             config,
             began: Instant::now(),
-            failures: Mutex::default(),
+            failures,
             address,
             open: Mutex::default(),
             data_sets: Mutex::default(),

@@ -40,16 +40,9 @@ impl<M: Member> Connection<M> {
                 answer
             }
             Alone::Config(words) => admin::config(&words, &self.shared.config),
-            Alone::Info(sections) => {
-                let status = self.route.member.status().await;
-                info::info(
-                    &sections,
-                    &status,
-                    (self.shared.clients.count(), self.is_cluster()),
-                )
-            }
+            Alone::Info(sections) => self.info(&sections).await,
             Alone::Role => info::role(&self.route.member.status().await),
-            Alone::Wait => info::acknowledged(&self.route.member.status().await),
+            Alone::Wait => self.acknowledged().await,
             Alone::Quorate(words) => Box::pin(self.quorate(&words)).await,
             Alone::Watch(keys) => self.watch(keys).await,
             Alone::Script(words) => {
@@ -107,9 +100,7 @@ impl<M: Member> Connection<M> {
             let all = OF_SHARDS.join(", ").to_uppercase();
             return Answer::err(format_args!("a shard takes SPLIT, HOSTS, {all}"));
         } else if !self.switch(ShardId::new(id)) {
-            return Answer::err(format_args!(
-                "shard {id} does not run on this host: see QUORATE SHARDS"
-            ));
+            return self.not_running(ShardId::new(id));
         }
         self.about_log(&words[2..], true).await
     }
@@ -118,8 +109,8 @@ impl<M: Member> Connection<M> {
     async fn about_log(&mut self, words: &[Bytes], chosen: bool) -> Answer {
         let rest = &words[1..];
         match &words[0].to_ascii_lowercase()[..] {
-            b"backup" => self.back_up(words).await,
-            b"status" if rest.is_empty() => admin::map(self.route.member.status().await.fields()),
+            b"backup" => self.back_up(words, chosen).await,
+            b"status" if rest.is_empty() => self.status().await,
             b"policy" if rest.is_empty() => {
                 admin::map(self.route.member.status().await.policy_fields())
             }

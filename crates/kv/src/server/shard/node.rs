@@ -20,7 +20,7 @@ use crate::server::admin::member::{Admin, ClientAddress, FaultKind, FaultOrder, 
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::overview::client_address;
-use crate::server::admin::status::Status;
+use crate::server::admin::status::{Status, StoreStatus};
 use crate::server::config::ServerConfig;
 use crate::store::{KvSnapshot, Observer, Reply};
 
@@ -125,6 +125,10 @@ impl Admin for Backing {
 
     async fn status(&self) -> Status {
         Status::of(&self.node, self.policy).await
+    }
+
+    async fn store(&self) -> Option<StoreStatus> {
+        StoreStatus::of(&self.node).await
     }
 
     fn direct(&self, order: DirectOrder) -> Result<(), RequestError> {

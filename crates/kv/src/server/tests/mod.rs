@@ -34,7 +34,7 @@ use crate::KvStore;
 use crate::server::admin::member::{Admin, ClientAddress, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
-use crate::server::admin::status::Status;
+use crate::server::admin::status::{Status, StoreStatus};
 use crate::server::shard::Shard;
 use crate::store::{KvSnapshot, Observer, Reply};
 
@@ -225,6 +225,10 @@ impl Admin for Fake {
             .await
             .unwrap();
         Status::of(&node, Policy::default()).await
+    }
+
+    async fn store(&self) -> Option<StoreStatus> {
+        None
     }
 
     fn peers(&self) -> Vec<NodeId> {

@@ -1,0 +1,92 @@
+//! Metrics of the shards of this host, and of their changes.
+//!
+//! They have names of their own, so that queries about the first log keep their meaning.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use quorate_core::StateMachine;
+use quorate_kv::KvStore;
+use quorate_kv::catalog::{Catalog, Change, ShardId, State};
+use quorate_node::{Host, Node};
+use tokio::time::{Instant, timeout_at};
+
+/// Time limit for all stores to tell their sizes.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// Returns the metrics in the text format of Prometheus. There are none without a catalog.
+pub(crate) async fn text(first: &Node<KvStore>, host: &Host) -> String {
+    let Ok(Some(catalog)) = first.inspect(|store, _| store.catalog().cloned()).await else {
+        return String::new();
+    };
+    renamed(&host.metrics().await) + &of_stores(&catalog, first, host).await + &of_changes(&catalog)
+}
+
+/// Gives the metrics of named logs the prefix `quorate_shard_` and the label `shard`, and leaves
+/// out those of the first log.
+fn renamed(of_host: &str) -> String {
+    let first = format!("{{log=\"{}\"", Host::FIRST_LOG);
+    let lines = of_host.split_inclusive('\n');
+    let rename = |line: &str| {
+        if line.contains("quorate_host_") {
+            return line.to_owned();
+        }
+        let line = line.replacen("quorate_", "quorate_shard_", 1);
+        line.replacen("{log=\"shard-", "{shard=\"", 1)
+    };
+    let lines = lines.filter(|line| !line.contains(&first));
+    lines.map(rename).collect()
+}
+
+async fn of_stores(catalog: &Catalog, first: &Node<KvStore>, host: &Host) -> String {
+    let (own, deadline) = (first.status().borrow().id, Instant::now() + ANSWER_MAX);
+    let mut asked = Vec::new();
+    for (id, shard) in catalog.serving() {
+        let node = match id {
+            ShardId::FIRST => Some(first.clone()),
+            _ if shard.hosts.contains(&own) => host.get(&format!("shard-{id}")),
+            _ => continue,
+        };
+        let size = |store: &KvStore, _| (store.dbsize(), store.snapshot_bytes().unwrap_or(0));
+        // All are asked at once, so that one that is stuck hides no other.
+        let size = tokio::spawn(async move {
+            let size = timeout_at(deadline, node?.inspect(size)).await;
+            size.ok()?.ok()
+        });
+        let labels = format!("shard=\"{id}\",database=\"{}\"", shard.data_set);
+        asked.push((labels, size));
+    }
+    let mut up = gauge("shard_up", "1 if the log of a shard of this host runs");
+    let mut keys = gauge("shard_keys", "Keys of a shard");
+    let mut bytes = gauge("shard_data_bytes", "Size of a snapshot of a shard");
+    for (labels, size) in asked {
+        let size = size.await.ok().flatten();
+        let runs = u8::from(size.is_some());
+        let _ = writeln!(up, "quorate_shard_up{{{labels}}} {runs}");
+        if let Some((count, size)) = size {
+            let _ = writeln!(keys, "quorate_shard_keys{{{labels}}} {count}");
+            let _ = writeln!(bytes, "quorate_shard_data_bytes{{{labels}}} {size}");
+        }
+    }
+    up + &keys + &bytes
+}
+
+fn of_changes(catalog: &Catalog) -> String {
+    let name = |change: &Change| match change.state {
+        State::Waiting => "waiting",
+        State::Running { .. } => "running",
+        State::Done => "done",
+        _ => "undone",
+    };
+    let mut text = gauge("changes", "Open changes of shards, and the last ended ones");
+    for state in ["waiting", "running", "done", "undone"] {
+        let changes = catalog.changes.values();
+        let count = changes.filter(|it| name(it) == state).count();
+        let _ = writeln!(text, "quorate_changes{{state=\"{state}\"}} {count}");
+    }
+    text
+}
+
+fn gauge(name: &str, help: &str) -> String {
+    format!("# HELP quorate_{name} {help}\n# TYPE quorate_{name} gauge\n")
+}

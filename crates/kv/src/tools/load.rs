@@ -1,0 +1,144 @@
+//! `quorate-kv load`: writes the keys of a backup into a data set of a running cluster.
+
+use std::io;
+use std::path::PathBuf;
+
+use clap::Parser;
+use quorate_kv::KvStore;
+use quorate_kv::store::{Slots, slot_of};
+use redis_protocol::resp2::types::BytesFrame;
+
+use super::arguments::parse;
+use super::client::{Login, encode, printable};
+use super::file;
+use super::hosts::{Cluster, Shard};
+use super::slots::parse_slots;
+use crate::End;
+
+/// Largest number of requests that are sent at once.
+const PIPELINE_KEYS: usize = 512;
+/// Size from which on no further request is sent with them, in bytes.
+const PIPELINE_BYTES: usize = 1 << 20;
+
+/// Write the keys of a backup into a data set of a running cluster, with their expiries.
+///
+/// Keys that exist keep their values, so the command can be repeated. Log indexes are not restored, so the fences of locks may fall.
+#[derive(Parser)]
+#[command(name = "load")]
+struct Arguments {
+    /// Address for clients of any member
+    #[arg(value_name = "HOST:PORT")]
+    member: String,
+    /// File of `quorate-kv backup` or `quorate-kv recover`
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Data set that gets the keys. It has to exist
+    #[arg(long, value_name = "NUMBER")]
+    database: u16,
+    /// Load only the keys of these slots
+    #[arg(long, value_name = "FIRST-LAST", default_value = "0-16383", value_parser = parse_slots)]
+    slots: Slots,
+    #[command(flatten)]
+    login: Login,
+}
+
+/// Slot, key and value.
+type Key<'a> = (u16, &'a [u8], &'a [u8]);
+
+struct Load<'a> {
+    store: &'a KvStore,
+    /// Keys that are not known to be there, in the order of their slots.
+    left: &'a [Key<'a>],
+    loaded: usize,
+}
+
+pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+    let arguments: Arguments = parse(words);
+    let (database, connector) = (arguments.database, arguments.login.open()?);
+    let state = file::read(&arguments.file)?.state;
+    let mut cluster = Cluster::open(connector, &arguments.member, database)?;
+    let view = state.machine().view();
+    let keys = (view.entries()).map(|(key, value)| (slot_of(key), key, value));
+    let mut keys: Vec<_> = keys.filter(|it| arguments.slots.contains(it.0)).collect();
+    keys.sort_unstable_by_key(|(slot, ..)| *slot);
+    let mut load = Load {
+        store: state.machine(),
+        left: &keys,
+        loaded: 0,
+    };
+    let mut attempts = 0;
+    while let Some((slot, ..)) = load.left.first() {
+        let (before, mut shards) = (load.left.len(), cluster.shards.iter());
+        let sent = match shards.find(|it| it.database == database && it.slots.contains(*slot)) {
+            Some(shard) => load.send(&cluster, shard, attempts),
+            None => Err(io::Error::other(format!("no shard has slot {slot}"))),
+        };
+        if load.left.len() < before {
+            cluster.on_progress();
+            attempts = 0;
+        } else {
+            attempts += 1;
+        }
+        if let Err(error) = sent
+            && (error.kind() == io::ErrorKind::InvalidInput || !cluster.retry())
+        {
+            let (left, all) = (load.left.len(), keys.len());
+            let why = format!("{error}. {left} of {all} keys are left: repeat the command");
+            return Err(End::new(69, why));
+        }
+    }
+    let (loaded, kept) = (load.loaded, keys.len() - load.loaded);
+    let position = state.snapshot().map(|meta| meta.position);
+    let position = position.unwrap_or_default();
+    println!("database={database} loaded={loaded} kept={kept} position={position}");
+    Ok(())
+}
+
+impl Load<'_> {
+    /// Writes the next keys, as far as they are of this shard. Each attempt asks another host.
+    fn send(&mut self, cluster: &Cluster, shard: &Shard, attempts: usize) -> io::Result<()> {
+        let host = &shard.hosts[attempts % shard.hosts.len()];
+        self.send_to(cluster, shard, host).map_err(|error| {
+            let why = format!("shard {} on host {host}: {error}", shard.id);
+            io::Error::new(error.kind(), why)
+        })
+    }
+
+    fn send_to(&mut self, cluster: &Cluster, shard: &Shard, host: &str) -> io::Result<()> {
+        let mut client = cluster.connect(host)?;
+        client.ask(&["SELECT", &shard.database.to_string()])?;
+        loop {
+            let (mut requests, mut count) = (Vec::new(), 0);
+            for (slot, key, value) in self.left.iter().take(PIPELINE_KEYS) {
+                if !shard.slots.contains(*slot) || requests.len() >= PIPELINE_BYTES {
+                    break;
+                }
+                let expiry = self.store.expiry(key).map(|at| at.as_millis().to_string());
+                let mut words: Vec<&[u8]> = vec![b"SET", key, value, b"NX"];
+                words.extend(expiry.iter().flat_map(|at| [b"PXAT", at.as_bytes()]));
+                encode(&words, &mut requests);
+                count += 1;
+            }
+            if count == 0 {
+                return Ok(());
+            }
+            client.send(&requests)?;
+            for _ in 0..count {
+                match client.answer()? {
+                    BytesFrame::Error(error) => return Err(refusal(&error)),
+                    answer => self.loaded += usize::from(answer != BytesFrame::Null),
+                }
+                self.left = &self.left[1..];
+            }
+        }
+    }
+}
+
+/// Converts the error of a host. It has the kind `InvalidInput` if another attempt cannot help.
+fn refusal(error: &str) -> io::Error {
+    let kind = match error.split(' ').next() {
+        Some("ERR" | "NOPERM" | "NOAUTH") => io::ErrorKind::InvalidInput,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, printable(error))
+}

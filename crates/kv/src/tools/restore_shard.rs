@@ -1,0 +1,67 @@
+//! `quorate-kv restore --replace-shard`: founds a lost shard again, in the cluster that has lost it.
+
+use std::path::Path;
+
+use quorate_core::{ApplyContext, Durability, Position, StateMachine};
+use quorate_kv::KvStore;
+use quorate_kv::catalog::{Shard, ShardId};
+use quorate_kv::store::ShardCommand;
+use quorate_node::HostError;
+
+use super::recover::Member;
+use super::slots::state_of;
+use super::stopped_host::StoppedHost;
+use crate::End;
+
+/// Keys for a shard, and the lowest log index with which it may begin.
+pub(super) struct Source<'a> {
+    pub(super) store: &'a KvStore,
+    pub(super) position: Position,
+    pub(super) skip: u64,
+}
+
+/// Replaces the log of shard `id` in `dir`, whose first log is `first`.
+pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) -> Result<(), End> {
+    let shard = find(first, id);
+    let shard = shard.map_err(|why| End::new(78, format_args!("--replace-shard {id}: {why}")))?;
+    // The catalog ignores configurations before the one that it knows.
+    let position = from.position.max(shard.settled).plus(from.skip);
+    let (mut store, generation, slots) = (KvStore::without_slots(), shard.generation, shard.slots);
+    store.merge(from.store, |slot| slots.contains(slot));
+    let (time, keys) = (store.time(), store.dbsize());
+    let grant = ShardCommand::Grant { generation, slots };
+    store.apply(ApplyContext { position, time }, &grant.encode());
+    let state = (position, state_of(store)?);
+    StoppedHost::open(dir, first.cluster, first.id)
+        .and_then(|host| host.replace(id, shard, state))
+        .map_err(|error| match error.downcast_ref() {
+            Some(HostError::Start(error)) => End::new(error.exit_code(), error),
+            _ => End::new(74, error),
+        })?;
+    let hosts: Vec<_> = shard.hosts.iter().map(ToString::to_string).collect();
+    println!(
+        "position={position} shard={id} database={} slots={slots} keys={keys} hosts={}",
+        shard.data_set,
+        hosts.join(",")
+    );
+    Ok(())
+}
+
+/// Returns the shard, or the reason why it cannot be replaced on this host.
+fn find(first: &Member, id: ShardId) -> Result<&Shard, &'static str> {
+    let catalog = first.state.machine().catalog();
+    let catalog = catalog.ok_or("this directory has no catalog: let the host catch up first")?;
+    let shard = catalog.serving().find(|(other, _)| *other == id);
+    let (_, shard) = shard.ok_or("there is no such shard")?;
+    if id == ShardId::FIRST {
+        Err("that is the first log: restore a new cluster")
+    } else if !shard.hosts.contains(&first.id) {
+        Err("this is none of its hosts: see QUORATE SHARDS")
+    } else if shard.policy.durability == Durability::Memory {
+        Err("it has no files: use `quorate-kv load`")
+    } else if catalog.change_of(id).is_some() {
+        Err("it has an open change: start the host, and order QUORATE CANCEL")
+    } else {
+        Ok(shard)
+    }
+}

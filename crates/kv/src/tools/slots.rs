@@ -1,0 +1,125 @@
+//! Backup of a data set, which is put together from the slots of its shards.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use quorate_core::{Batch, Committed, Epoch, Position, Protocol, Restored, SnapshotSource};
+use quorate_kv::KvStore;
+use quorate_kv::store::Slots;
+
+use super::file;
+use crate::End;
+
+/// Parses the first and the last of some slots, as in `0-8191`.
+pub(super) fn parse_slots(text: &str) -> Result<Slots, String> {
+    let parse = |(first, last): (&str, &str)| first.parse().ok().zip(last.parse::<u16>().ok());
+    match text.split_once('-').and_then(parse) {
+        Some((first, last)) if first <= last && last < Slots::COUNT => {
+            Ok(Slots::new(first, last + 1))
+        }
+        _ => Err("give the first and the last slot, from 0 to 16383, as in 0-8191".to_owned()),
+    }
+}
+
+/// Keys of a data set, as far as they were found.
+pub(super) struct Gathered {
+    store: KvStore,
+    /// Each slot is taken once, from the first shard that has it.
+    missing: BTreeSet<u16>,
+    /// Highest log index that clients of these shards can have seen.
+    pub(super) position: Position,
+}
+
+impl Gathered {
+    pub(super) fn new(slots: Slots) -> Self {
+        Self {
+            store: KvStore::new(),
+            missing: (slots.start()..slots.end()).collect(),
+            position: Position::ZERO,
+        }
+    }
+
+    /// Returns `true` if one of these slots is missing.
+    pub(super) fn lacks(&self, slots: Slots) -> bool {
+        let next = self.missing.range(slots.start()..).next();
+        next.is_some_and(|slot| slots.contains(*slot))
+    }
+
+    /// Takes the missing slots that a shard `has`, from its state at the log index that clients
+    /// know as `position`. Returns their number.
+    pub(super) fn take(
+        &mut self,
+        shard: &KvStore,
+        position: Position,
+        has: impl Fn(u16) -> bool,
+    ) -> usize {
+        let (before, missing) = (self.missing.len(), &self.missing);
+        if missing.iter().any(|slot| has(*slot)) {
+            (self.store).merge(shard, |slot| has(slot) && missing.contains(&slot));
+            self.missing.retain(|slot| !has(*slot));
+            self.position = self.position.max(position);
+        }
+        before - self.missing.len()
+    }
+
+    /// Returns the missing slots as text, or `None` if there are none.
+    pub(super) fn missing(&self) -> Option<String> {
+        let slots: Vec<_> = self.missing.iter().copied().collect();
+        let runs = slots.chunk_by(|one, next| one + 1 == *next);
+        let runs: Vec<_> = runs
+            .map(|run| format!("{}-{}", run[0], run[run.len() - 1]))
+            .collect();
+        (!runs.is_empty()).then(|| runs.join(","))
+    }
+
+    /// Writes the backup and reads it back. Returns its size in bytes.
+    pub(super) fn write(self, path: &Path, protocol: Option<Protocol>) -> Result<u64, End> {
+        let state = state_of(self.store)?;
+        let digest = state.machine().keys_digest();
+        let mut stream = state.into_new_cluster();
+        let next = || Ok(stream.next_chunk(256 << 10));
+        let meta = file::write(path, self.position, protocol, next)?;
+        if file::read(path)?.state.machine().keys_digest() != digest {
+            let _ = std::fs::remove_file(path);
+            let why = "the copy is not the state of the shards: nothing was kept";
+            return Err(End::new(65, why));
+        }
+        Ok(meta.bytes)
+    }
+}
+
+/// Returns the state of a log that holds this store.
+pub(super) fn state_of(store: KvStore) -> Result<Restored<KvStore>, End> {
+    // An empty entry gives the state the log time of its store.
+    let tick = Committed {
+        first: Position(1),
+        epoch: Epoch::default(),
+        batch: Batch::noop(store.time()),
+    };
+    let state = Restored::empty(store).replay(std::iter::once(tick));
+    Ok(state.map_err(|halted| End::new(70, halted))?.1)
+}
+
+/// Prints which data set a file holds, and which of `all` it does not.
+///
+/// # Errors
+/// If there are others and the operator has `chosen` none: a job that was set up before they were
+/// made must not go on as if it saved everything.
+pub(super) fn tell_scope(chosen: Option<u16>, all: BTreeSet<u16>) -> Result<(), End> {
+    let database = chosen.unwrap_or(0);
+    let others = all.into_iter().filter(|other| *other != database);
+    let others: Vec<_> = others.map(|other| other.to_string()).collect();
+    if others.is_empty() {
+        println!("database={database} not_saved=none");
+        return Ok(());
+    }
+    let others = others.join(",");
+    println!("database={database} not_saved={others}");
+    if chosen.is_some() {
+        return Ok(());
+    }
+    let why = format!(
+        "only database 0 was saved, and not {others}: save each data set to a file of its own with --database"
+    );
+    Err(End::new(1, why))
+}

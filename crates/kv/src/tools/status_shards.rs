@@ -1,0 +1,176 @@
+//! Tables of shards and changes in `quorate-kv status`.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::client::{Client, Fields, fields, get, rows};
+use super::status::{health, table};
+
+/// Number of the last changes that are shown although they are done.
+const DONE_MAX: usize = 5;
+const SHARDS: [&str; 9] = [
+    "SHARD",
+    "DB",
+    "SLOTS",
+    "POLICY",
+    "HOSTS",
+    "LEADER",
+    "KEYS",
+    "HEALTH",
+    "NEXT STEP",
+];
+const CHANGES: [&str; 8] = [
+    "CHANGE", "KIND", "SHARD", "SLOTS", "POLICY", "HOSTS", "STATE", "REASON",
+];
+
+/// Answers of one host about shards.
+pub(super) struct ShardReport {
+    shards: Vec<Fields>,
+    changes: Vec<Fields>,
+    /// Status of each of its shards, or the error that it has answered.
+    own: BTreeMap<String, Result<Fields, String>>,
+}
+
+/// Answers of the hosts by their ids. `None` for one that knows no catalog yet.
+pub(super) type ShardReports<'a> = BTreeMap<String, Option<&'a ShardReport>>;
+
+impl ShardReport {
+    pub(super) fn ask(client: &mut Client, host: &str) -> io::Result<Self> {
+        let shards = rows(&client.ask(&["QUORATE", "SHARDS"])?);
+        let changes = rows(&client.ask(&["QUORATE", "CHANGES"])?);
+        let mut own = BTreeMap::new();
+        for shard in shards.iter().filter(|it| hosts(it).any(|id| id == host)) {
+            let id = get(shard, "shard");
+            let status = match client.ask(&["QUORATE", "SHARD", id, "STATUS"]) {
+                Ok(status) => Ok(fields(&status)),
+                Err(error) if error.kind() == io::ErrorKind::Other => Err(error.to_string()),
+                Err(error) => return Err(error),
+            };
+            own.insert(id.to_owned(), status);
+        }
+        Ok(Self {
+            shards,
+            changes,
+            own,
+        })
+    }
+
+    /// Returns the tables by the catalog of this host, and adds unwell shards to `problems`.
+    pub(super) fn tables(&self, all: &ShardReports, problems: &mut Vec<String>) -> String {
+        let shards: Vec<_> = self.shards.iter().map(|it| shard_row(it, all)).collect();
+        let unwell = shards.iter().filter(|[.., health, _]| health != "ok");
+        problems.extend(unwell.map(|[id, .., health, _]| format!("shard {id}: {health}")));
+        let recent = self.changes.len().saturating_sub(DONE_MAX);
+        let changes = self.changes.iter().enumerate();
+        let changes = changes.filter(|(at, it)| *at >= recent || get(it, "state") != "done");
+        let changes: Vec<_> = changes.map(|(_, change)| change_row(change)).collect();
+        let mut text = format!("\n{}", table(SHARDS, &shards));
+        if !changes.is_empty() {
+            text = format!("{text}\n{}", table(CHANGES, &changes));
+        }
+        text
+    }
+}
+
+fn hosts(shard: &Fields) -> impl Iterator<Item = &str> {
+    get(shard, "hosts").split(',')
+}
+
+fn number(status: &Fields, name: &str) -> Option<u64> {
+    get(status, name).parse().ok()
+}
+
+fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
+    let id = get(shard, "shard");
+    let answer = |host: &str| all.get(host).copied()??.own.get(id);
+    let running = || hosts(shard).filter_map(|host| answer(host)?.as_ref().ok());
+    let leads = |status: &Fields| get(status, "role") == "leader";
+    let best = running().max_by_key(|it| (leads(it), number(it, "commit")));
+    let leader = best.filter(|it| leads(it));
+    let problem = |host: &str| match answer(host) {
+        _ if !all.contains_key(host) => Some((
+            format!("host {host} down"),
+            format!("start it, or order QUORATE DRAIN {host}"),
+        )),
+        None => Some((
+            format!("host {host} behind"),
+            "wait until it has the catalog".to_owned(),
+        )),
+        Some(Err(why)) => Some((
+            format!("stopped on {host}"),
+            why.split_once(": ").map_or(&why[..], |it| it.1).to_owned(),
+        )),
+        Some(Ok(status)) => {
+            let last = leader.and_then(|it| number(it, "log_last"));
+            let lag = last.zip(number(status, "log_durable"));
+            match health(status, lag.map(|(last, own)| last.saturating_sub(own))) {
+                ("ok", _) => None,
+                ("no leader", step) if leader.is_none() => Some(("no leader".to_owned(), step)),
+                (health, step) => Some((format!("{health} on {host}"), step)),
+            }
+        }
+    };
+    // A shard that serves nobody comes first, and then what the table of members does not show.
+    let problems = hosts(shard).filter_map(|host| Some((problem(host)?, host)));
+    let worst = problems.min_by_key(|(it, host)| (it.0 != "no leader", !all.contains_key(*host)));
+    let (health, next_step) = (leader.is_none().then(|| lost(shard, running())).flatten())
+        .or(worst.map(|it| it.0))
+        .unwrap_or_else(|| ("ok".to_owned(), String::new()));
+    [
+        id,
+        get(shard, "database"),
+        get(shard, "slots"),
+        get(shard, "policy"),
+        get(shard, "hosts"),
+        leader.map_or("-", |it| get(it, "id")),
+        best.map_or("-", |it| get(it, "keys")),
+        &health,
+        &next_step,
+    ]
+    .map(str::to_owned)
+}
+
+/// Returns health and next step of a shard without a leader, if too few hosts have its data.
+fn lost<'a>(shard: &Fields, running: impl Iterator<Item = &'a Fields>) -> Option<(String, String)> {
+    let lacks_data = |it: &&Fields| get(it, "role") == "learner" || get(it, "returning") == "yes";
+    let empty: Vec<_> = running.filter(lacks_data).map(|it| get(it, "id")).collect();
+    let id = get(shard, "shard");
+    // A shard that has never had a leader is still being founded.
+    if 2 * empty.len() < hosts(shard).count() || id == "0" || get(shard, "leader") == "none" {
+        return None;
+    }
+    let step = if get(shard, "policy").ends_with("/memory") {
+        "stop all its hosts and start them, so that it begins empty".to_owned()
+    } else {
+        format!("save the rest with quorate-kv recover, then use restore --replace-shard {id}")
+    };
+    let step = format!(
+        "hosts {} lack its data. If that stays so, {step}",
+        empty.join(",")
+    );
+    Some(("no quorum".to_owned(), step))
+}
+
+fn change_row(change: &Fields) -> [String; 8] {
+    let field = |name| get(change, name);
+    let shard = match field("new_shard") {
+        "none" => field("shard").to_owned(),
+        new => format!("{}>{new}", field("shard")),
+    };
+    let (state, reason) = match field("state") {
+        "running" => (format!("running {}%", field("percent")), ""),
+        "undone" => ("undone".to_owned(), field("reason")),
+        state => (state.to_owned(), ""),
+    };
+    [
+        field("change"),
+        field("kind"),
+        &shard,
+        field("slots"),
+        field("policy"),
+        field("hosts"),
+        &state,
+        reason,
+    ]
+    .map(str::to_owned)
+}
