@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use quorate_core::{Durability, Policy};
+
 use super::client::{Client, Fields, fields, get, rows};
 use super::status::{health, table};
 
@@ -110,9 +112,12 @@ fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
             }
         }
     };
-    // A shard that serves nobody comes first, and then what the table of members does not show.
+    // A cause comes before its effect. The table of members shows the hosts that are down.
     let problems = hosts(shard).filter_map(|host| Some((problem(host)?, host)));
-    let worst = problems.min_by_key(|(it, host)| (it.0 != "no leader", !all.contains_key(*host)));
+    let worst = problems.min_by_key(|((health, _), host)| {
+        let is_stopped = matches!(answer(host), Some(Err(_)));
+        (!is_stopped, health != "no leader", !all.contains_key(*host))
+    });
     let (health, next_step) = (leader.is_none().then(|| lost(shard, running())).flatten())
         .or(worst.map(|it| it.0))
         .unwrap_or_else(|| ("ok".to_owned(), String::new()));
@@ -134,21 +139,20 @@ fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
 fn lost<'a>(shard: &Fields, running: impl Iterator<Item = &'a Fields>) -> Option<(String, String)> {
     let lacks_data = |it: &&Fields| get(it, "role") == "learner" || get(it, "returning") == "yes";
     let empty: Vec<_> = running.filter(lacks_data).map(|it| get(it, "id")).collect();
-    let id = get(shard, "shard");
+    let (id, policy) = (
+        get(shard, "shard"),
+        get(shard, "policy").parse::<Policy>().ok()?,
+    );
+    // The others go on from a single copy, by themselves or after a promotion.
+    let needs_quorum = policy.protocol.is_consensus() && policy.durability != Durability::Memory;
     // A shard that has never had a leader is still being founded.
-    if 2 * empty.len() < hosts(shard).count() || id == "0" || get(shard, "leader") == "none" {
-        return None;
-    }
-    let step = if get(shard, "policy").ends_with("/memory") {
-        "stop all its hosts and start them, so that it begins empty".to_owned()
-    } else {
-        format!("save the rest with quorate-kv recover, then use restore --replace-shard {id}")
-    };
+    let is_founded = id != "0" && get(shard, "leader") != "none";
     let step = format!(
-        "hosts {} lack its data. If that stays so, {step}",
+        "hosts {} lack its data. If that stays so, save the rest with quorate-kv recover, then use restore --replace-shard {id}",
         empty.join(",")
     );
-    Some(("no quorum".to_owned(), step))
+    (needs_quorum && is_founded && 2 * empty.len() >= hosts(shard).count())
+        .then(|| ("no quorum".to_owned(), step))
 }
 
 fn change_row(change: &Fields) -> [String; 8] {
