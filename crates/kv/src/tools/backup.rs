@@ -115,7 +115,7 @@ fn gather(cluster: &mut Cluster, database: u16, slots: Slots) -> Result<Gathered
                         break;
                     }
                     Err(why) => {
-                        problems.push(format!("; shard {} on host {host}: {why}", shard.id))
+                        problems.push(format!("; shard {} on host {host}: {why}", shard.id));
                     }
                 }
             }

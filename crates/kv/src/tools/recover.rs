@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{Epoch, NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
+use quorate_core::{NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
@@ -51,21 +51,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     for dir in &arguments.dirs {
         read(dir, &options, &mut found)?;
     }
-    for (at, one) in found.iter().enumerate() {
-        let mut others = found[..at].iter();
-        if let Some(other) = others.find(|other| !other.history.may_share_history(&one.history)) {
-            let why = format!(
-                "members {} and {} belong to different histories ({}; {}), whose writes cannot be \
-                 compared: name the directories of one of them",
-                other.id,
-                one.id,
-                history(other),
-                history(one)
-            );
-            return Err(End::new(78, why));
-        }
-    }
-    found.sort_by_key(rank);
+    sort(&mut found)?;
     if found.is_empty() {
         return Err(End::new(65, "none of these directories has any data"));
     }
@@ -113,7 +99,7 @@ fn save_data_set(
         "that is the first log. Its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
         numbers.join(",")
     );
-    let gathered = remains.gather(database);
+    let gathered = remains.gather(database)?;
     let position = gathered.position;
     let Some(path) = arguments.accepted(position)? else {
         return Ok(());
@@ -138,10 +124,25 @@ impl Arguments {
     }
 }
 
-/// Returns the key that sorts the best state first. As in an election, the later epoch is better,
-/// then the longer log.
-pub(super) fn rank(one: &Member) -> Reverse<(bool, Epoch, Position)> {
-    Reverse((!one.history.is_blank(), one.last.1, one.position))
+/// Puts the most complete state of a log first. Fails if the states cannot be compared.
+pub(super) fn sort(found: &mut [Member]) -> Result<(), End> {
+    for (at, one) in found.iter().enumerate() {
+        let mut others = found[..at].iter();
+        if let Some(other) = others.find(|other| !other.history.may_share_history(&one.history)) {
+            let why = format!(
+                "members {} and {} belong to different histories ({}; {}), whose writes cannot be \
+                 compared: name the directories of one of them",
+                other.id,
+                one.id,
+                history(other),
+                history(one)
+            );
+            return Err(End::new(78, why));
+        }
+    }
+    // As in an election, the later epoch is better, then the longer log.
+    found.sort_by_key(|one| Reverse((!one.history.is_blank(), one.last.1, one.position)));
+    Ok(())
 }
 
 /// Prints what a directory has, also in files that a repair has set aside, and adds that to `found`.

@@ -8,9 +8,10 @@ use quorate_kv::config::with_flags;
 use quorate_kv::store::Slots;
 
 use super::LOGS;
-use super::recover::{Member, is_short_of_quorum, missing, rank};
+use super::recover::{Member, is_short_of_quorum, missing, sort};
 use super::slots::Gathered;
 use super::stopped_host::{Failure, StoppedHost};
+use crate::End;
 
 /// Directories of stopped hosts, and the best of their first logs.
 pub(super) struct Remains<'a> {
@@ -22,7 +23,7 @@ pub(super) struct Remains<'a> {
 impl Remains<'_> {
     /// Takes each slot of a data set from the most complete copy of its shard, and prints what may
     /// be missing.
-    pub(super) fn gather(&self, database: u16) -> Gathered {
+    pub(super) fn gather(&self, database: u16) -> Result<Gathered, End> {
         let mut hosts = Vec::new();
         for dir in self.dirs.iter().filter(|dir| dir.join(LOGS).is_dir()) {
             let owner = inspect(FileDisk::read_only(dir)).map_err(Failure::from);
@@ -35,7 +36,9 @@ impl Remains<'_> {
         // Slots only go to shards with higher numbers. So the catalog may even be outdated.
         let shards = self.catalog.shards.iter().rev();
         for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
-            let found = copies(&hosts, *id, shard);
+            let mut found = copies(&hosts, *id, shard);
+            sort(&mut found)
+                .map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
             let first = Some(self.first).filter(|_| *id == ShardId::FIRST);
             let Some(best) = first.or(found.first()) else {
                 println!("shard {id}: none of these directories has it");
@@ -53,11 +56,11 @@ impl Remains<'_> {
         if let Some(slots) = gathered.missing() {
             println!("ALL KEYS of the slots {slots} of database {database} are missing");
         }
-        gathered
+        Ok(gathered)
     }
 }
 
-/// Returns the copies of a shard, the most complete first.
+/// Returns the copies of a shard.
 fn copies(hosts: &[StoppedHost], id: ShardId, shard: &Shard) -> Vec<Member> {
     let mut found = Vec::new();
     for host in hosts {
@@ -66,7 +69,6 @@ fn copies(hosts: &[StoppedHost], id: ShardId, shard: &Shard) -> Vec<Member> {
             Err(error) => left_out(&format!("shard {id} of host {}", host.id), &error),
         }
     }
-    found.sort_by_key(rank);
     found
 }
 
