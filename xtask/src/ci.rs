@@ -158,11 +158,13 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
 }
 
 /// Real processes under load and faults, an unmodified client, and the deployment files.
-fn clusters() -> Result<[Step; 4]> {
+fn clusters() -> Result<[Step; 5]> {
     let server = target()?.join("debug/quorate-kv");
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
+    let grow = "demo --grow --kills 1 --clients 8 --server";
     let mut steps = [
         built("demo", "quorate-lab", demo),
+        built("demo of growth", "quorate-lab", grow),
         script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
             needs::VENV,
             needs::NODE,

@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Check;
 use crate::cluster::Cluster;
+use crate::cluster::operator::Operator;
 use crate::cluster::status::Status;
 
 /// Time limit for all members to apply the same position.
@@ -14,9 +15,14 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Waits until all members have applied the same position, and compares their digests there.
 pub(crate) async fn check(cluster: &Cluster) -> Check {
+    among(&cluster.operator()).await
+}
+
+/// Does the same for the members that `operator` asks.
+pub(crate) async fn among(operator: &Operator) -> Check {
     let end = Instant::now() + CONVERGED;
     loop {
-        let statuses = cluster.operator().statuses().await.into_iter();
+        let statuses = operator.statuses().await.into_iter();
         let seen: Vec<_> = statuses.map(|(id, status)| (id, status.ok())).collect();
         if let Some(applied) = common_position(&seen) {
             return equal_digests(applied, &seen);

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use quorate_core::Policy;
@@ -121,14 +121,33 @@ fn bulk(value: Option<&String>) -> String {
     }
 }
 
-/// Runs a short load on the store through three addresses. Returns the claims that do not hold, and the numbers of lost and extra writes.
+/// Starts the store, and returns its address.
+async fn start(defect: Defect) -> String {
+    let store = Mutex::new(Store::default());
+    serve(move |words| store.lock().unwrap().answer(defect, words)).await
+}
+
+/// Runs a short load on the store as on three members.
 async fn run(defect: Defect) -> (Vec<String>, u64, u64) {
-    let store = Arc::new(Mutex::new(Store::default()));
-    let mut addresses = Vec::new();
-    for _ in 0..3 {
-        let store = Arc::clone(&store);
-        addresses.push(serve(move |words| store.lock().unwrap().answer(defect, words)).await);
-    }
+    run_at(vec![start(defect).await; 3]).await
+}
+
+/// Runs it on a host that redirects half of the keys to the store, and the others to an honest one.
+async fn run_on_shards(defect: Defect) -> (Vec<String>, u64, u64) {
+    let shards = [start(Defect::None).await, start(defect).await];
+    let redirect = move |words: &[&str]| match words {
+        ["MGET", _, _, ..] => "-CROSSSLOT\r\n".to_owned(),
+        [_, key, ..] => {
+            let slot = key.bytes().map(usize::from).sum::<usize>() % 2;
+            format!("-MOVED {slot} {}\r\n", shards[slot])
+        }
+        _ => "+OK\r\n".to_owned(),
+    };
+    run_at(vec![serve(redirect).await]).await
+}
+
+/// Runs a short load. Returns the claims that do not hold, and the numbers of lost and extra writes.
+async fn run_at(addresses: Vec<String>) -> (Vec<String>, u64, u64) {
     let members: Vec<_> = (1..).zip(addresses.clone()).collect();
     let length = Duration::from_secs(2);
     let mut load = Load::start(addresses, 6, 7, length, Requests::Mixed(Duration::ZERO));
@@ -153,6 +172,14 @@ async fn run(defect: Defect) -> (Vec<String>, u64, u64) {
 async fn an_honest_store_with_unknown_outcomes_passes() {
     let (broken, lost, extra) = run(Defect::None).await;
     assert_eq!((broken, lost, extra), (Vec::new(), 0, 0));
+}
+
+#[tokio::test]
+async fn defects_of_one_shard_are_found_behind_redirections() {
+    assert_eq!(run_on_shards(Defect::None).await, (Vec::new(), 0, 0));
+    assert!(run_on_shards(Defect::Loses).await.1 > 0);
+    assert!(run_on_shards(Defect::Doubles).await.2 > 0);
+    assert!(run_on_shards(Defect::Stale).await.0[0].contains("stale"));
 }
 
 #[tokio::test]

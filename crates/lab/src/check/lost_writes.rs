@@ -12,6 +12,7 @@ use super::judge::Finding;
 use super::ledger::{Ledger, found};
 use super::{Allowance, Check};
 use crate::load::client::RESPONSE_TIMEOUT;
+use crate::load::redirections::Redirections;
 
 /// Time limit for a running member to answer a read.
 const ANSWERED: Duration = Duration::from_secs(15);
@@ -119,10 +120,11 @@ impl Audit {
     }
 }
 
-/// Reads values through one member.
+/// Reads values through one member, and the hosts to which that redirects.
 pub(crate) struct Reader {
     address: String,
     connection: Option<Connection>,
+    redirections: Redirections,
 }
 
 impl Reader {
@@ -131,6 +133,7 @@ impl Reader {
         Self {
             address: address.to_owned(),
             connection: None,
+            redirections: Redirections::default(),
         }
     }
 
@@ -162,6 +165,17 @@ impl Reader {
             Some(connection) => connection,
             none => none.insert(Connection::open(&self.address, RESPONSE_TIMEOUT).await?),
         };
-        connection.ask(command).await
+        let answer = self.redirections.ask(connection, command).await?;
+        if !matches!(&answer, Answer::Error(error) if error.starts_with(b"CROSSSLOT")) {
+            return Ok(answer);
+        }
+        let mut values = Vec::new();
+        for key in &command[1..] {
+            match self.redirections.ask(connection, &[b"GET", *key]).await? {
+                error @ Answer::Error(_) => return Ok(error),
+                value => values.push(value),
+            }
+        }
+        Ok(Answer::Array(values))
     }
 }

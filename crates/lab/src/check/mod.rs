@@ -10,6 +10,7 @@ pub(crate) mod linearizable;
 #[cfg(feature = "compare")]
 pub(crate) mod lost_requests;
 pub(crate) mod lost_writes;
+pub(crate) mod resting_keys;
 pub(crate) mod stale_reads;
 
 use quorate_core::Policy;

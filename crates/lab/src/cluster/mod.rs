@@ -13,6 +13,7 @@ mod procfs;
 pub(crate) mod promotion;
 #[cfg(any(test, not(target_os = "linux")))]
 mod ps;
+pub(crate) mod shards;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use quorate_load::Answer;
 use tokio::time::{Instant, sleep};
 
 use super::status::{Refusal, Status, ask_within};
@@ -19,6 +20,8 @@ const TEMPORARY: [&str; 4] = ["NOTLEADER", "TRYAGAIN", "UNDECIDED", "OVERLOADED"
 #[derive(Clone, Debug)]
 pub(crate) struct Operator {
     members: Vec<(u16, String)>,
+    /// The shard whose statuses are asked. `None` for the first log.
+    shard: Option<String>,
 }
 
 impl Operator {
@@ -26,14 +29,27 @@ impl Operator {
     pub(crate) fn new(members: impl IntoIterator<Item = (u16, String)>) -> Self {
         Self {
             members: members.into_iter().collect(),
+            shard: None,
         }
+    }
+
+    /// Returns an operator who asks the members for their statuses in this shard.
+    pub(crate) fn of_shard(self, shard: &str) -> Self {
+        let shard = Some(shard.to_owned());
+        Self { shard, ..self }
     }
 
     /// Returns the status of each member.
     pub(crate) async fn statuses(&self) -> Vec<(u16, Result<Status>)> {
         let ask = |(id, address): &(u16, String)| {
-            let address = address.clone();
-            (*id, tokio::spawn(async move { Status::of(&address).await }))
+            let (address, shard) = (address.clone(), self.shard.clone());
+            let status = async move {
+                match shard {
+                    Some(shard) => Status::of_shard(&address, &shard).await,
+                    None => Status::of(&address).await,
+                }
+            };
+            (*id, tokio::spawn(status))
         };
         let asked: Vec<_> = self.members.iter().map(ask).collect();
         let mut statuses = Vec::new();
@@ -75,25 +91,26 @@ impl Operator {
     }
 
     /// Sends `QUORATE` and `words` to the leader until the order is carried out, or the leader's status says that it is
-    /// `done`: by an attempt that was not answered.
+    /// `done`: by an attempt that was not answered. Returns the answer, if there was one.
     pub(crate) async fn order_unless(
         &self,
         words: &[&str],
         done: impl Fn(&Status) -> bool,
-    ) -> Result<()> {
+    ) -> Result<Answer> {
         let end = Instant::now() + PATIENCE;
         let command = [&["QUORATE"], words].concat();
         loop {
             let (leader, status) = self.leader().await?;
             if status.is_settled() && done(&status) {
-                return Ok(());
+                return Ok(Answer::Nothing);
             }
             let mut members = self.members.iter();
             let (_, address) = members
                 .find(|(id, _)| *id == leader)
                 .expect("it was asked just now");
-            let Err(error) = ask_within(address, &command, ORDER).await else {
-                return Ok(());
+            let error = match ask_within(address, &command, ORDER).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
             };
             // Without a refusal, the outcome is unknown: the status tells.
             let refusal = error.downcast_ref::<Refusal>();

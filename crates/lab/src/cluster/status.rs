@@ -41,7 +41,12 @@ impl Status {
         Self::parse(&ask(address, &["QUORATE", "STATUS"]).await?)
     }
 
-    fn parse(answer: &Answer) -> Result<Self> {
+    /// Asks that host about its member of a shard's log.
+    pub(crate) async fn of_shard(address: &str, shard: &str) -> Result<Self> {
+        Self::parse(&ask(address, &["QUORATE", "SHARD", shard, "STATUS"]).await?)
+    }
+
+    pub(super) fn parse(answer: &Answer) -> Result<Self> {
         let fields = match answer {
             Answer::Array(_) => pairs(answer).into_iter().collect(),
             Answer::Value(_) => text(answer)
@@ -99,7 +104,7 @@ impl Status {
         self.ids("members")
     }
 
-    fn ids(&self, field: &str) -> Vec<u16> {
+    pub(super) fn ids(&self, field: &str) -> Vec<u16> {
         let ids = self.get(field).split(',');
         ids.filter_map(|id| id.parse().ok()).collect()
     }

@@ -1,4 +1,4 @@
-//! A client that sends one command at a time, to its own member or, while that takes no connection, to another.
+//! A client that sends one command at a time, to its own member or, while that takes no connection, to another. It follows `MOVED`.
 
 use std::io;
 use std::rc::Rc;
@@ -9,6 +9,7 @@ use quorate_load::{Answer, Connection, Target, Way, in_this_thread};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 
+use super::redirections::Redirections;
 use crate::check::ledger::{Action, Outcome};
 
 /// Time limit for an answer. Without one, the outcome is unknown.
@@ -53,6 +54,7 @@ impl Target for Addresses {
 /// One client.
 pub(crate) struct Client {
     way: Way<Addresses>,
+    redirections: Redirections,
     /// `true` if the last command was rejected, or no member took a connection.
     rejected: bool,
 }
@@ -62,6 +64,7 @@ impl Client {
     pub(crate) fn new(addresses: &Addresses, number: usize) -> Self {
         Self {
             way: Way::new(Rc::new(addresses.clone()), number),
+            redirections: Redirections::default(),
             rejected: false,
         }
     }
@@ -81,7 +84,7 @@ impl Client {
             self.rejected = true;
             return Outcome::Refused("nothing was sent: no member takes a connection".to_owned());
         };
-        let outcome = match connection.ask(&action.words()).await {
+        let outcome = match self.redirections.ask(connection, &action.words()).await {
             // Every other error says that nothing was applied.
             Ok(Answer::Error(error)) if error.starts_with(b"UNKNOWN") => {
                 Outcome::Unknown(String::from_utf8_lossy(&error).into_owned())
@@ -99,10 +102,10 @@ impl Client {
         outcome
     }
 
-    /// Returns the address that the client is connected to.
+    /// Returns the address that the client has asked last.
     pub(crate) fn place(&self) -> &str {
-        let connection = self.way.current();
-        connection.map_or("nowhere", Connection::address)
+        let own = self.way.current().map_or("nowhere", Connection::address);
+        self.redirections.last.as_deref().unwrap_or(own)
     }
 }
 

@@ -3,7 +3,9 @@
 pub(crate) mod client;
 #[cfg(feature = "compare")]
 pub(crate) mod open_loop;
+pub(crate) mod redirections;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -50,6 +52,8 @@ struct Shared {
     board: Board,
     stop: AtomicBool,
     findings: Mutex<Findings>,
+    longest_write: Mutex<Duration>,
+    errors: Mutex<BTreeMap<String, u64>>,
 }
 
 /// Wrong answers that clients got while the load ran.
@@ -77,6 +81,8 @@ impl Load {
             board: Board::new(ledgers.iter().map(|ledger| ledger.public_key().to_owned())),
             stop: AtomicBool::new(false),
             findings: Mutex::default(),
+            longest_write: Mutex::default(),
+            errors: Mutex::default(),
         });
         let of_clients = Arc::clone(&shared);
         let clients = together(move || {
@@ -110,6 +116,16 @@ impl Load {
 
     pub(crate) fn findings(&self) -> Findings {
         lock(&self.shared.findings).clone()
+    }
+
+    /// Returns the longest wait of a write that has ended since the last call, whatever its outcome.
+    pub(crate) fn take_longest_write(&self) -> Duration {
+        std::mem::take(&mut lock(&self.shared.longest_write))
+    }
+
+    /// Returns how often clients got each error.
+    pub(crate) fn errors(&self) -> BTreeMap<String, u64> {
+        lock(&self.shared.errors).clone()
     }
 
     /// Lets every client finish its command, and returns the ledgers of all.
@@ -207,6 +223,21 @@ impl LoadClient {
             Outcome::Unknown(_) => Tally::Unanswered,
         };
         self.shared.recorder.record(began, tally);
+        if write {
+            let mut longest = lock(&self.shared.longest_write);
+            *longest = self
+                .shared
+                .recorder
+                .now()
+                .saturating_sub(began)
+                .max(*longest);
+        }
+        if let Outcome::Refused(error) | Outcome::Unknown(error) = &outcome {
+            // The rest has figures, with which a long run would collect ever more different errors.
+            let words = error.split([':', '(']).next().unwrap_or_default();
+            let error = words.trim().replace(|it: char| it.is_ascii_digit(), "#");
+            *lock(&self.shared.errors).entry(error).or_default() += 1;
+        }
         outcome
     }
 

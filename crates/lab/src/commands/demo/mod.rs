@@ -1,6 +1,8 @@
 //! `cargo xtask demo`: a cluster of real processes under load and faults, and a check of its guarantees.
 
 mod faults;
+mod grow;
+mod growth;
 mod network;
 mod plot;
 mod report;
@@ -13,8 +15,9 @@ use quorate_netsim::Condition;
 use tokio::time::{Instant, sleep};
 
 use self::faults::{InjectedFault, PlannedFault};
+use self::grow::Grower;
 use self::report::Report;
-use crate::check::promises;
+use crate::check::{promises, resting_keys};
 use crate::cluster::Cluster;
 use crate::cluster::layout::{self, Choice, Layout};
 use crate::cluster::promotion::BeforeFailover;
@@ -66,9 +69,13 @@ pub(crate) struct Args {
     /// Run with the members, links and clients of a condition of `cargo xtask networks`, such as narrow5 or far-follower.
     #[arg(long, value_name = "NAME", value_parser = Condition::named, conflicts_with_all = ["nodes", "clients"])]
     network: Option<Condition>,
-    /// Number of kills in a row for `kill`.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    kills: u32,
+    /// Grow from three hosts to six: split into six shards, rebalance, and change between Raft and Multi-Paxos. The load lasts
+    /// until that is done. Up to three faults hit the change of policy, the rebalance and the splits [default: three kills].
+    #[arg(long, conflicts_with_all = ["nodes", "network", "member"])]
+    grow: bool,
+    /// Number of kills in a row for `kill` [default: 1].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    kills: Option<u32>,
     /// Member to inject the faults into [default: the leader].
     #[arg(long = "member", alias = "victim")]
     member: Option<u16>,
@@ -95,18 +102,25 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Returns the arguments with the defaults that depend on the network.
+    /// Returns the arguments with the defaults that depend on the network, or on growth.
     fn completed(mut self) -> Self {
         if let Some(condition) = &self.network {
             (self.nodes, self.clients) = (network::voters(condition), condition.clients as u16);
         }
-        if self.fault.is_empty() {
+        if self.fault.is_empty() && self.grow {
+            (self.fault, self.kills) = (vec![Fault::Kill], self.kills.or(Some(3)));
+        } else if self.fault.is_empty() {
             self.fault = vec![Fault::Kill, Fault::Pause];
             if let Some((fault, member)) = self.network.as_ref().map(network::failure) {
                 (self.fault, self.member) = (vec![fault], self.member.or(member));
             }
         }
         self
+    }
+
+    /// Returns the faults of a load of this length.
+    fn plan(&self, length: Duration) -> Vec<PlannedFault> {
+        faults::plan(&self.fault, self.kills.unwrap_or(1), length)
     }
 }
 
@@ -118,16 +132,24 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
     {
         bail!("--member {member}: members are 1 to {}", args.nodes);
     }
+    let plan = args.plan(Duration::ZERO);
+    let fits = |it: &PlannedFault| matches!(it.kind, Fault::Kill | Fault::Pause | Fault::Wipe);
+    if args.grow && (plan.len() > grow::FAULTY.len() || !plan.iter().all(fits)) {
+        bail!(
+            "--grow takes up to three of the faults kill, pause and wipe: change --fault or --kills"
+        );
+    }
     let binary = match &args.server {
         Some(server) => server.clone(),
         None => workspace::server(Profile::of(args.release))?,
     };
     let (dir, temporary) = workspace::data_dir(args.dir.as_deref(), args.keep)?;
+    let hosts = if args.grow { grow::HOSTS } else { args.nodes };
     // A member behind a relay takes the ports of two.
     let ports = args
         .network
         .as_ref()
-        .map_or(args.nodes, |condition| 2 * condition.members() as u16);
+        .map_or(hosts, |condition| 2 * condition.members() as u16);
     let layout = Layout {
         binary,
         dir,
@@ -158,7 +180,7 @@ struct Demo<'a> {
 
 impl<'a> Demo<'a> {
     fn new(args: &'a Args, layout: Layout, console: Console) -> Self {
-        let count = faults::plan(&args.fault, args.kills, Duration::from_secs(1)).len() as u64;
+        let count = args.plan(Duration::from_secs(1)).len() as u64;
         let seconds = args
             .seconds
             .unwrap_or(SECONDS.max(count * SECONDS_PER_FAULT));
@@ -167,7 +189,7 @@ impl<'a> Demo<'a> {
             args,
             console,
             cluster: Cluster::bound(layout),
-            plan: faults::plan(&args.fault, args.kills, length),
+            plan: args.plan(length),
             length,
             progress: console.progress(length),
             exposed: 0,
@@ -183,6 +205,9 @@ impl<'a> Demo<'a> {
             self.cluster.start_all().await?;
             (Requests::Mixed(Duration::ZERO), None)
         };
+        if self.args.grow {
+            resting_keys::write(&self.cluster.layout.client_addr(1)).await?;
+        }
         let mut load = Load::start(
             self.cluster.addresses(),
             self.args.clients.into(),
@@ -191,7 +216,12 @@ impl<'a> Demo<'a> {
             requests,
         );
         self.progress = self.console.progress(self.length);
-        let faults = self.inject_all(&load).await?;
+        let (mut growth, faults) = if self.args.grow {
+            let (growth, faults) = Grower::new(&mut self, &load).run().await?;
+            (Some(growth), faults)
+        } else {
+            (None, self.inject_all(&load).await?)
+        };
         self.progress.clear();
         let mut ledgers = load.stop().await;
         let timeline = load.recorder().finish();
@@ -199,7 +229,11 @@ impl<'a> Demo<'a> {
 
         println!("the load has ended; checking all members");
         let began = Instant::now();
-        let checks = promises(&self.cluster, &load, &mut ledgers, self.exposed).await;
+        let mut checks = promises(&self.cluster, &load, &mut ledgers, self.exposed).await;
+        if let Some(growth) = &mut growth {
+            checks.extend(growth.check(&self.cluster).await?);
+            checks.extend(faults.is_empty().then(|| growth.is_undisturbed(&load)));
+        }
         let took = format!("checked in {:.1} s", began.elapsed().as_secs_f64());
         println!("{}", self.console.paint(Tone::Faint, &took));
         self.cluster.all_run()?;
@@ -211,6 +245,8 @@ impl<'a> Demo<'a> {
             timeline,
             faults,
             checks,
+            growth,
+            errors: load.errors(),
         };
         report.print(self.console);
         if let Some(path) = &self.args.json {
@@ -222,13 +258,11 @@ impl<'a> Demo<'a> {
 
     fn announce(&self) {
         let layout = &self.cluster.layout;
-        let headline = format!(
-            "{} members, {}, {} clients, {} s",
-            layout.nodes,
-            layout.policy,
-            self.args.clients,
-            self.length.as_secs()
-        );
+        let cluster = report::describe(layout, self.args.grow);
+        let mut headline = format!("{cluster}, {} clients", self.args.clients);
+        if !self.args.grow {
+            headline = format!("{headline}, {} s", self.length.as_secs());
+        }
         println!("{}", self.console.paint(Tone::Strong, &headline));
         if let Some(Condition { name, about, .. }) = &self.args.network {
             println!("network {name}: {about}");
@@ -356,7 +390,7 @@ impl<'a> Demo<'a> {
         if !report.holds() {
             println!("\nlogs of the members:");
             let layout = &self.cluster.layout;
-            for id in layout.ids() {
+            for id in self.cluster.ids() {
                 println!("  {}", layout.output(id).stderr.display());
             }
         }

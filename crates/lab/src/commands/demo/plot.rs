@@ -5,11 +5,17 @@ use std::time::Duration;
 use quorate_load::timeline::{Slot, Timeline};
 
 use super::faults::{InjectedFault, words};
+use super::growth::Growth;
 use crate::report::console::{Console, Tone};
 use crate::report::plot::{SCALE, bars, columns_most, dots, painted, seconds};
 
-/// Draws `timeline` with the times of `faults` marked below.
-pub(crate) fn draw(timeline: &Timeline, faults: &[InjectedFault], console: Console) -> String {
+/// Draws `timeline` with the times of `faults` and of the `growth` marked below.
+pub(super) fn draw(
+    timeline: &Timeline,
+    faults: &[InjectedFault],
+    growth: Option<&Growth>,
+    console: Console,
+) -> String {
     let most = columns_most(console);
     let (each, columns) = timeline.in_columns(most);
     let outages = marks(faults, each, columns.len());
@@ -37,6 +43,12 @@ pub(crate) fn draw(timeline: &Timeline, faults: &[InjectedFault], console: Conso
         "",
         painted(&outages, &outages, console)
     ));
+    if let Some(growth) = growth {
+        let legend = "changes: A hosts added, S splits, R rebalance, P policy; ✓ done, ✗ undone";
+        let marks = change_marks(growth, each, columns.len());
+        lines.push(console.paint(Tone::Strong, legend));
+        lines.push(format!("{:SCALE$} {}", "", marks.trim_end()));
+    }
     lines.push(seconds(each, columns.len()));
     lines.join("\n")
 }
@@ -54,8 +66,32 @@ fn marks(faults: &[InjectedFault], each: Duration, columns: usize) -> Vec<char> 
     marks
 }
 
+/// Returns a letter where a stage begins, a line while it lasts, and a sign where a change ends.
+fn change_marks(growth: &Growth, each: Duration, columns: usize) -> String {
+    let mut marks = vec![' '; columns];
+    let column = |time: Duration| ((time.as_nanos() / each.as_nanos()) as usize).min(columns - 1);
+    let steps = growth.steps.iter();
+    let steps = steps.filter_map(|step| Some((step, step.stage.mark()?)));
+    for (step, _) in steps.clone() {
+        marks[column(step.from)..=column(step.to)].fill('─');
+    }
+    for ended in &growth.changes {
+        let mark = &mut marks[column(ended.at)];
+        let is_undone = ended.change.is_undone() || *mark == '✗';
+        *mark = if is_undone { '✗' } else { '✓' };
+    }
+    // A stage that is shorter than a column keeps its letter.
+    let mut free = 0;
+    for (step, mark) in steps {
+        let at = column(step.from).max(free).min(columns - 1);
+        (marks[at], free) = (mark, at + 1);
+    }
+    marks.into_iter().collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::growth::{Stage, Step};
     use super::*;
     use crate::fault::Fault;
     use quorate_load::timeline::Recorder;
@@ -83,9 +119,25 @@ mod tests {
     }
 
     #[test]
+    fn a_stage_shorter_than_a_column_keeps_its_letter() {
+        let step = |stage, from, to| Step {
+            stage,
+            from: Duration::from_millis(from),
+            to: Duration::from_millis(to),
+            longest_write: Duration::ZERO,
+        };
+        let mut growth = Growth::default();
+        growth.steps = vec![step(Stage::Add, 110, 150), step(Stage::Split, 150, 450)];
+        assert_eq!(
+            change_marks(&growth, Duration::from_millis(100), 6),
+            " AS── "
+        );
+    }
+
+    #[test]
     fn a_plot_without_any_answer_says_so() {
         let timeline = Recorder::new(Duration::from_secs(1)).finish();
-        let text = draw(&timeline, &[], Console::plain());
+        let text = draw(&timeline, &[], None, Console::plain());
         assert!(text.contains("nothing was answered"), "{text}");
     }
 }

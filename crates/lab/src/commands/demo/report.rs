@@ -1,5 +1,6 @@
 //! The report of a demo, for people and as JSON.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +11,8 @@ use quorate_load::timeline::{Slot, Timeline, Totals};
 use serde::Serialize;
 
 use super::faults::{InjectedFault, words};
+use super::grow::{HOSTS, last_policy};
+use super::growth::Growth;
 use super::plot::draw;
 use crate::check::Check;
 use crate::cluster::layout::Layout;
@@ -24,6 +27,9 @@ pub(crate) struct Report {
     pub(crate) timeline: Timeline,
     pub(crate) faults: Vec<InjectedFault>,
     pub(crate) checks: Vec<Check>,
+    pub(super) growth: Option<Growth>,
+    /// How often clients got each error.
+    pub(crate) errors: BTreeMap<String, u64>,
 }
 
 impl Report {
@@ -33,13 +39,23 @@ impl Report {
 
     /// Prints the report.
     pub(crate) fn print(&self, console: Console) {
-        println!("\n{}\n", draw(&self.timeline, &self.faults, console));
+        let growth = self.growth.as_ref();
+        println!(
+            "\n{}\n",
+            draw(&self.timeline, &self.faults, growth, console)
+        );
+        if let Some(growth) = growth {
+            println!("{}\n", growth.stage_table());
+        }
         if !self.faults.is_empty() {
             println!("{}\n", self.fault_table());
         }
         self.print_totals();
         for check in &self.checks {
             check.print(console);
+        }
+        if let Some(growth) = growth {
+            println!("\n{}", growth.shard_table());
         }
     }
 
@@ -79,16 +95,25 @@ impl Report {
         } = whole.totals;
         let seconds = self.timeline.length.as_secs_f64();
         let rate = whole.served() as f64 / seconds;
+        let cluster = describe(&self.layout, self.growth.is_some());
         println!(
-            "run           {} members, {}, {} clients, {seconds:.1} s",
-            self.layout.nodes, self.layout.policy, self.clients
+            "run           {cluster}, {} clients, {seconds:.1} s",
+            self.clients
         );
         println!("acknowledged  {writes} writes and {reads} reads, {rate:.0}/s");
         println!("latency       {}", quantiles(&whole));
         println!("rejected      {refused} (not applied)");
         println!(
-            "unknown       {unknown} writes (may have been applied), {unanswered} reads unanswered\n"
+            "unknown       {unknown} writes (may have been applied), {unanswered} reads unanswered"
         );
+        if let Some(growth) = &self.growth {
+            for (error, count) in &self.errors {
+                println!("{count:>12}  {error}");
+            }
+            let longest = time(growth.longest_write().as_micros() as f64);
+            println!("longest wait  {longest} for a write");
+        }
+        println!();
     }
 
     /// Returns the longest time without service for each fault, from its beginning to that of the next one.
@@ -125,6 +150,7 @@ impl Report {
             faults: faults.collect(),
             holds: self.holds(),
             checks: &self.checks,
+            growth: self.growth.as_ref(),
         };
         let text = serde_json::to_string_pretty(&json).context("the report is no JSON")?;
         fs::write(path, text + "\n").with_context(|| format!("cannot write {}", path.display()))
@@ -143,6 +169,8 @@ struct Json<'a> {
     faults: Vec<JsonFault>,
     checks: &'a [Check],
     holds: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    growth: Option<&'a Growth>,
 }
 
 #[derive(Serialize)]
@@ -172,6 +200,16 @@ struct JsonFault {
     to_ms: u128,
     without_service_ms: u128,
     restart_ms: Option<u128>,
+}
+
+/// Returns the size and the policy of a cluster, and what they become if it `grows`.
+pub(super) fn describe(Layout { nodes, policy, .. }: &Layout, grows: bool) -> String {
+    if grows {
+        let last = last_policy(*policy).protocol;
+        format!("{nodes} to {HOSTS} hosts, {policy} to {last}")
+    } else {
+        format!("{nodes} members, {policy}")
+    }
 }
 
 fn quantiles(slot: &Slot) -> String {

@@ -1,0 +1,228 @@
+//! `demo --grow`: three hosts become six under load, and faults hit them while their shards change.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use quorate_core::{Policy, Protocol};
+use tokio::time::sleep;
+
+use super::Demo;
+use super::faults::{InjectedFault, words};
+use super::growth::{Ended, Growth, Stage, Step};
+use crate::cluster::operator::PATIENCE;
+use crate::cluster::shards::{self, Change};
+use crate::cluster::status::text;
+use crate::fault::Fault;
+use crate::load::Load;
+use crate::report::console::Tone;
+
+/// Number of hosts in the end, and of shards, so that each host can lead one.
+pub(super) const HOSTS: u16 = 6;
+/// The stages that get the first, second and third fault.
+pub(super) const FAULTY: [Stage; 3] = [Stage::Policy, Stage::Rebalance, Stage::Split];
+const SLOTS: u32 = 16_384;
+/// Time of load alone before the first stage, and after the last.
+const CALM: Duration = Duration::from_secs(1);
+/// Duration of a fault.
+const LASTS: Duration = Duration::from_secs(1);
+/// Latest time of a fault in its stage, in milliseconds. The seed chooses, so that faults hit different steps of a change.
+const DELAY_MAX: u64 = 600;
+/// Number of times that an order is given before the demo gives up.
+const ATTEMPTS: usize = 4;
+const POLL: Duration = Duration::from_millis(20);
+
+/// Returns the policy in the end: `first` with the other consensus protocol.
+pub(super) fn last_policy(first: Policy) -> Policy {
+    let protocol = match first.protocol {
+        Protocol::Paxos => Protocol::Raft,
+        _ => Protocol::Paxos,
+    };
+    Policy { protocol, ..first }
+}
+
+/// An operator who grows the cluster of a demo.
+pub(super) struct Grower<'a, 'b> {
+    demo: &'a mut Demo<'b>,
+    load: &'a Load,
+    rng: fastrand::Rng,
+    growth: Growth,
+    faults: Vec<InjectedFault>,
+    /// The fault that waits for a change to run, and its earliest time.
+    due: Option<(Fault, Duration)>,
+    /// The fault that lasts.
+    present: Option<InjectedFault>,
+}
+
+impl<'a, 'b> Grower<'a, 'b> {
+    pub(super) fn new(demo: &'a mut Demo<'b>, load: &'a Load) -> Self {
+        Self {
+            rng: fastrand::Rng::with_seed(demo.args.seed),
+            demo,
+            load,
+            growth: Growth::default(),
+            faults: Vec::new(),
+            due: None,
+            present: None,
+        }
+    }
+
+    /// Goes through all stages, and returns when the load has run its time.
+    pub(super) async fn run(mut self) -> Result<(Growth, Vec<InjectedFault>)> {
+        for stage in Stage::ALL {
+            let from = self.now();
+            let mut planned = FAULTY.iter().zip(&self.demo.plan);
+            if let Some((_, fault)) = planned.find(|(faulty, _)| **faulty == stage) {
+                let delay = Duration::from_millis(self.rng.u64(..DELAY_MAX));
+                self.due = Some((fault.kind, from + delay));
+            }
+            self.carry_out(stage).await?;
+            if self.due.take().is_some() {
+                self.tell("no fault: the changes were too quick to hit", Tone::Faint);
+            }
+            self.growth.steps.push(Step {
+                stage,
+                from,
+                to: self.now(),
+                longest_write: self.load.take_longest_write(),
+            });
+        }
+        Ok((self.growth, self.faults))
+    }
+
+    async fn carry_out(&mut self, stage: Stage) -> Result<()> {
+        match stage {
+            Stage::Before => self.demo.pass_until(CALM, self.load).await?,
+            Stage::Add => {
+                for _ in self.demo.cluster.layout.nodes..HOSTS {
+                    let id = self.demo.cluster.join(&[]).await?;
+                    self.tell(&format!("host {id} has joined"), Tone::Good);
+                }
+                self.load.addresses().set(self.demo.cluster.addresses());
+            }
+            Stage::Split => {
+                self.order("DATABASE 0 CLUSTER").await?;
+                for part in (1..HOSTS).rev() {
+                    let slot = SLOTS * u32::from(part) / u32::from(HOSTS);
+                    self.change(stage, &format!("SHARD 0 SPLIT {slot}")).await?;
+                }
+            }
+            Stage::Rebalance => self.change(stage, "REBALANCE").await?,
+            Stage::Policy => {
+                let policy = last_policy(self.demo.cluster.layout.policy);
+                let order = format!("DATABASE 0 POLICY {policy}");
+                self.change(stage, &order).await?;
+            }
+            Stage::After => {
+                let least = Duration::from_secs(self.demo.args.seconds.unwrap_or(0));
+                let end = least.max(self.now() + CALM);
+                self.demo.pass_until(end, self.load).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives an order, and returns the numbers of its changes.
+    async fn order(&self, order: &str) -> Result<Vec<u64>> {
+        self.tell(&format!("QUORATE {order}"), Tone::Strong);
+        let words: Vec<_> = order.split(' ').collect();
+        let operator = self.demo.cluster.operator();
+        let answer = text(&operator.order_unless(&words, |_| false).await?);
+        Ok(answer.split(',').flat_map(str::parse).collect())
+    }
+
+    /// Repeats an order until none of its changes is undone.
+    async fn change(&mut self, stage: Stage, order: &str) -> Result<()> {
+        for _ in 0..ATTEMPTS {
+            let (before, numbers) = (self.growth.changes.len(), self.order(order).await?);
+            self.follow(stage, numbers).await?;
+            let mut ended = self.growth.changes[before..].iter();
+            if !ended.any(|ended| ended.change.is_undone()) {
+                return Ok(());
+            }
+        }
+        bail!("QUORATE {order} was undone {ATTEMPTS} times")
+    }
+
+    /// Waits until these changes have ended, and so has the fault that hits one of them.
+    async fn follow(&mut self, stage: Stage, mut open: Vec<u64>) -> Result<()> {
+        let end = self.now() + PATIENCE;
+        while !open.is_empty() || self.present.is_some() {
+            if self.now() > end {
+                bail!("the changes {open:?} have not ended within {PATIENCE:?}");
+            }
+            self.demo.pass_until(Duration::ZERO, self.load).await?;
+            // A host that is too busy to answer is asked again.
+            let changes = shards::changes(&self.witness()).await.unwrap_or_default();
+            for change in changes {
+                if open.contains(&change.number) && change.has_ended() {
+                    open.retain(|number| *number != change.number);
+                    self.record(stage, change);
+                } else if open.contains(&change.number) && change.state == "running" {
+                    self.inject(&change).await?;
+                }
+            }
+            self.clear().await?;
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the address of a host without a fault.
+    fn witness(&self) -> String {
+        let is_first_hit = self.present.as_ref().is_some_and(|it| it.member == 1);
+        let layout = &self.demo.cluster.layout;
+        layout.client_addr(if is_first_hit { 2 } else { 1 })
+    }
+
+    fn record(&mut self, stage: Stage, change: Change) {
+        let at = self.now();
+        // The remaining changes may take less than the delay.
+        self.due = self.due.map(|(kind, _)| (kind, at));
+        let ended = Ended { stage, change, at };
+        let is_undone = ended.change.is_undone();
+        let tone = if is_undone { Tone::Bad } else { Tone::Good };
+        self.tell(&ended.to_string(), tone);
+        self.growth.changes.push(ended);
+    }
+
+    /// Injects the fault that is due into the host on which a change depends most: that which copies, or is to lead after a move.
+    async fn inject(&mut self, change: &Change) -> Result<()> {
+        let (from, member) = (self.now(), change.hosts[0]);
+        let Some((kind, _)) = self.due.take_if(|(_, earliest)| *earliest <= from) else {
+            return Ok(());
+        };
+        kind.inject(&mut self.demo.cluster, member).await?;
+        let (what, number) = (words(kind).0, change.number);
+        let what = format!("host {member}: {what} while change {number} runs");
+        self.tell(&what, Tone::Bad);
+        self.present = Some(InjectedFault {
+            kind,
+            member,
+            led: change.new_shard.is_some(),
+            from,
+            to: from + LASTS,
+            restart: None,
+        });
+        Ok(())
+    }
+
+    /// Ends the fault that has lasted its time.
+    async fn clear(&mut self) -> Result<()> {
+        let now = self.now();
+        if let Some(mut fault) = self.present.take_if(|fault| fault.to <= now) {
+            let InjectedFault { kind, member, .. } = fault;
+            fault.restart = kind.clear(&mut self.demo.cluster, member).await?;
+            self.tell(&format!("host {member}: {}", words(kind).1), Tone::Good);
+            self.faults.push(fault);
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Duration {
+        self.load.recorder().now()
+    }
+
+    fn tell(&self, what: &str, tone: Tone) {
+        self.demo.event(self.now(), what, tone);
+    }
+}

@@ -1,0 +1,210 @@
+//! The record of `demo --grow`: its stages, its changes, the shards in the end, and their checks.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde::{Serialize, Serializer};
+use tokio::time::{sleep, timeout};
+
+use super::grow::{HOSTS, last_policy};
+use crate::check::{Check, equal_states, resting_keys};
+use crate::cluster::Cluster;
+use crate::cluster::operator::{Operator, PATIENCE};
+use crate::cluster::shards::{self, Change, Shard};
+use crate::load::Load;
+use crate::report::numbers::{millis, time};
+use crate::report::table::{Columns, Table};
+
+const POLL: Duration = Duration::from_millis(50);
+
+/// Part of the demo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Stage {
+    Before,
+    Add,
+    Split,
+    Rebalance,
+    Policy,
+    After,
+}
+
+impl Stage {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Before,
+        Self::Add,
+        Self::Split,
+        Self::Rebalance,
+        Self::Policy,
+        Self::After,
+    ];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Before => "load before",
+            Self::Add => "three more hosts",
+            Self::Split => "splits",
+            Self::Rebalance => "rebalance",
+            Self::Policy => "change of policy",
+            Self::After => "load after",
+        }
+    }
+
+    /// Returns its mark in the timeline, if it changes something.
+    pub(super) const fn mark(self) -> Option<char> {
+        match self {
+            Self::Before | Self::After => None,
+            Self::Add => Some('A'),
+            Self::Split => Some('S'),
+            Self::Rebalance => Some('R'),
+            Self::Policy => Some('P'),
+        }
+    }
+}
+
+/// A stage that has passed. Times count from the beginning of the load.
+#[derive(Serialize)]
+pub(super) struct Step {
+    pub(super) stage: Stage,
+    #[serde(rename = "from_ms", serialize_with = "in_millis")]
+    pub(super) from: Duration,
+    #[serde(rename = "to_ms", serialize_with = "in_millis")]
+    pub(super) to: Duration,
+    /// Longest wait of a write that ended in it, with any outcome, and with its redirections.
+    #[serde(rename = "longest_write_ms", serialize_with = "in_millis")]
+    pub(super) longest_write: Duration,
+}
+
+/// A change that is done or undone.
+#[derive(Serialize)]
+pub(super) struct Ended {
+    pub(super) stage: Stage,
+    #[serde(flatten)]
+    pub(super) change: Change,
+    #[serde(rename = "at_ms", serialize_with = "in_millis")]
+    pub(super) at: Duration,
+}
+
+impl fmt::Display for Ended {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let change = &self.change;
+        write!(f, "change {} {}: ", change.number, change.state)?;
+        let (shard, hosts) = (&change.shard, joined(&change.hosts));
+        match change.new_shard {
+            _ if change.is_undone() => f.write_str(&change.reason),
+            Some(new) => write!(
+                f,
+                "slots {} copied from shard {shard} to shard {new} on hosts {hosts}",
+                change.slots
+            ),
+            None => write!(f, "shard {shard} moved to hosts {hosts}"),
+        }
+    }
+}
+
+/// Everything that `--grow` adds to a report.
+#[derive(Default, Serialize)]
+pub(super) struct Growth {
+    #[serde(rename = "stages")]
+    pub(super) steps: Vec<Step>,
+    pub(super) changes: Vec<Ended>,
+    shards: Vec<Shard>,
+}
+
+impl Growth {
+    /// Notes the shards, and checks that they are as ordered and have equal copies.
+    pub(super) async fn check(&mut self, cluster: &Cluster) -> Result<Vec<Check>> {
+        let settled = timeout(PATIENCE, settled_shards(cluster)).await;
+        self.shards = settled.context("the hosts do not come to rest: see QUORATE SHARDS")?;
+        let mut checks = vec![resting_keys::check(&cluster.layout.client_addr(1)).await?];
+        for Shard { shard, hosts, .. } in &self.shards {
+            let hosts = hosts.iter().map(|&id| (id, cluster.layout.client_addr(id)));
+            let mut check = equal_states::among(&Operator::new(hosts).of_shard(shard)).await;
+            check.claim = format!("shard {shard}: {}", check.claim);
+            checks.push(check);
+        }
+        checks.push(self.is_spread(&last_policy(cluster.layout.policy).to_string()));
+        Ok(checks)
+    }
+
+    fn is_spread(&self, policy: &str) -> Check {
+        let others = self.shards.iter().filter(|shard| shard.policy != policy);
+        let others = others.map(|it| format!("shard {} has {}", it.shard, it.policy));
+        let held = |id| self.shards.iter().filter(move |it| it.hosts.contains(&id));
+        let uneven = (1..=HOSTS).filter(|id| held(*id).count() != 3);
+        let uneven = uneven.map(|id| format!("host {id} holds {}", held(id).count()));
+        let claim = format!("each of {HOSTS} hosts holds 3 of {HOSTS} shards, all with {policy}");
+        Check::new(claim, others.chain(uneven).collect())
+    }
+
+    /// Checks a run without faults.
+    pub(super) fn is_undisturbed(&self, load: &Load) -> Check {
+        let undone = self.changes.iter().filter(|it| it.change.is_undone());
+        let undone = undone.map(ToString::to_string);
+        let totals = load.recorder().totals();
+        let unknown = totals.unknown + totals.unanswered;
+        let unknown = (unknown > 0).then(|| format!("{unknown} outcomes are unknown"));
+        let claim = "without faults, no outcome is unknown and no change is undone";
+        Check::new(claim, undone.chain(unknown).collect())
+    }
+
+    pub(super) fn longest_write(&self) -> Duration {
+        let waits = self.steps.iter().map(|step| step.longest_write);
+        waits.max().unwrap_or_default()
+    }
+
+    pub(super) fn stage_table(&self) -> Table {
+        let count = |step: &Step, is_undone: bool| {
+            let changes = self.changes.iter().filter(|it| it.stage == step.stage);
+            changes
+                .filter(|it| it.change.is_undone() == is_undone)
+                .count()
+        };
+        let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
+        Columns::<&Step>::new()
+            .add("stage", |it| it.stage.name())
+            .add("at", |it| seconds(it.from))
+            .add("lasted", |it| seconds(it.to.saturating_sub(it.from)))
+            .add("changes done", |it| count(it, false))
+            .add("undone", |it| count(it, true))
+            .add("longest write", |it| time(millis(it.longest_write) * 1e3))
+            .table(&self.steps)
+    }
+
+    pub(super) fn shard_table(&self) -> Table {
+        Columns::<&Shard>::new()
+            .add("shard", |it| it.shard.clone())
+            .add("slots", |it| it.slots.clone())
+            .add("policy", |it| it.policy.clone())
+            .add("hosts", |it| joined(&it.hosts))
+            .add("leader", |it| joined(it.leader.as_slice()))
+            .table(&self.shards)
+    }
+}
+
+/// Waits until all hosts list the same shards, each with a leader and without former hosts.
+async fn settled_shards(cluster: &Cluster) -> Vec<Shard> {
+    loop {
+        let mut lists = Vec::new();
+        for address in cluster.addresses() {
+            lists.push(shards::shards(&address).await.ok());
+        }
+        lists.dedup();
+        if let [Some(list)] = &lists[..]
+            && (list.iter()).all(|it| it.leader.is_some() && it.leaving.is_empty())
+        {
+            return list.clone();
+        }
+        sleep(POLL).await;
+    }
+}
+
+fn joined(hosts: &[u16]) -> String {
+    let hosts: Vec<_> = hosts.iter().map(ToString::to_string).collect();
+    hosts.join(",")
+}
+
+fn in_millis<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u128(time.as_millis())
+}
