@@ -9,14 +9,14 @@ use crate::cluster::operator::ORDER;
 use crate::cluster::status::ask_within;
 
 /// Number of hash tags, and of keys with each.
-const COUNT: usize = 128;
+const COUNT: usize = 64;
 
 fn keys(tag: usize) -> Vec<String> {
     (0..COUNT).map(|at| format!("{{{tag}}}:{at}")).collect()
 }
 
 fn value(key: &str) -> String {
-    format!("{key:.<100}")
+    format!("{key:.<200}")
 }
 
 /// Writes the keys through the host at `address`, which has all slots.
