@@ -9,7 +9,7 @@ use super::status::{Status, ask};
 /// Row of `QUORATE SHARDS`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Shard {
-    pub(crate) shard: String,
+    pub(crate) id: String,
     pub(crate) slots: String,
     pub(crate) policy: String,
     pub(crate) hosts: Vec<u16>,
@@ -45,7 +45,7 @@ impl Change {
 /// Returns the shards that the host at `address` knows.
 pub(crate) async fn shards(address: &str) -> Result<Vec<Shard>> {
     let shard = |row: &Status| Shard {
-        shard: row.get("shard").to_owned(),
+        id: row.get("shard").to_owned(),
         slots: row.get("slots").to_owned(),
         policy: row.get("policy").to_owned(),
         hosts: row.ids("hosts"),

@@ -118,10 +118,10 @@ impl Growth {
         let settled = timeout(PATIENCE, settled_shards(cluster)).await;
         self.shards = settled.context("the hosts do not come to rest: see QUORATE SHARDS")?;
         let mut checks = vec![resting_keys::check(&cluster.layout.client_addr(1)).await?];
-        for Shard { shard, hosts, .. } in &self.shards {
-            let hosts = hosts.iter().map(|&id| (id, cluster.layout.client_addr(id)));
-            let mut check = equal_states::among(&Operator::new(hosts).of_shard(shard)).await;
-            check.claim = format!("shard {shard}: {}", check.claim);
+        for Shard { id, hosts, .. } in &self.shards {
+            let hosts = hosts.iter().map(|&it| (it, cluster.layout.client_addr(it)));
+            let mut check = equal_states::among(&Operator::new(hosts).of_shard(id)).await;
+            check.claim = format!("shard {id}: {}", check.claim);
             checks.push(check);
         }
         checks.push(self.is_spread(&last_policy(cluster.layout.policy).to_string()));
@@ -130,7 +130,7 @@ impl Growth {
 
     fn is_spread(&self, policy: &str) -> Check {
         let others = self.shards.iter().filter(|shard| shard.policy != policy);
-        let others = others.map(|it| format!("shard {} has {}", it.shard, it.policy));
+        let others = others.map(|it| format!("shard {} has {}", it.id, it.policy));
         let held = |id| self.shards.iter().filter(move |it| it.hosts.contains(&id));
         let uneven = (1..=HOSTS).filter(|id| held(*id).count() != 3);
         let uneven = uneven.map(|id| format!("host {id} holds {}", held(id).count()));
@@ -174,7 +174,7 @@ impl Growth {
 
     pub(super) fn shard_table(&self) -> Table {
         Columns::<&Shard>::new()
-            .add("shard", |it| it.shard.clone())
+            .add("shard", |it| it.id.clone())
             .add("slots", |it| it.slots.clone())
             .add("policy", |it| it.policy.clone())
             .add("hosts", |it| joined(&it.hosts))
