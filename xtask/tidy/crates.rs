@@ -37,7 +37,9 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         // Only the choice by a policy knows the protocols.
         "quorate-node" => (RUNTIME, LOGS),
         // The simulated disk lies below the real journal, and all protocols can be run.
-        "quorate-sim" | "quorate-netsim" => (SIMULATED, &[]),
+        "quorate-sim" => (SIMULATED, &[]),
+        // Its program places shards with the planner of the server.
+        "quorate-netsim" => (SIMULATED, &["quorate-kv"]),
         // It meets members only as their clients and operators do.
         "quorate-lab" => (
             &[

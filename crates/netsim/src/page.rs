@@ -3,6 +3,7 @@
 use quorate_core::{Protocol, ReplicationMode};
 use quorate_netsim::{Condition, Failure};
 
+use crate::growth::{self, Size};
 use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, winners};
 
 const INTRODUCTION: &str = "\
@@ -31,6 +32,20 @@ client, they are the inverse of the median latency.
 | condition | policy | simulated | real | simulated / real |
 |---|---|---:|---:|---:|";
 
+/// Figures of real servers, as [`REAL_GROWTH`] describes.
+#[rustfmt::skip]
+const REAL_SIZES: [Size; 2] = [
+    Size { hosts: 3, rate: 169.0, share: 1.0 },
+    Size { hosts: 6, rate: 326.0, share: 0.5 },
+];
+
+const REAL_GROWTH: &str = "
+The [real servers](#simulated-and-real) had the same links and load, and grew from three to six with `ADD`, `SPLIT` and `REBALANCE`. Three were also rebalanced before
+they were measured. The figures are medians of three such clusters, and the share is that of the keys.
+
+| hosts | writes/s | against three hosts | largest share of the data | real: writes/s | against three hosts | largest share |
+|---:|---:|---:|---:|---:|---:|---:|";
+
 const METHOD: &str = "
 ## Method
 
@@ -52,8 +67,8 @@ const COLUMNS: &str = "\
 | policy | requests/s | p50, ms | p99, ms | leader's bytes | lag | rejected | unknown | outage, ms | lost |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// Measures all policies under the conditions, and returns the page.
-pub(crate) fn page(conditions: &[Condition]) -> String {
+/// Measures all policies under the conditions, and returns the page. With `sizes`, it shows how a cluster grows.
+pub(crate) fn page(conditions: &[Condition], sizes: &[Size]) -> String {
     let (mut map, mut tables) = (vec![INTRODUCTION.to_owned()], Vec::new());
     let mut real = vec![REAL.to_owned()];
     for condition in conditions {
@@ -67,9 +82,54 @@ pub(crate) fn page(conditions: &[Condition]) -> String {
         tables.push(format!("\n## {name}\n\n{about}.\n\n{COLUMNS}"));
         tables.extend(rows.iter().map(line));
     }
-    [map, real, vec![METHOD.to_owned()], tables]
-        .concat()
-        .join("\n")
+    [
+        map,
+        more_hosts(sizes),
+        real,
+        vec![METHOD.to_owned()],
+        tables,
+    ]
+    .concat()
+    .join("\n")
+}
+
+/// Returns the lines about a growing cluster.
+fn more_hosts(sizes: &[Size]) -> Vec<String> {
+    let Some(first) = sizes.first() else {
+        return Vec::new();
+    };
+    let Condition {
+        mbit,
+        value,
+        clients,
+        ..
+    } = growth::condition(1);
+    let (kilobytes, unsharded) = (value / 1000, growth::unsharded().rate);
+    let mut lines = vec![format!(
+        "
+## More hosts
+
+![Writes a second and the largest share of the data, by the number of hosts](growth.svg)
+
+One data set with `raft/push` begins as six [shards](../shards.md) on three hosts. At each step the hosts are doubled, every shard is split, and the planner
+of `REBALANCE` places the three copies and the leader of each. A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients
+write {kilobytes} kB to random keys, at the leader of the key's shard. The changes themselves and the first log are not simulated.
+`cargo xtask networks --chart docs/results/growth.svg` draws the chart.
+
+Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With them, each link is full: it carries two copies of the
+writes that its host leads.
+{REAL_GROWTH}"
+    )];
+    let cells = |size: &Size, first: &Size| {
+        let (Size { rate, share, .. }, factor) = (size, size.rate / first.rate);
+        format!(" {rate:.0} | {factor:.2} | {share:.2} |")
+    };
+    lines.extend(sizes.iter().map(|size| {
+        let real = REAL_SIZES.iter().find(|real| real.hosts == size.hosts);
+        let real = real.map_or_else(|| " | | |".to_owned(), |real| cells(real, &REAL_SIZES[0]));
+        format!("| {} |{}{real}", size.hosts, cells(size, first))
+    }));
+    lines
 }
 
 /// Returns the line that compares a row with real servers, if they were measured.

@@ -21,7 +21,7 @@ use crate::machine::Writes;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
 /// Disk reserve of a server whose journal has segments of the full size: half of one.
 pub(crate) const DISK_RESERVE: u64 = 32 << 20;
-const WARM_UP: Duration = Duration::from_secs(1);
+pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
 /// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
 const STEPS: u32 = 24;
 const STEP: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ const OPERATOR: Duration = Duration::from_secs(2);
 /// Time between two requests of all clients together. It keeps clients from acting in step.
 const PACE: Duration = Duration::from_micros(25);
 /// Time for which a client waits after an error.
-const RETRY: Duration = Duration::from_millis(20);
+pub(crate) const RETRY: Duration = Duration::from_millis(20);
 /// Start number of all members. Servers derive it from the time, and every message carries it.
 const LIFE: Life = Life(1_800_000_000_000_000);
 
@@ -83,37 +83,47 @@ pub(crate) fn measure(policy: Policy, condition: &Condition) -> Option<Figures> 
     }
 }
 
+/// Returns an empty member with the default settings of the server.
+pub(crate) fn replica<L: ReplicatedLog>(
+    policy: Policy,
+    config: L::Config,
+    id: NodeId,
+    members: &[NodeId],
+) -> Replica<Linked<L>, Writes> {
+    let config = LinkedConfig::new(config, id, LIFE, members, policy.strategy);
+    let config = Linked::<L>::within(config, &ByteBudget::DEFAULT);
+    let empty = PersistedState {
+        records: &mut [].into_iter(),
+        durable: Mark::ZERO,
+        snapshot: None,
+        configuration: None,
+    };
+    let log = Linked::<L>::restore(config, Instant::ZERO, empty).expect("the defaults are valid");
+    let state = Restored::empty(Writes::default());
+    let config = ReplicaConfig {
+        request_timeout: REQUEST_TIMEOUT,
+        ..ReplicaConfig::new(id, LIFE)
+    };
+    let mut replica = Replica::new(config, log, state);
+    replica.split_batches();
+    replica.set_disk_reserve(DISK_RESERVE);
+    replica
+}
+
 fn run<L: ReplicatedLog>(
     policy: Policy,
     condition: &Condition,
     config: impl Fn(NodeId) -> L::Config,
 ) -> Option<Figures> {
     let members: Vec<_> = (0..condition.members()).map(id).collect();
-    let replica = |id: &NodeId| {
-        let config = LinkedConfig::new(config(*id), *id, LIFE, &members, policy.strategy);
-        let config = Linked::<L>::within(config, &ByteBudget::DEFAULT);
-        let empty = PersistedState {
-            records: &mut [].into_iter(),
-            durable: Mark::ZERO,
-            snapshot: None,
-            configuration: None,
-        };
-        let log =
-            Linked::<L>::restore(config, Instant::ZERO, empty).expect("the defaults are valid");
-        let state = Restored::empty(Writes::default());
-        let config = ReplicaConfig {
-            request_timeout: REQUEST_TIMEOUT,
-            ..ReplicaConfig::new(*id, LIFE)
-        };
-        let mut replica = Replica::new(config, log, state);
-        replica.split_batches();
-        replica.set_disk_reserve(DISK_RESERVE);
-        replica
-    };
+    let mut cluster = Cluster::new(condition);
+    for id in &members {
+        cluster.start(0, *id, replica::<L>(policy, config(*id), *id, &members));
+    }
     let mut run = Run {
         condition,
         policy,
-        cluster: Cluster::new(condition, members.iter().map(replica).collect()),
+        cluster,
         open: BTreeMap::new(),
         last_ticket: Ticket::ZERO,
         next_request: Instant::ZERO,
@@ -167,7 +177,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
     }
 
     fn load(&mut self) {
-        let epoch = self.cluster.hosts[0].replica.status().epoch;
+        let epoch = self.cluster.members[0].replica.status().epoch;
         for client in 0..self.condition.clients {
             self.schedule(client, Duration::ZERO);
         }
@@ -183,13 +193,13 @@ impl<L: ReplicatedLog> Run<'_, L> {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         let percentile = |percent| times.get(times.len() * percent / 100).copied();
-        let (hosts, figures) = (&self.cluster.hosts, &mut self.figures);
+        let (Cluster { hosts, members, .. }, figures) = (&self.cluster, &mut self.figures);
         figures.rate = times.len() as f64 / self.cluster.now.since(start).as_secs_f64();
         figures.p50 = percentile(50).unwrap_or_default();
         figures.p99 = percentile(99).unwrap_or_default();
         figures.leader_bytes = (hosts[0].outbound.sent - sent) / times.len().max(1) as u64;
-        let status = hosts[0].replica.status();
-        let applied = hosts.iter().map(|host| host.replica.applied().get()).min();
+        let status = members[0].replica.status();
+        let applied = members.iter().map(|one| one.replica.applied().get()).min();
         figures.lag = status.committed.get().saturating_sub(applied.unwrap_or(0));
         figures.deposed = status.epoch != epoch || status.role != RoleKind::Leader;
     }
@@ -228,7 +238,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
         // A follower may answer before the leader has applied the entry.
         self.run_for(Duration::from_millis(500));
         let leader = self.leader().unwrap_or(1);
-        let machine = self.cluster.hosts[leader].replica.machine();
+        let machine = self.cluster.members[leader].replica.machine();
         let lost = acknowledged.iter().filter(|one| !machine.contains(one.0));
         self.figures = Figures {
             outage,
@@ -265,14 +275,14 @@ impl<L: ReplicatedLog> Run<'_, L> {
             return 1;
         }
         let backups = (1..self.condition.members() - self.condition.learners).rev();
-        let last = |host: &usize| self.cluster.hosts[*host].replica.status().last;
+        let last = |host: &usize| self.cluster.members[*host].replica.status().last;
         backups.max_by_key(last).unwrap_or(1)
     }
 
     fn leader(&self) -> Option<usize> {
-        let hosts = self.cluster.hosts.iter().enumerate();
-        let alive = hosts.filter(|(_, host)| !host.is_dead);
-        let statuses = alive.map(|(index, host)| (index, host.replica.status()));
+        let members = self.cluster.members.iter().enumerate();
+        let alive = members.filter(|(index, _)| !self.cluster.hosts[*index].is_dead);
+        let statuses = alive.map(|(index, member)| (index, member.replica.status()));
         let leaders = statuses.filter(|(_, status)| status.role == RoleKind::Leader);
         Some(leaders.max_by_key(|(_, status)| status.epoch)?.0)
     }

@@ -7,7 +7,7 @@ use clap::Parser;
 use quorate_netsim::{Condition, ROOM};
 
 use crate::run::{DISK_RESERVE, Figures, REQUEST_TIMEOUT, measure};
-use crate::{Command, advice, page};
+use crate::{Command, advice, chart, growth, page};
 
 fn named(name: &str) -> Condition {
     Condition::named(name).expect("a named condition")
@@ -209,9 +209,24 @@ fn acknowledgement_by_the_primary_alone_loses_writes() {
 #[test]
 fn page_names_the_winners_and_is_the_same_every_time() {
     let conditions = [named("far-lossy")];
-    let page = page::page(&conditions);
+    let page = page::page(&conditions, &[]);
     assert!(page.contains("256 B | paxos | any |"), "{page}");
-    assert_eq!(page, page::page(&conditions));
+    assert_eq!(page, page::page(&conditions, &[]));
+}
+
+#[test]
+fn six_hosts_write_nearly_twice_as_much_as_three_and_hold_half() {
+    let sizes = growth::measure(&[3, 6]);
+    let (three, six) = (&sizes[0], &sizes[1]);
+    // A weak baseline would flatter the ratio. Each write crosses a link twice.
+    let limit = 3.0 * capacity(&growth::condition(3)) / 2.0;
+    assert!(three.rate > 0.85 * limit, "{sizes:?}");
+    assert!(six.rate >= 1.7 * three.rate, "{sizes:?}");
+    assert!(three.share > 0.99 && six.share <= 0.6, "{sizes:?}");
+    assert_eq!(
+        chart::chart(&sizes),
+        chart::chart(&growth::measure(&[3, 6]))
+    );
 }
 
 fn advise(line: &str) -> Result<String, String> {
