@@ -80,3 +80,18 @@ fn describe((id, status): &(u16, Option<Status>)) -> String {
         ),
     }
 }
+
+#[tokio::test]
+async fn a_copy_of_a_shard_with_another_digest_is_found() {
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        let status = move |words: &[&str]| {
+            let digest = u8::from(id == 3 && words == ["QUORATE", "SHARD", "8", "STATUS"]);
+            format!("*6\r\n+commit\r\n:5\r\n+applied\r\n:5\r\n+digest\r\n:{digest}\r\n")
+        };
+        hosts.push((id, quorate_load::testing::serve(status).await));
+    }
+    let operator = Operator::new(hosts);
+    assert!(among(&operator.clone().of_shard("7")).await.holds);
+    assert!(!among(&operator.of_shard("8")).await.holds);
+}
