@@ -161,10 +161,11 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
 fn clusters() -> Result<[Step; 5]> {
     let server = target()?.join("debug/quorate-kv");
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
-    let grow = "demo --grow --kills 1 --clients 8 --server";
+    let grow = "demo --grow --kills 1 --clients 4 --server";
     let mut steps = [
         built("demo", "quorate-lab", demo),
-        built("demo of growth", "quorate-lab", grow),
+        // The heartbeats of a dozen logs keep servers busy that are not optimised.
+        built("demo of growth", "quorate-lab", grow).env("QUORATE_HEARTBEAT_MS", "100"),
         script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
             needs::VENV,
             needs::NODE,
