@@ -152,12 +152,15 @@ impl<'a, 'b> Grower<'a, 'b> {
             }
             self.demo.pass_until(Duration::ZERO, self.load).await?;
             // A host that is too busy to answer is asked again.
-            let changes = shards::changes(&self.witness()).await.unwrap_or_default();
+            let mut changes = shards::changes(&self.witness()).await.unwrap_or_default();
+            changes.retain(|change| open.contains(&change.number));
             for change in changes {
-                if open.contains(&change.number) && change.has_ended() {
+                // A rebalance begins with a copy out of the first log, and the other stages hit copies already.
+                let is_spared = stage == Stage::Rebalance && change.new_shard.is_some();
+                if change.has_ended() {
                     open.retain(|number| *number != change.number);
                     self.record(stage, change);
-                } else if open.contains(&change.number) && change.state == "running" {
+                } else if change.state == "running" && !is_spared {
                     self.inject(&change).await?;
                 }
             }
