@@ -6,6 +6,7 @@
 const WORDS: &[(&str, &str)] = &[
     ("`repair()`", "--repair"),
     ("`NodeBuilder::repairs`", "--repair"),
+    ("`HostConfig::repair`", "--repair"),
     ("`NodeConfig::cluster`", "--cluster"),
     ("`NodeConfig::peers`", "--peers"),
     ("`voters` in the config of the log", "--peers"),

@@ -187,7 +187,9 @@ fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() 
                 let before = rounds.load(Ordering::Relaxed);
                 until(|| {
                     rounds.load(Ordering::Relaxed) > before
-                        || clients.iter().any(|it| it.is_finished())
+                        || clients
+                            .iter()
+                            .any(std::thread::ScopedJoinHandle::is_finished)
                 });
                 change(&member, order);
             }
@@ -208,8 +210,9 @@ fn commands_about_all_keys_and_sessions_are_right_after_a_split() {
     let member = alone(dir.path(), &[]);
     let keys: BTreeSet<_> = (0..300).map(|number| format!("key{number}")).collect();
     let mut requests = String::from("QUORATE DATABASE 1 CREATE raft CLUSTER\nSELECT 1\n");
-    keys.iter()
-        .for_each(|key| writeln!(requests, "SET {key} 1").unwrap());
+    for key in &keys {
+        writeln!(requests, "SET {key} 1").unwrap();
+    }
     assert_eq!(member.ask(&requests), "+OK\r\n".repeat(302));
     let client = &mut connect(&format!("{}/1", member.client));
     let moved = keys

@@ -164,7 +164,7 @@ fn the_differences_to_a_clone_are_the_keys_that_were_written_since() {
         expected.retain(|_, (one, other)| one != other);
         let mut found = Vec::new();
         trie.differences(&former, &mut |one, other| {
-            found.push((one.map(number), other.map(number)))
+            found.push((one.map(number), other.map(number)));
         });
         assert_eq!(found, expected.into_values().collect::<Vec<_>>());
     }
