@@ -288,4 +288,19 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     until(|| !dir.path().join("3/logs/shard-1.head").exists());
     until(|| hosts[0].ask("QUORATE REMOVE 3\n").contains("configured"));
     hosts[1].until("GET zero\n", "$1\r\n0\r\n");
+
+    // A client that has taken a host for the leader is told once that it is no longer.
+    hosts[0].until(
+        "QUORATE DATABASE 2 CREATE raft SHARDS 2 HOSTS 1 2\n",
+        "+OK\r\n",
+    );
+    for order in ["SHARD 3 HOSTS 1 2", "SHARD 4 HOSTS 1 2"] {
+        change(&hosts[0], order);
+    }
+    assert!(hosts[1].ask("SELECT 2\nKEYS *\n").contains("-CLUSTERDOWN "));
+    let client = &mut connect(&format!("{}/2", hosts[0].client));
+    change(&hosts[0], "SHARD 4 HOSTS 2 1");
+    let mut size = || redis::cmd("DBSIZE").query::<u64>(client);
+    until(|| size().is_err());
+    assert_eq!(size().unwrap(), 0);
 }

@@ -1,6 +1,9 @@
 //! `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` in a data set that speaks Redis Cluster.
 //!
-//! They cover the shards for which the map names this host first, because clients ask every such host.
+//! They cover the shards for which the map names this host first, because clients ask every such host. A client
+//! with an old map would miss shards without a sign, so it gets an error that makes it fetch the map again.
+
+use std::sync::Arc;
 
 use quorate_core::{ReadLevel, RequestError};
 
@@ -14,14 +17,41 @@ use crate::server::commands::{Request, Write};
 use crate::server::shard::Member;
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
+const OLD_MAP: &str = "CLUSTERDOWN other hosts lead shards that you may expect here: nothing was done. \
+    Ask for CLUSTER SLOTS, and then each host that it names first";
+
 impl<M: Member> Connection<M> {
     /// Answers a request about all keys.
     pub(super) async fn on_all_keys(&mut self, request: Request) -> Answer {
+        let own = self.own_slots();
+        let lists = matches!(&request, Request::Read(read, _) if !read.is_dbsize());
+        if self.has_lost_slots(&own) || (lists && own.is_empty()) {
+            return Answer::Error(OLD_MAP.into());
+        }
         match request {
             Request::Read(read, terms) => self.read_all(&read, terms).await,
             Request::Write(write) => self.flush_all(&write).await,
             _ => unreachable!("only these are about all keys"),
         }
+    }
+
+    /// Returns `true` if this host has led other slots than its `own` when the client connected, or last asked for all keys.
+    fn has_lost_slots(&mut self, own: &[Slots]) -> bool {
+        let Some(map) = &self.map else { return false };
+        let Some(former) = self.listed.replace(Arc::clone(&map.catalog)) else {
+            return false;
+        };
+        let is_kept = |old: Slots| {
+            let common = |new: &Slots| {
+                Slots::new(old.start().max(new.start()), old.end().min(new.end())).len()
+            };
+            own.iter().map(common).sum::<u16>() == old.len()
+        };
+        former.serving().any(|(_, shard)| {
+            shard.data_set == self.database
+                && shard.leader == Some(map.own)
+                && !is_kept(shard.slots)
+        })
     }
 
     /// Returns the slots of each shard that clients expect here.

@@ -74,6 +74,8 @@ pub(crate) struct Connection<M> {
     /// `None` as long as the first log serves everything.
     pub(crate) map: Option<Arc<Map<M>>>,
     maps: watch::Receiver<Option<Arc<Map<M>>>>,
+    /// Catalog that the client is taken to know when it asks for all keys.
+    listed: Option<Arc<crate::catalog::Catalog>>,
     pub(crate) database: u16,
     pub(crate) entrance: Entrance,
     pub(crate) shared: Arc<Shared>,
@@ -131,6 +133,7 @@ impl<M: Member> Connection<M> {
             slot: 0,
             map: None,
             maps,
+            listed: None,
             database: entrance.database,
             entrance,
             caller: Caller::new(id, address),

@@ -58,6 +58,9 @@ impl<M: Member> Connection<M> {
     pub(crate) fn refresh_map(&mut self) {
         if self.maps.has_changed().unwrap_or(false) {
             self.map.clone_from(&self.maps.borrow_and_update());
+            if self.listed.is_none() {
+                self.listed = self.map.as_ref().map(|map| Arc::clone(&map.catalog));
+            }
         }
     }
 
