@@ -12,7 +12,7 @@
 //!  28  to        8   the member it takes the other side for
 //!  36  incarnation 8 of the member that speaks
 //!  44  life      8   of the member that speaks
-//!  52  dial      8   counts the dials of this life and lane; the answer repeats it
+//!  52  dial      8   rises with each dial of this life; the answer repeats it
 //!  60  address   2   in a hello the length of the address behind it, at most 256; in the answer 0
 //!  62  zero      2
 //!  64  crc32c    4   of the 64 bytes before it

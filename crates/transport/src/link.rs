@@ -193,7 +193,8 @@ async fn establish(
     let dialled = timeout(timing.dial_timeout, dialling).await;
     let dialled = dialled.map_err(|_| failed(std::io::ErrorKind::TimedOut))?;
     let mut wire = dialled.map_err(|error| failed(error.kind()))?;
-    let dial = peer.lane(lane).dials.fetch_add(1, Ordering::Relaxed) + 1;
+    peer.lane(lane).dials.fetch_add(1, Ordering::Relaxed);
+    let dial = shared.dials.fetch_add(1, Ordering::Relaxed) + 1;
     let hello = Hello::new(&shared.config, peer.id, lane, dial);
     let greeting = async {
         #[cfg(feature = "tls")]

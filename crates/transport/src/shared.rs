@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) links: TaskTracker,
     /// Tasks that listen and read.
     pub(crate) readers: TaskTracker,
+    /// Number of all dials. A peer that was removed and added again still knows the number of its last connection.
+    pub(crate) dials: std::sync::atomic::AtomicU64,
     /// Peers, ordered by id.
     pub(crate) peers: RwLock<Vec<Arc<Peer>>>,
     /// Active connections by peer id.
@@ -72,6 +74,7 @@ impl Shared {
             span: Span::current(),
             stopping: CancellationToken::new(),
             killed: CancellationToken::new(),
+            dials: std::sync::atomic::AtomicU64::new(0),
             links: TaskTracker::new(),
             readers: TaskTracker::new(),
             peers: RwLock::default(),

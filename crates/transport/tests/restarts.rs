@@ -157,6 +157,17 @@ async fn a_peer_can_move_and_can_be_removed() {
     connected(&moved, 1).await;
 }
 
+#[tokio::test]
+async fn a_peer_that_is_added_again_takes_the_first_connection() {
+    let [(a, _from_b), (b, _from_a)] = pair().await;
+    for _ in 0..3 {
+        a.remove_peer(NodeId(2));
+        a.set_peer(NodeId(2), b.address());
+        connected(&a, 2).await;
+    }
+    assert_eq!(b.count(TransportEvent::PastLife), 0);
+}
+
 /// A member encodes a frame for whom it knows at the other end. It must not reach whoever comes after.
 #[tokio::test]
 async fn a_frame_for_one_connection_never_takes_the_next() {
