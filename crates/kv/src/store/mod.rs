@@ -179,7 +179,11 @@ impl KvStore {
         }
         if let Some(command) = ShardCommand::decode(command) {
             self.raise_version(Version(ShardCommand::VERSION));
-            return self.reshard(command);
+            let (before, reply, after) = (self.ownership, self.reshard(command), self.ownership);
+            if (before.generation, before.frozen) != (after.generation, after.frozen) {
+                self.observers.each(|it| it.on_slots(&before, &after));
+            }
+            return reply;
         }
         if let Some(needed) = Command::needed_version(command) {
             self.halt(needed);
@@ -201,8 +205,11 @@ impl KvStore {
     }
 
     /// Returns the key that is removed first once it has expired.
+    ///
+    /// None is while keys are on their way between two stores: the other one may have renewed it, or tell its end, too.
     fn next_to_expire(&self) -> Option<&(Timestamp, table::Key)> {
-        (self.table.first_expiry()).filter(|_| !self.ownership.is_filling())
+        (self.table.first_expiry())
+            .filter(|_| !self.ownership.is_filling() && self.ownership.frozen.is_empty())
     }
 
     /// Removes up to `limit` expired keys.

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::entry::Entry;
-use super::{KvStore, Update, View};
+use super::{KvStore, Ownership, Update, View};
 
 /// Change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +50,9 @@ pub(crate) trait Observer: Debug + Send + Sync {
 
     /// The store has got other slots, or its catalog may have changed.
     fn on_sharding(&self);
+
+    /// Slots were frozen or granted.
+    fn on_slots(&self, before: &Ownership, after: &Ownership);
 
     /// The state holds large values, and no command of version 3 has made changes to them cheap.
     fn on_flat_digests(&self);

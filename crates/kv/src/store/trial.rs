@@ -23,6 +23,8 @@ use super::{KvStore, Reply, Step, Transaction, Update};
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Trial {
+    /// Number of the data set, for commands that name it.
+    pub(crate) database: u16,
     /// The state before the trial.
     base: KvStore,
     store: KvStore,
@@ -115,6 +117,7 @@ impl Trial {
     /// Copies `store` at log time `now`, in constant time. The trial may take `bytes_max`.
     pub(crate) fn new(store: &KvStore, now: Timestamp, bytes_max: usize) -> Self {
         Self {
+            database: 0,
             has_updates: store.version.has_updates(),
             base: store.copy(now),
             store: store.copy(now),

@@ -107,6 +107,13 @@ fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
             .ask("QUORATE SHARD 1 POLICY\n")
             .contains("paxos/pull")
     );
+    let said = member.ask("SELECT 1\nCOPY k c DB 0\nCOPY k c DB 1\nCLIENT INFO\n");
+    assert!(
+        said.contains("out of range\r\n:1\r\n") && said.contains(" db=1 "),
+        "{said}"
+    );
+    let beyond = member.ask("QUORATE DATABASE 0 CLUSTER PORT-OFFSET 65535\n");
+    assert!(beyond.contains("above 65535"));
 
     drop(member);
     let member = alone(dir.path(), &["--client-addr", &ports[0]]);
@@ -202,6 +209,38 @@ fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() 
     assert_eq!(member.ask("PEXPIRETIME lock\n"), ":99999999999999\r\n");
     // The logs of the former shards are deleted.
     until(|| !dir.path().join("logs/shard-1.head").exists());
+}
+
+#[test]
+fn a_fence_is_that_of_the_last_write_although_an_earlier_one_had_to_follow_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
+    assert_eq!(
+        member.ask("QUORATE DATABASE 1 CREATE raft SHARDS 2\n"),
+        "+OK\r\n"
+    );
+    // The shard of `b` gets far ahead of that of `a`.
+    member.ask(&format!("SELECT 1\n{}", "INCR b\n".repeat(5000)));
+    let client = &mut connect(&format!("{}/1", member.client));
+    let mut both = redis::pipe();
+    both.incr("a", 1)
+        .ignore()
+        .incr("b", 1)
+        .ignore()
+        .cmd("QUORATE")
+        .arg("INDEX");
+    std::thread::scope(|scope| {
+        let orders = scope.spawn(|| {
+            for policy in ["paxos", "raft"] {
+                change(&member, &format!("DATABASE 1 POLICY {policy}"));
+            }
+        });
+        let mut fence = 5000;
+        while !orders.is_finished() {
+            let (next,): (u64,) = both.query(client).unwrap();
+            assert!(next > std::mem::replace(&mut fence, next));
+        }
+    });
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(crate) struct Status {
     /// Progress of the other members. Empty unless this member leads.
     pub(super) progress: BTreeMap<NodeId, PeerProgress>,
     /// Addresses of each member: for members, and for clients.
-    pub(super) addresses: BTreeMap<NodeId, (Option<String>, Option<ClientAddress>)>,
+    pub(crate) addresses: BTreeMap<NodeId, (Option<String>, Option<ClientAddress>)>,
 }
 
 /// Size and time of the store.

@@ -23,13 +23,14 @@ use crate::server::admin::shards::Failures;
 use crate::server::config::ServerConfig;
 use crate::server::connection::routing::Entrance;
 use crate::server::on_accept_error;
+use crate::server::shard::joining::Joining;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::{KnownHost, Map, Route, Router};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
 use crate::server::shard::{Shard as _, ShardState};
 use crate::server::shared::lock;
 use crate::shards::{keep_logs, lead};
-use crate::store::Slots;
+use crate::store::{Observer, Slots};
 
 /// Time between two looks at the addresses and links of the other hosts.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -131,7 +132,8 @@ impl ShardHost {
         let state = self.state_of(shard.data_set);
         let route = self.router.route((id, shard.policy), member, state);
         // Queued before any command of a client.
-        let observer = Arc::clone(&route.state);
+        let joining = Joining::new(Arc::clone(&route.state), shard.hosts.contains(&self.id));
+        let observer = Arc::clone(&joining);
         let attached = route
             .member
             .node
@@ -140,7 +142,7 @@ impl ShardHost {
         let mut open = lock(&self.open);
         task.spawn(async move {
             let _ = attached.await;
-            let reason = this.serve(&own).await;
+            let reason = this.serve(&own, joining).await;
             if !matches!(reason, StopReason::Asked) {
                 this.on_failure(id, &reason);
             }
@@ -152,7 +154,7 @@ impl ShardHost {
     }
 
     /// Does the work beside a log until it ends.
-    async fn serve(self: &Arc<Self>, route: &Route<Backing>) -> StopReason {
+    async fn serve(self: &Arc<Self>, route: &Route<Backing>, joining: Arc<Joining>) -> StopReason {
         let Backing {
             node, leaderless, ..
         } = &route.member;
@@ -160,13 +162,26 @@ impl ShardHost {
         tokio::select! {
             reason = node.stopped() => reason,
             () = leaderless.clone().follow(node.leadership()) => node.stopped().await,
-            never = observe_each_start(route) => match never {},
+            never = self.await_own_turn(route.id, &joining) => match never {},
+            never = observe_each_start(route, &joining) => match never {},
             never = route.evaluator.serve(route.member.clone()) => match never {},
             never = log_fetches(node) => match never {},
             never = free_space(node) => match never {},
             never = free_space_of_moved_slots(node, 1, self.router.news().subscribe()) => match never {},
             never = lead(self, route.id) => match never {},
         }
+    }
+
+    /// Lets subscribers hear of a shard once this host serves it.
+    async fn await_own_turn(&self, id: ShardId, joining: &Joining) -> Infallible {
+        let holds = |map: &Map<_>| map.catalog.shards.get(&id).is_some_and(|it| map.holds(it));
+        let mut maps = self.router.map.subscribe();
+        let _ = maps
+            .wait_for(|map| map.as_deref().is_some_and(holds))
+            .await
+            .map(drop);
+        joining.begin_to_serve();
+        std::future::pending().await
     }
 
     /// Stops serving a log.
@@ -315,14 +330,14 @@ async fn listen(
 }
 
 /// Observes the new state of a log that was repaired. Its leader changes before it serves.
-async fn observe_each_start(route: &Route<Backing>) -> Infallible {
+async fn observe_each_start(route: &Route<Backing>, joining: &Arc<Joining>) -> Infallible {
     let (status, mut leadership) = (route.member.node.status(), route.member.node.leadership());
     let mut observed = status.borrow().life;
     while leadership.changed().await.is_ok() {
         let life = status.borrow().life;
-        if life != observed && route.member.observe(route.state.clone()).await.is_ok() {
+        if life != observed && route.member.observe(joining.clone()).await.is_ok() {
             observed = life;
-            route.state.events.changes.on_gap();
+            joining.on_gap();
         }
     }
     std::future::pending().await

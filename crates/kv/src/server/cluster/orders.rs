@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::listing;
 use crate::catalog::{Catalog, Goal, Order, Shard, ShardId};
 use crate::server::admin;
+use crate::server::admin::member::ClientAddress;
 use crate::server::admin::members::MemberOrder;
 use crate::server::commands::answer::{Answer, NO_ANSWER, failure};
 use crate::server::connection::Connection;
@@ -33,6 +34,8 @@ struct Basis {
     voters: Vec<NodeId>,
     /// Hosts to which this one is connected, and itself.
     up: Vec<NodeId>,
+    /// Addresses of the hosts for members, and for clients.
+    addresses: (Vec<String>, Vec<ClientAddress>),
 }
 
 fn usage(how: &str) -> Answer {
@@ -125,6 +128,18 @@ impl<M: Member> Connection<M> {
             catalog: catalog.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy))),
             up: hosts.iter().copied().filter(is_up).collect(),
             voters: members.voters(),
+            addresses: (
+                status
+                    .addresses
+                    .values()
+                    .filter_map(|it| it.0.clone())
+                    .collect(),
+                status
+                    .addresses
+                    .values()
+                    .filter_map(|it| it.1.clone())
+                    .collect(),
+            ),
             hosts,
         }
     }
@@ -277,6 +292,32 @@ impl Basis {
         }
     }
 
+    /// Parses the offset of a data set's port. On hosts that share a machine, it must not lead to a port of another one.
+    fn port_offset(&self, data_set: u16, word: &[u8]) -> Result<u16, Answer> {
+        let (offset, (peers, clients)) = (value::<u16>("port offset", word)?, &self.addresses);
+        let others = self
+            .catalog
+            .data_sets
+            .iter()
+            .filter(|(number, _)| **number != data_set);
+        let offsets: Vec<_> = others.map(|(_, it)| it.port_offset).chain([0]).collect();
+        for client in clients.iter().filter(|_| offset > 0) {
+            let new = client.with_offset(offset);
+            let is_taken =
+                |other: &ClientAddress| offsets.iter().any(|it| other.with_offset(*it) == new);
+            if client.port.checked_add(offset).is_none() {
+                return Err(Answer::err(format_args!(
+                    "with this offset, the port of {client} is above 65535"
+                )));
+            } else if clients.iter().any(is_taken) || peers.contains(&new.to_string()) {
+                return Err(Answer::err(format_args!(
+                    "this offset leads to {new}, which the cluster uses"
+                )));
+            }
+        }
+        Ok(offset)
+    }
+
     fn change(&self, goals: Vec<(ShardId, Goal)>) -> Order {
         let after = self.catalog.last_change;
         Order::Change { after, goals }
@@ -292,7 +333,7 @@ impl Basis {
                 port_offset: 0,
             }),
             (b"cluster", [name, offset]) if name.eq_ignore_ascii_case(b"port-offset") => {
-                let port_offset = value("port offset", offset)?;
+                let port_offset = self.port_offset(data_set, offset)?;
                 Ok(Order::Cluster {
                     data_set,
                     port_offset,
@@ -331,7 +372,7 @@ impl Basis {
                 }
                 (b"hosts", [_, ..]) if copies.is_none() => hosts = Some(self.new_hosts(given)?),
                 (b"cluster", []) => is_cluster = true,
-                (b"port-offset", [word]) => port_offset = value("port offset", word)?,
+                (b"port-offset", [word]) => port_offset = self.port_offset(data_set, word)?,
                 _ => return Err(usage(DATABASE)),
             }
         }

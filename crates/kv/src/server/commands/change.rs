@@ -7,7 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use quorate_core::Timestamp;
 
-use super::answer::{Answer, Shape};
+use super::answer::{Answer, NO_DATABASE, Shape};
 use super::arguments::{Arguments, Sizes, detach, integer, syntax_error, wrong_number};
 use super::item::Item;
 use super::set::{self, Compare, SetOptions};
@@ -234,8 +234,8 @@ pub(super) fn copy(a: &Arguments<'_>, trial: &mut Trial) -> Evaluated {
         match &word.to_ascii_lowercase()[..] {
             b"replace" => replace = true,
             b"db" => match words.next().map(integer).transpose()? {
-                Some(0) => {}
-                Some(_) => return Err(Answer::err("DB index is out of range")),
+                Some(number) if number == i64::from(trial.database) => {}
+                Some(_) => return Err(Answer::err(NO_DATABASE)),
                 None => return Err(syntax_error()),
             },
             _ => return Err(syntax_error()),

@@ -36,8 +36,6 @@ pub(crate) enum Item {
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
     pub(crate) scripts: Arc<Scripts>,
-    #[cfg_attr(not(feature = "scripts"), allow(dead_code, reason = "for scripts"))]
-    pub(crate) database: u16,
     pub(crate) sizes: Sizes,
     pub(crate) answer_bytes_max: usize,
     /// `true` if other clients wait for the same thread, so that the limits are tight.

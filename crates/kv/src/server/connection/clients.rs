@@ -24,6 +24,7 @@ struct Entry {
     address: String,
     name: Bytes,
     protocol: Protocol,
+    database: u16,
     since: Instant,
     /// Dropping it ends the connection. Unlike a signal that all share, it costs a request no lock.
     alive: Option<oneshot::Sender<()>>,
@@ -42,6 +43,7 @@ impl Clients {
             address: address.to_owned(),
             name: Bytes::new(),
             protocol: Protocol::default(),
+            database: 0,
             since: Instant::now(),
             alive: (!self.is_closed.load(Ordering::Relaxed)).then_some(alive),
         };
@@ -62,9 +64,9 @@ impl Clients {
     }
 
     /// Records the name and the protocol version of a client.
-    pub(crate) fn describe(&self, id: u64, name: &Bytes, protocol: Protocol) {
+    pub(crate) fn describe(&self, id: u64, name: &Bytes, (protocol, database): (Protocol, u16)) {
         if let Some(entry) = self.entries().get_mut(&id) {
-            (entry.name, entry.protocol) = (name.clone(), protocol);
+            (entry.name, entry.protocol, entry.database) = (name.clone(), protocol, database);
         }
     }
 
@@ -84,6 +86,7 @@ impl Clients {
                 name,
                 protocol,
                 since,
+                database,
                 ..
             } = entry;
             let (name, age, resp) = (
@@ -93,7 +96,7 @@ impl Clients {
             );
             writeln!(
                 text,
-                "id={id} addr={address} name={name} age={age} db=0 resp={resp}"
+                "id={id} addr={address} name={name} age={age} db={database} resp={resp}"
             )
             .expect("a string takes all");
         }

@@ -15,8 +15,9 @@ use crate::server::commands::session::{self, SessionOrder};
 use crate::server::shard::Member;
 
 /// Subcommands of `QUORATE` that each shard takes. The catalog decides on its members.
-const OF_SHARDS: [&str; 9] = [
-    "status", "members", "policy", "promote", "transfer", "snapshot", "backup", "session", "fault",
+const OF_SHARDS: [&str; 10] = [
+    "status", "members", "policy", "found", "promote", "transfer", "snapshot", "backup", "session",
+    "fault",
 ];
 
 impl<M: Member> Connection<M> {
@@ -26,7 +27,11 @@ impl<M: Member> Connection<M> {
             self.switch(ShardId::FIRST);
         }
         let answer = match alone {
-            Alone::Select(database) => self.select(database).await,
+            Alone::Select(database) => {
+                let answer = self.select(database).await;
+                self.describe();
+                answer
+            }
             Alone::Cluster(words) => self.cluster(&words).await,
             Alone::Hello(words) => {
                 let answer = self.hello(words).await;
@@ -203,10 +208,12 @@ impl<M: Member> Connection<M> {
     }
 
     /// Updates what `CLIENT LIST` shows of this client.
-    fn describe(&self) {
+    pub(super) fn describe(&self) {
         let Caller {
             id, name, protocol, ..
         } = &self.caller;
-        self.shared.clients.describe(*id, name, *protocol);
+        self.shared
+            .clients
+            .describe(*id, name, (*protocol, self.database));
     }
 }

@@ -169,6 +169,9 @@ impl<M: Member> Connection<M> {
 
     async fn rounds(&mut self) -> io::Result<()> {
         self.stream.set_nodelay()?;
+        if self.database > 0 {
+            self.describe();
+        }
         loop {
             let (requests, malformed) = self.input.take_round();
             if requests.is_empty() && malformed.is_none() {

@@ -8,7 +8,7 @@
 use std::io;
 
 use bytes::Bytes;
-use quorate_core::ReadLevel;
+use quorate_core::{Position, ReadLevel};
 use tokio::time::Instant;
 
 use super::redirect::Sent;
@@ -189,6 +189,7 @@ impl<M: Member> Connection<M> {
                 index: open.slots.len(),
                 place: self.place,
                 slot: self.slot,
+                position: Position::ZERO,
                 command: command.cloned(),
             });
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::RequestError;
+use quorate_core::{Position, RequestError};
 use quorate_node::Applied;
 
 use super::Connection;
@@ -18,6 +18,8 @@ pub(super) struct Sent {
     pub(super) index: usize,
     pub(super) place: Place,
     pub(super) slot: u16,
+    /// Log index at which a shard has applied or refused it.
+    pub(super) position: Position,
     /// `None` if it belongs to a session, and so to this shard.
     pub(super) command: Option<Bytes>,
 }
@@ -32,8 +34,8 @@ impl<M: Member> Connection<M> {
         F: Future<Output = Result<Applied<Reply>, RequestError>>,
     {
         let mut fates = Vec::with_capacity(sent.len());
-        for (one, outcome) in sent.iter().zip(outcomes) {
-            fates.push(Ok(self.applied(one.place, outcome).await));
+        for (one, outcome) in sent.iter_mut().zip(outcomes) {
+            fates.push(self.fate(one, outcome).await);
         }
         for _ in 0..HOPS_MAX {
             let again = repeatable(sent, &mut fates);
@@ -42,7 +44,21 @@ impl<M: Member> Connection<M> {
             }
             Box::pin(self.repeat(again, sent, &mut fates)).await;
         }
+        // In the order of the requests, whichever were repeated: the last one decides whose index the client gets.
+        for one in sent {
+            self.seen.note(one.place, one.position);
+        }
         fates
+    }
+
+    async fn fate(
+        &mut self,
+        one: &mut Sent,
+        outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
+    ) -> Fate {
+        let outcome = self.outcome(outcome).await;
+        one.position = outcome.as_ref().map_or(Position::ZERO, |it| it.position);
+        Ok(outcome.map(|it| it.reply))
     }
 
     async fn repeat(&mut self, again: Vec<usize>, sent: &mut [Sent], fates: &mut [Fate]) {
@@ -62,7 +78,7 @@ impl<M: Member> Connection<M> {
             outcomes.push((at, self.route.member.propose(None, command)));
         }
         for (at, outcome) in outcomes {
-            fates[at] = Ok(self.applied(sent[at].place, outcome).await);
+            fates[at] = self.fate(&mut sent[at], outcome).await;
         }
     }
 }
@@ -96,6 +112,7 @@ mod tests {
         let (refused, applied) = (Ok(Ok(NOT_SERVED)), Ok(Ok(Reply::Ok)));
         let sent = [7, 8, 9, 7, 9, 8, 7].map(|slot| Sent {
             index: 0,
+            position: Position::ZERO,
             place: Place::default(),
             slot,
             command: Some(Bytes::new()),

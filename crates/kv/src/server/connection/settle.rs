@@ -19,8 +19,8 @@ use crate::server::shard::router::Route;
 use crate::store::{NOT_SERVED, Reply, slot_of};
 
 /// Answer to a command of a session whose shard does not serve its keys. The session keeps it as the reply for that number.
-const OTHER_SHARD: &str = "OTHERSHARD the shard of this session does not serve the key: nothing was applied. \
-    Send the command in a session of the key's shard";
+const OTHER_SHARD: &str = "OTHERSHARD the shard of this session does not serve the key, or did not while it was copied: \
+    nothing was applied. Send the command with a new number, in a session of the key's shard";
 
 /// Request that waits for its answer.
 pub(super) enum Slot<F> {
@@ -182,10 +182,18 @@ impl<M: Member> Connection<M> {
         place: Place,
         outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
     ) -> Result<Reply, RequestError> {
-        // The member answers in time unless it is blocked. Then the outcome is unknown.
-        let outcome = self.timer.limit(self.deadline, outcome).await;
-        let applied = outcome.unwrap_or(Err(RequestError::Unknown))?;
+        let applied = self.outcome(outcome).await?;
         self.seen.note(place, applied.position);
         Ok(applied.reply)
+    }
+
+    /// Does the same, but leaves it to the caller to note the log index.
+    pub(super) async fn outcome(
+        &mut self,
+        outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
+    ) -> Result<Applied<Reply>, RequestError> {
+        // The member answers in time unless it is blocked. Then the outcome is unknown.
+        let outcome = self.timer.limit(self.deadline, outcome).await;
+        outcome.unwrap_or(Err(RequestError::Unknown))
     }
 }

@@ -77,7 +77,7 @@ impl Piece {
 
 impl Changes {
     /// Sets whether anybody subscribes to keys.
-    pub(super) fn want(&self, wanted: bool) {
+    pub(crate) fn want(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::SeqCst);
     }
 
@@ -130,7 +130,7 @@ impl Changes {
     }
 
     /// Returns the number of the first piece with changes from now on.
-    pub(super) fn seal(&self) -> u64 {
+    pub(crate) fn seal(&self) -> u64 {
         let mut queue = lock(&self.queue);
         queue.sealed = true;
         queue.first + queue.pieces.len() as u64

@@ -211,9 +211,9 @@ impl Evaluator {
     /// Executes the first items of `jobs` in a trial, as many as fit into one batch.
     fn run(&self, mut trial: Trial, jobs: &[Items], quick: bool, tag: u64) -> Batch {
         let (begun, limits) = (Instant::now(), &self.config.limits);
+        trial.database = self.state.events.database;
         let mut bounds = Bounds {
             scripts: Arc::clone(&self.scripts),
-            database: self.state.events.database,
             sizes: Sizes::new(limits),
             answer_bytes_max: limits.answer_bytes_max,
             quick,

@@ -1,6 +1,7 @@
 //! One replicated store: how commands reach its log, and what this server knows about it.
 
 pub(crate) mod evaluator;
+pub(crate) mod joining;
 pub(crate) mod leaderless;
 pub(crate) mod node;
 pub(crate) mod readers;
@@ -11,8 +12,8 @@ pub(crate) mod version;
 
 use std::convert::Infallible;
 use std::future::{Future, pending};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +27,10 @@ use self::turns::Turns;
 use self::version::KnownVersion;
 use crate::server::admin::member::Admin;
 use crate::server::events::Events;
-use crate::store::{Entry, KeyChange, KvStore, Note, Observer, Reply, Update, View};
+use crate::server::shared::lock;
+use crate::store::{
+    Entry, KeyChange, KvStore, Note, Observer, Ownership, Reply, Slots, Update, View,
+};
 
 /// Member that executes the requests of clients and operators.
 pub(crate) trait Member: Shard + Admin {}
@@ -87,6 +91,8 @@ pub(crate) struct ShardState {
     pub(crate) readers: Readers,
     /// Tells all data sets that the catalog or the slots of a store may have changed.
     pub(crate) news: watch::Sender<()>,
+    /// Slots that a store on this host has frozen, and that no other one has taken over.
+    frozen: Mutex<Vec<Slots>>,
     observes: AtomicBool,
 }
 
@@ -135,6 +141,26 @@ impl Observer for ShardState {
         self.on_sharding();
     }
 
+    fn on_slots(&self, before: &Ownership, after: &Ownership) {
+        let mut frozen = lock(&self.frozen);
+        let mut take = |slots| {
+            frozen
+                .iter()
+                .position(|it| *it == slots)
+                .map(|at| frozen.swap_remove(at))
+        };
+        if before.is_filling() && before.chunks > 0 {
+            // If the old shard is behind on this host, its last events would come late, or never.
+            if take(after.owned).is_none() {
+                self.events.changes.on_gap();
+            }
+        } else if !after.frozen.is_empty() {
+            frozen.push(after.frozen);
+        } else if before.owned == after.owned {
+            take(before.frozen);
+        }
+    }
+
     fn on_sharding(&self) {
         self.news.send_replace(());
     }
@@ -154,5 +180,71 @@ impl Observer for ShardState {
 
     fn on_read(&self, tag: u64, read: &dyn Fn() -> Vec<Entry>) {
         self.readers.on_read(tag, read);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{ApplyContext, Position, StateMachine};
+
+    use super::*;
+    use crate::store::{Command, Expiry, Raw, SetCondition, ShardCommand};
+
+    fn apply(store: &mut KvStore, millis: u64, command: &[u8]) {
+        let (position, time) = (Position(millis), Timestamp(millis));
+        store.apply(ApplyContext { position, time }, command);
+    }
+
+    /// Moves all slots between two stores, and returns the pieces of events from the freeze on.
+    fn events_of_a_move(source_is_behind: bool) -> u64 {
+        let state = Arc::new(ShardState::default());
+        let (mut source, mut target) = (KvStore::new(), KvStore::without_slots());
+        let lock = Command::Set {
+            key: Raw(b"lock"),
+            value: Raw(b""),
+            only: SetCondition::Always,
+            expiry: Expiry::After(10),
+            get: false,
+        };
+        apply(&mut source, 1, &lock.encode());
+        source.observe(state.clone());
+        target.observe(state.clone());
+        state.events.changes.want(true);
+        let (slots, time, keys) = (Slots::ALL, Timestamp::ZERO, Vec::new());
+        let freeze = ShardCommand::Freeze {
+            generation: 0,
+            slots,
+            not_before: time,
+        };
+        if !source_is_behind {
+            apply(&mut source, 2, &freeze.encode());
+            // The new shard may have renewed the lock.
+            source.advance(Timestamp(100));
+        }
+        apply(
+            &mut target,
+            3,
+            &ShardCommand::Fill {
+                number: 0,
+                time,
+                keys,
+            }
+            .encode(),
+        );
+        apply(
+            &mut target,
+            4,
+            &ShardCommand::Grant {
+                generation: 1,
+                slots,
+            }
+            .encode(),
+        );
+        state.events.changes.seal()
+    }
+
+    #[test]
+    fn subscribers_hear_nothing_of_a_move_unless_their_host_is_behind_in_the_old_shard() {
+        assert_eq!((events_of_a_move(false), events_of_a_move(true)), (0, 1));
     }
 }

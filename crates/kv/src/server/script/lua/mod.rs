@@ -269,7 +269,7 @@ fn execute(
         }
         Some(Some(_)) => match Item::of(parse(words, &bounds.sizes)) {
             Err(Request::Unfit(answer)) => return Ok(answer),
-            Err(Request::Alone(Alone::Select(it))) if it == bounds.database => {
+            Err(Request::Alone(Alone::Select(it))) if it == trial.database => {
                 return Ok(Answer::OK);
             }
             Ok(Item::Call(_)) | Err(_) => "This Redis command is not allowed from script",
