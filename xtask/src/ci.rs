@@ -91,7 +91,10 @@ fn is_ci() -> bool {
 /// Checks of the code and all tests. One of the tests checks the rules of `cargo xtask tidy`.
 fn checks(seed: u32) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others, and `counter` runs as a doctest.
-    const EXAMPLES: &str = "build --workspace --example embed --example mutants";
+    const EXAMPLES: &str =
+        "build --workspace --example embed --example mutants --bin quorate-shard-sim";
+    // From the tests' build, because an optimised one would take longer than these seeds.
+    const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
@@ -104,6 +107,7 @@ fn checks(seed: u32) -> Vec<Step> {
         .is_some_and(|version| version.starts_with(LINTED_WITH));
     let deny = if linted || is_ci() { "-D warnings" } else { "" };
     let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
+    let fresh = format!("--from {seed} --seeds 40");
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
@@ -114,6 +118,8 @@ fn checks(seed: u32) -> Vec<Step> {
         script("packages", "crates/quorate/tests/packages.sh").needs(&[needs::PACKAGING]),
         step("examples", EXAMPLES),
         built("example embed", "examples/embed", ""),
+        built("simulation of shards", SHARDS, "--seeds 150 --coverage"),
+        built("simulation of shards, fresh", SHARDS, &fresh).needs(&[needs::COMMIT]),
         built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
         step("documentation", DOCS).env("RUSTDOCFLAGS", deny),
     ]

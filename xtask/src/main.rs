@@ -88,7 +88,8 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         }
         #[cfg(unix)]
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
-        "sim" | "explore" => run::example(&verb, arguments)?,
+        "sim" => run::sim(arguments)?,
+        "explore" => run::example(&verb, arguments)?,
         "networks" | "advise" => run::netsim(words)?,
         "mutants" => run::mutants(arguments)?,
         "wine"

@@ -18,6 +18,19 @@ pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
     succeeds(command)
 }
 
+/// Runs the simulator that has the log which the arguments name, optimised. Returns `true` if it succeeded.
+pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
+    if !(arguments.iter()).any(|word| word == "shards" || word == "--log=shards") {
+        return example("sim", arguments);
+    }
+    let mut command = cargo();
+    command
+        .args(["run", "--release", "--quiet"])
+        .args(["--package", "quorate-shard-sim", "--"])
+        .args(arguments);
+    succeeds(command)
+}
+
 /// Runs a command of `quorate-netsim`, optimised. Returns `true` if it succeeded.
 pub(crate) fn netsim(words: &[OsString]) -> Result<bool> {
     let mut command = cargo();

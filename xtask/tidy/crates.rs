@@ -22,6 +22,7 @@ const TOOLS: Names = &[
     "quorate-lab",
     "quorate-load",
     "quorate-netsim",
+    "quorate-shard-sim",
     "xtask",
 ];
 
@@ -40,6 +41,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-sim" => (SIMULATED, &[]),
         // Its program places shards with the planner of the server.
         "quorate-netsim" => (SIMULATED, &["quorate-kv"]),
+        // It is apart from the simulator, which the tests of the server use.
+        "quorate-shard-sim" => (&["quorate-core", "quorate-kv", "quorate-sim"], &[]),
         // It meets members only as their clients and operators do.
         "quorate-lab" => (
             &[

@@ -4,7 +4,7 @@
 //! cargo xtask mutants --only paxos --write
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -98,12 +98,15 @@ fn main() -> io::Result<ExitCode> {
 /// Runs mutants until none is left.
 fn work(workshop: &Workshop, board: &Mutex<Board<'_>>) -> io::Result<()> {
     workshop.set_up()?;
-    workshop.keep_original()?;
+    let mut logs = BTreeSet::new();
     let lock = || board.lock().expect("no job has panicked");
     loop {
         let Some(mutant) = lock().waiting.pop() else {
             return Ok(());
         };
+        if logs.insert(&mutant.log) {
+            workshop.keep_original(&mutant.log)?;
+        }
         let began = Instant::now();
         let fate = workshop.judge(mutant)?;
         lock().put(mutant, fate, began)?;

@@ -112,7 +112,8 @@ impl Catalog {
             }
             Order::Settle(id, placed, at) => {
                 let shard = this.shard(id)?;
-                if shard.placed == placed && shard.settled <= at {
+                // A log in memory that was lost counts from zero again. A lower index only delays deletions.
+                if shard.placed == placed && (shard.settled <= at || !shard.leaving.is_empty()) {
                     (shard.settled, shard.leaving) = (at, Vec::new());
                 }
                 Ok(0)

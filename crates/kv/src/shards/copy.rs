@@ -71,7 +71,7 @@ pub(super) async fn run(
             source: side(host, change.shard, source.policy).await?,
             slots,
             generation: source.generation,
-            chunk_bytes: CHUNK_BYTES_MIN,
+            chunk_bytes: CHUNK_BYTES_MIN.min(host.chunk_bytes_max()),
             quickest: Duration::MAX,
             percent: &percent,
         };

@@ -3,25 +3,26 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use quorate_core::{Durability, Instant, ReadLevel};
+use quorate_core::{Durability, Instant, NodeId, Position, ReadLevel};
 
 use super::{LINGER, LogState, Logs, TICK, catalog};
-use crate::catalog::{Catalog, Shard, ShardId};
+use crate::catalog::{Catalog, ShardId, State};
 
 /// Opens the logs that the catalog gives this host, and deletes the others.
 pub async fn keep_logs(host: &impl Logs) -> Infallible {
     // After a start, the catalog may be older than the logs. That is only good for opening those that are there.
     let mut is_current = false;
     let mut unwanted = BTreeMap::<ShardId, Instant>::new();
+    let mut founders = BTreeMap::new();
     loop {
         if let Ok(known) = catalog(host, ReadLevel::Local).await {
             let (wanted, stored) = (known.logs_of(host.id()), host.stored());
             for id in &wanted {
-                if host.state(*id).is_none() && (is_current || stored.contains(id)) {
-                    let shard = &known.shards[id];
-                    host.open(*id, shard, founds(host, shard)).await;
+                if is_current || stored.contains(id) {
+                    open(host, &known, *id, &mut founders).await;
                 }
             }
+            founders.retain(|id, _| wanted.contains(id));
             unwanted.retain(|id, _| stored.contains(id) && !wanted.contains(id));
             let others = stored
                 .iter()
@@ -41,9 +42,36 @@ pub async fn keep_logs(host: &impl Logs) -> Infallible {
     }
 }
 
+/// Opens a log unless it runs. `founders` has the hosts with which this one has offered to found each log.
+async fn open(
+    host: &impl Logs,
+    catalog: &Catalog,
+    id: ShardId,
+    founders: &mut BTreeMap<ShardId, Vec<NodeId>>,
+) {
+    let (shard, founds) = (&catalog.shards[&id], founds(host, catalog, id));
+    if let Some(state) = host.state(id) {
+        // A log in memory that was lost during a move only begins again if all its hosts name the same founders.
+        let is_empty =
+            shard.policy.durability == Durability::Memory && state.durable == Position::ZERO;
+        if !(is_empty && founds) || founders.get(&id) == Some(&shard.hosts) {
+            return;
+        }
+        host.close(id).await;
+    }
+    let offered = founds.then(|| shard.hosts.clone());
+    founders.insert(id, offered.unwrap_or_default());
+    host.open(id, shard, founds).await;
+}
+
 /// Returns `true` if an empty log may begin here. Once a shard on disk has had a leader, that would hide a loss.
-fn founds(host: &impl Logs, shard: &Shard) -> bool {
-    let is_new = shard.leader.is_none() || shard.policy.durability == Durability::Memory;
+fn founds(host: &impl Logs, catalog: &Catalog, id: ShardId) -> bool {
+    let shard = &catalog.shards[&id];
+    // A move that runs may still be finished by a late order, which would change the founders.
+    let moves = (catalog.change_of(id))
+        .is_some_and(|(_, change)| change.target.is_none() && change.state != State::Waiting);
+    let is_new =
+        shard.leader.is_none() || (shard.policy.durability == Durability::Memory && !moves);
     is_new && shard.hosts.contains(&host.id())
 }
 

@@ -51,6 +51,11 @@ const COPIED: [&str; 5] = ["Cargo.toml", "Cargo.lock", "crates", "benches", "xta
 /// Names to skip in all directories.
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
+/// Log that has a simulator of its own, because that needs `quorate-kv`.
+const SHARDS: &str = "shards";
+/// Package and program of that simulator.
+const SHARD_SIM: &str = "quorate-shard-sim";
+
 /// Program that runs the first seeds of the protocol `PROTOCOL` until one fails, and reports it as the simulator does.
 ///
 /// The simulator itself contains all protocols, so it takes several times as long to build.
@@ -87,18 +92,18 @@ impl Workshop {
         self.patch(mutant, &["--dry-run"])
     }
 
-    /// Builds the unpatched code and keeps the program. A seed that finds a mutant must pass with it.
+    /// Builds the unpatched simulator of a log and keeps the program. A seed that finds a mutant must pass with it.
     ///
     /// # Errors
     /// If the code does not build, or the program cannot be copied.
-    pub fn keep_original(&self) -> io::Result<()> {
-        self.build("sim")?.map_err(io::Error::other)?;
-        fs::copy(self.example("sim"), self.original()).map(drop)
+    pub fn keep_original(&self, log: &str) -> io::Result<()> {
+        let program = self.build(simulator(log))?.map_err(io::Error::other)?;
+        fs::copy(program, self.original(log)).map(drop)
     }
 
     /// Applies the patch, runs seeds until one fails, and reverts the patch.
     ///
-    /// [`keep_original`](Self::keep_original) must be called first.
+    /// [`keep_original`](Self::keep_original) must be called first, for the log of the mutant.
     pub fn judge(&self, mutant: &Mutant) -> io::Result<Fate> {
         if let Err(why) = self.patch(mutant, &[])? {
             return Ok(Fate::DoesNotApply(why));
@@ -139,6 +144,23 @@ impl Workshop {
     }
 
     fn build_and_run(&self, mutant: &Mutant) -> io::Result<Fate> {
+        let (name, flags) = if mutant.log == SHARDS {
+            (SHARD_SIM.to_owned(), &["--failures", "1", "--seeds"][..])
+        } else {
+            (self.write_search(mutant)?, &[][..])
+        };
+        match self.build(&name)? {
+            Ok(program) => simulate(
+                Command::new(program)
+                    .args(flags)
+                    .arg(self.seeds.to_string()),
+            ),
+            Err(why) => Ok(Fate::DoesNotBuild(why)),
+        }
+    }
+
+    /// Writes the example that runs the protocol of a mutant, and returns its name.
+    fn write_search(&self, mutant: &Mutant) -> io::Result<String> {
         let protocol = match &*mutant.log {
             "raft" => "RaftProtocol".to_owned(),
             "paxos" => "PaxosProtocol".to_owned(),
@@ -147,10 +169,7 @@ impl Workshop {
         let name = format!("search-{}", mutant.log);
         let source = self.scratch.join(format!("crates/sim/examples/{name}.rs"));
         fs::write(source, SEARCH.replace("PROTOCOL", &protocol))?;
-        if let Err(why) = self.build(&name)? {
-            return Ok(Fate::DoesNotBuild(why));
-        }
-        simulate(Command::new(self.example(&name)).arg(self.seeds.to_string()))
+        Ok(name)
     }
 
     fn unless_it_fails_anyway(&self, mutant: &Mutant, fate: Fate) -> io::Result<Fate> {
@@ -158,7 +177,7 @@ impl Workshop {
             return Ok(fate);
         };
         let original = simulate(
-            Command::new(self.original())
+            Command::new(self.original(&mutant.log))
                 .args(["--log", &mutant.log, "--seeds", "1"])
                 .args(["--from", &seed.to_string()]),
         )?;
@@ -173,20 +192,20 @@ impl Workshop {
         self.scratch.join("target")
     }
 
-    fn example(&self, name: &str) -> PathBuf {
-        self.target().join("release/examples").join(name)
+    fn original(&self, log: &str) -> PathBuf {
+        self.target().join(format!("original-{}", simulator(log)))
     }
 
-    fn original(&self) -> PathBuf {
-        self.target().join("original")
-    }
-
-    /// Builds an example of this crate in the scratch directory. Returns the first error line if that fails.
-    fn build(&self, example: &str) -> io::Result<Result<(), String>> {
+    /// Builds the simulator of shards or an example of this crate. Returns its path, or the first error line.
+    fn build(&self, name: &str) -> io::Result<Result<PathBuf, String>> {
+        let (selection, directory) = match name {
+            SHARD_SIM => (["-p", name, "--bin", name], "release"),
+            _ => (["-p", "quorate-sim", "--example", name], "release/examples"),
+        };
         let built = Command::new("cargo")
             .current_dir(&self.scratch)
             .args(["build", "--release", "--quiet"])
-            .args(["-p", "quorate-sim", "--example", example])
+            .args(selection)
             .env("CARGO_TARGET_DIR", self.target())
             // With small compilation units, a patch takes seconds to build instead of minutes. Seeds take half as long
             // again, which costs less in total.
@@ -199,13 +218,18 @@ impl Workshop {
             ])
             .output()?;
         if built.status.success() {
-            return Ok(Ok(()));
+            return Ok(Ok(self.target().join(directory).join(name)));
         }
         let why = String::from_utf8_lossy(&built.stderr);
         let mut lines = why.lines();
         let line = lines.find(|line| line.starts_with("error"));
         Ok(Err(line.unwrap_or_default().to_owned()))
     }
+}
+
+/// Returns the name of the program that simulates a log.
+fn simulator(log: &str) -> &'static str {
+    if log == SHARDS { SHARD_SIM } else { "sim" }
 }
 
 /// Runs seeds until one fails.

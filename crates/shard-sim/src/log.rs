@@ -1,0 +1,390 @@
+//! Model of a replicated log.
+//!
+//! A log is a sequence of states of the real store. A request takes effect at one moment, at which the leader reaches a
+//! quorum. Members hold earlier states until a message brings them a later one.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{
+    ApplyContext, Change, Configuration, Durability, NodeId, Policy, Position, SnapshotSource,
+    StateMachine, Timestamp,
+};
+use quorate_kv::catalog::ShardId;
+use quorate_kv::{KvStore, Reply};
+
+use crate::rare::Rare;
+use crate::world::{World, ms};
+
+/// Wall clock at the beginning of a run, in milliseconds.
+const WALL_CLOCK: u64 = 1_000_000;
+
+/// State of a log after one entry.
+#[derive(Clone)]
+pub(crate) struct State {
+    /// Epoch of that entry. Zero if the log is empty.
+    pub(crate) epoch: u64,
+    pub(crate) position: Position,
+    pub(crate) store: KvStore,
+    pub(crate) members: Arc<Configuration>,
+    pub(crate) configured: Position,
+}
+
+impl State {
+    pub(crate) fn empty(id: ShardId, members: Configuration) -> Rc<Self> {
+        let store = if id == ShardId::FIRST {
+            KvStore::new()
+        } else {
+            KvStore::without_slots()
+        };
+        Rc::new(Self {
+            epoch: 0,
+            position: Position::ZERO,
+            store,
+            members: Arc::new(members),
+            configured: Position::ZERO,
+        })
+    }
+
+    pub(crate) const fn order(&self) -> (u64, Position) {
+        (self.epoch, self.position)
+    }
+
+    /// Returns `true` if the voters for which `counts` holds are a quorum.
+    pub(crate) fn has_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let is_majority =
+            |all: &[NodeId]| 2 * all.iter().filter(|id| counts(**id)).count() > all.len();
+        let members = &self.members;
+        is_majority(&members.voters()) && (!members.is_joint() || is_majority(members.outgoing()))
+    }
+}
+
+/// Copy of a log on one host.
+pub(crate) struct Replica {
+    /// Present while it is open.
+    pub(crate) run: Option<Rc<()>>,
+    /// Last state on its disk.
+    pub(crate) held: Rc<State>,
+    pub(crate) applied: Rc<State>,
+    /// State from which it goes on after a restart.
+    pub(crate) snapshot: Rc<State>,
+    /// `true` if it was opened to found the log.
+    pub(crate) founds: bool,
+    /// `true` if its vote counts. An empty copy has to catch up first.
+    pub(crate) is_admitted: bool,
+    /// Epoch in which it believes that it leads.
+    pub(crate) leads: Option<u64>,
+    /// Log index and time of the last answer of each follower.
+    pub(crate) peers: BTreeMap<NodeId, (Position, Duration)>,
+    /// Time until which it gets no messages, although other logs of its host do.
+    pub(crate) stalled_until: Duration,
+}
+
+impl Replica {
+    pub(crate) fn new(state: &Rc<State>, founds: bool) -> Self {
+        Self {
+            run: None,
+            held: state.clone(),
+            applied: state.clone(),
+            snapshot: state.clone(),
+            founds,
+            is_admitted: false,
+            leads: None,
+            peers: BTreeMap::new(),
+            stalled_until: Duration::ZERO,
+        }
+    }
+}
+
+pub(crate) struct Log {
+    pub(crate) policy: Policy,
+    pub(crate) data_set: u16,
+    /// Last committed state.
+    pub(crate) head: Rc<State>,
+    pub(crate) replicas: BTreeMap<NodeId, Replica>,
+    pub(crate) leader: NodeId,
+    /// Last epoch before the log was founded. Messages up to it belong to a log that was lost.
+    pub(crate) floor: u64,
+    pub(crate) epoch: u64,
+    /// Last time at which the leader reached a quorum.
+    pub(crate) led_at: Duration,
+}
+
+impl Log {
+    pub(crate) fn new(policy: Policy, data_set: u16, head: Rc<State>) -> Self {
+        Self {
+            policy,
+            data_set,
+            head,
+            replicas: BTreeMap::new(),
+            leader: NodeId::ZERO,
+            floor: 0,
+            epoch: 0,
+            led_at: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.policy.durability == Durability::Memory
+    }
+
+    pub(crate) fn is_admitted(&self, host: NodeId) -> bool {
+        self.replicas.get(&host).is_some_and(|it| it.is_admitted)
+    }
+
+    /// Returns `true` if a host believes that it leads, but another one was elected since.
+    pub(crate) fn is_deposed(&self, host: NodeId) -> bool {
+        let leads = self.replicas.get(&host).and_then(|it| it.leads);
+        leads.is_some_and(|epoch| epoch < self.epoch)
+    }
+}
+
+/// Request to the leader of a log.
+#[derive(Clone)]
+pub(crate) enum Request {
+    Command(Bytes),
+    Read,
+    Reconfigure(Change),
+    Transfer(NodeId),
+}
+
+/// Reply to a request, and the first state that includes it. An order that is refused gets `Nil`.
+pub(crate) type Answer = (Reply, Rc<State>);
+
+impl World {
+    pub(crate) fn log(&mut self, id: ShardId) -> &mut Log {
+        self.logs.get_mut(&id).expect("it was opened")
+    }
+
+    /// Returns a copy that is open.
+    pub(crate) fn replica(&mut self, id: ShardId, host: NodeId) -> Option<&mut Replica> {
+        let replica = self.logs.get_mut(&id)?.replicas.get_mut(&host);
+        replica.filter(|it| it.run.is_some())
+    }
+
+    pub(crate) fn found_first_log(&mut self) {
+        let (hosts, id) = (self.host_ids(), ShardId::FIRST);
+        let (voters, learners) = hosts.split_at(if self.rng.one_in(8) { 1 } else { 3 });
+        let empty = State::empty(id, Configuration::founding(voters, learners));
+        let mut log = Log::new(Policy::default(), 0, empty.clone());
+        log.replicas = (hosts.iter().map(|host| (*host, Replica::new(&empty, true)))).collect();
+        self.logs.insert(id, log);
+    }
+
+    /// Returns `true` if the copies of a log on two hosts can talk.
+    pub(crate) fn reaches(&self, id: ShardId, from: NodeId, to: NodeId) -> bool {
+        let runs = |host| {
+            let replica = self.logs[&id].replicas.get(&host);
+            replica
+                .is_some_and(|it| it.run.is_some() && (from == to || it.stalled_until <= self.now))
+                && self.hosts[&host].paused_until <= self.now
+        };
+        runs(from) && runs(to) && self.hosts[&from].side == self.hosts[&to].side
+    }
+
+    pub(crate) fn reaches_quorum(&self, id: ShardId, from: NodeId, state: &State) -> bool {
+        state.has_quorum(|to| self.reaches(id, from, to) && self.logs[&id].is_admitted(to))
+    }
+
+    /// Returns the leader of the last epoch, if it still runs.
+    pub(crate) fn leader(&self, id: ShardId) -> Option<NodeId> {
+        let log = self.logs.get(&id)?;
+        let leads = log.replicas.get(&log.leader)?.leads == Some(log.epoch);
+        (leads && self.reaches(id, log.leader, log.leader)).then_some(log.leader)
+    }
+
+    /// Carries out a request of a host. Returns `None` if no leader can do that now.
+    pub(crate) fn submit(
+        &mut self,
+        id: ShardId,
+        from: NodeId,
+        request: &Request,
+    ) -> Option<Answer> {
+        let log = &self.logs[&id];
+        let acts_alone = !log.policy.keeps_acknowledged() && matches!(request, Request::Command(_));
+        if let Request::Command(command) = request
+            && acts_alone
+            && log.is_deposed(from)
+        {
+            // A primary that was replaced acknowledges entries that nobody else will have.
+            let former = log.replicas[&from].held.clone();
+            let (reply, next) = self.successor(&former, from, Some(command));
+            let (next, replica) = (Rc::new(next), self.replica(id, from)?);
+            (replica.held, replica.applied) = (next.clone(), next.clone());
+            self.on_loss(id);
+            return Some((reply, next));
+        }
+        let leader = self.leader(id).filter(|it| self.reaches(id, from, *it))?;
+        let head = log.head.clone();
+        if !acts_alone && !self.reaches_quorum(id, leader, &head) {
+            return None;
+        }
+        let is_done = match request {
+            Request::Command(command) => {
+                let (reply, next) = self.successor(&head, leader, Some(command));
+                self.commit(id, next);
+                self.on_command(id, from, command, &head, &reply);
+                return Some((reply, self.logs[&id].head.clone()));
+            }
+            Request::Read => true,
+            Request::Reconfigure(change) => self.reconfigure(id, leader, change).is_some(),
+            Request::Transfer(to) => {
+                let is_fit = head.members.votes(*to) && log.is_admitted(*to);
+                let is_fit = is_fit && self.reaches(id, leader, *to);
+                if is_fit && *to != leader {
+                    self.step_down(id, leader);
+                    self.elect(id, *to, &head);
+                }
+                is_fit
+            }
+        };
+        let reply = if is_done { Reply::Ok } else { Reply::Nil };
+        Some((reply, self.logs[&id].head.clone()))
+    }
+
+    fn reconfigure(&mut self, id: ShardId, leader: NodeId, change: &Change) -> Option<()> {
+        let log = &self.logs[&id];
+        let (present, peers) = (&log.head.members, &log.replicas[&leader].peers);
+        let target = present.changed(change).ok()?;
+        // The leader judges by the last answers, so a new voter may have gone since.
+        let is_ready = |host: &NodeId| {
+            let is_near = |(matched, heard): &(Position, Duration)| {
+                *matched >= log.head.configured && self.now < *heard + ms(500)
+            };
+            present.votes(*host) || peers.get(host).is_some_and(is_near)
+        };
+        target.voters().iter().all(is_ready).then_some(())?;
+        let members = present.joint(&target).unwrap_or(target);
+        self.set_members(id, leader, members)
+    }
+
+    pub(crate) fn set_members(
+        &mut self,
+        id: ShardId,
+        leader: NodeId,
+        members: Configuration,
+    ) -> Option<()> {
+        let (_, mut next) = self.successor(&self.logs[&id].head.clone(), leader, None);
+        (next.members, next.configured) = (Arc::new(members), next.position);
+        self.reaches_quorum(id, leader, &next).then_some(())?;
+        let members = next.members.clone();
+        self.trace(format_args!(
+            "log {id} at {}: voters {:?}, outgoing {:?}, learners {:?}",
+            next.position,
+            members.voters(),
+            members.outgoing(),
+            members.learners()
+        ));
+        self.commit(id, next);
+        (self.replica(id, leader)?.peers).retain(|peer, _| members.contains(*peer));
+        if !members.votes(leader) {
+            self.step_down(id, leader);
+        }
+        self.ambush(id, leader);
+        Some(())
+    }
+
+    pub(crate) fn wall_clock(&self, host: NodeId) -> Timestamp {
+        Timestamp(WALL_CLOCK + self.now.as_millis() as u64 + self.hosts[&host].clock_ahead)
+    }
+
+    /// Returns the state after one more entry of `leader`.
+    pub(crate) fn successor(
+        &mut self,
+        state: &State,
+        leader: NodeId,
+        command: Option<&Bytes>,
+    ) -> (Reply, State) {
+        let mut next = state.clone();
+        if self.rng.one_in(50) {
+            let mut snapshot = state.store.snapshot();
+            let mut chunks = std::iter::from_fn(|| snapshot.next_chunk(4096));
+            next.store = KvStore::restore(&mut chunks).expect("a snapshot can be restored");
+        }
+        next.position = Position(state.position.get() + 1);
+        let (position, time) = (next.position, self.wall_clock(leader));
+        next.store.advance(time);
+        let apply = |command: &Bytes| next.store.apply(ApplyContext { position, time }, command);
+        (command.map_or(Reply::Ok, apply), next)
+    }
+
+    pub(crate) fn commit(&mut self, id: ShardId, next: State) {
+        let (log, next) = (self.log(id), Rc::new(next));
+        let former = std::mem::replace(&mut log.head, next.clone());
+        let leader = log.leader;
+        // Primary-backup waits for a majority only to change the members.
+        let needs_quorum = log.policy.keeps_acknowledged() || next.configured == next.position;
+        self.deliver(id, leader, &next);
+        let mut others: Vec<_> = next.members.members().iter().map(|it| it.id).collect();
+        others.retain(|it| *it != leader && self.reaches(id, leader, *it));
+        let first = self.rng.below(others.len() as u64) as usize;
+        others.rotate_left(first);
+        for host in others {
+            let log = self.log(id);
+            let holds = |it| log.is_admitted(it) && Rc::ptr_eq(&log.replicas[&it].held, &next);
+            if needs_quorum && log.is_admitted(host) && !next.has_quorum(holds) {
+                self.replica(id, host).expect("it is reached").held = next.clone();
+            }
+            self.send(id, leader, host);
+        }
+        self.on_head(id, &former);
+    }
+
+    /// Sends the last state to a follower.
+    pub(crate) fn send(&mut self, id: ShardId, leader: NodeId, to: NodeId) {
+        let state = self.logs[&id].head.clone();
+        // Most heartbeats bring nothing new, and an event for each would take most of the time of a run.
+        if Rc::ptr_eq(&self.logs[&id].replicas[&to].applied, &state) {
+            return self.acknowledge(id, leader, to, &state);
+        }
+        let delay = self.up_to(self.plan.delay + self.hosts[&to].lag);
+        self.after(delay, move |world| {
+            if world.reaches(id, leader, to) && world.deliver(id, to, &state) {
+                world.acknowledge(id, leader, to, &state);
+            }
+        });
+    }
+
+    fn acknowledge(&mut self, id: ShardId, leader: NodeId, follower: NodeId, state: &State) {
+        let now = self.now;
+        let sender = self.replica(id, leader).expect("it is reached");
+        if sender.leads == Some(state.epoch) && sender.held.members.contains(follower) {
+            let peer = sender.peers.entry(follower).or_default();
+            *peer = (peer.0.max(state.position), now);
+        }
+    }
+
+    /// Lets a host apply a state, unless it has a later one. Returns `true` if it follows the leader of that state.
+    pub(crate) fn deliver(&mut self, id: ShardId, host: NodeId, state: &Rc<State>) -> bool {
+        let (floor, takes_snapshot) = (self.logs[&id].floor, self.rng.one_in(30));
+        let Some(replica) = self.replica(id, host).filter(|_| state.epoch > floor) else {
+            return false;
+        };
+        if state.order() > replica.held.order() {
+            replica.held = state.clone();
+        }
+        let follows = state.epoch == replica.held.epoch;
+        if !follows || state.order() <= replica.applied.order() {
+            return follows;
+        }
+        let former = std::mem::replace(&mut replica.applied, state.clone());
+        if takes_snapshot {
+            replica.snapshot = state.clone();
+        }
+        replica.leads = replica.leads.filter(|epoch| *epoch == state.epoch);
+        let (old, new) = (former.store.ownership(), state.store.ownership());
+        let has_shrunk = former.epoch > 0 && new.owned.len() < old.owned.len();
+        self.mark(Rare::SkippedSplit, has_shrunk && old.frozen.is_empty());
+        let catalog = |state: &State| state.store.catalog().map(Arc::as_ptr);
+        if former.epoch != state.epoch
+            || old.generation != new.generation
+            || catalog(&former) != catalog(state)
+        {
+            self.notify(host);
+        }
+        true
+    }
+}

@@ -1,0 +1,54 @@
+//! Rare states, which runs count to show that the checks had something to check.
+
+macro_rules! rare {
+    ($($name:ident $text:literal)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Rare { $($name),* }
+
+        impl Rare {
+            pub(crate) const ALL: &[Self] = &[$(Self::$name),*];
+
+            pub(crate) const fn text(self) -> &'static str {
+                match self { $(Self::$name => $text),* }
+            }
+        }
+    };
+}
+
+rare! {
+    Split "a shard was split"
+    NewPolicy "a shard got another policy"
+    Moved "a shard moved to other hosts"
+    LeftFirst "database 0 left the first log"
+    Drain "a drain opened changes"
+    Rebalance "a rebalance opened changes"
+    Concurrent "a change was refused because of another one"
+    UndoneFrozen "a copy was undone while its slots were frozen"
+    UndoneMove "a move was undone while its new hosts voted"
+    UndoneDown "a change was undone while one of its hosts was down"
+    Resumed "a move went on under a new leader"
+    LateFinish "a change was finished after it was undone"
+    LateUndo "a change was undone after it was finished"
+    LateChunk "a chunk arrived again behind a later one"
+    LateGrant "an old grant arrived while slots were frozen"
+    LateFreeze "a freeze arrived after the end of its copy"
+    LateMembers "a late order changed the members"
+    Deposed "a deposed leader gave an order"
+    Skewed "a freeze was refused because of the clocks"
+    Rounds "a copy was too large for one round"
+    Purges "a purge took several steps"
+    Expired "a key expired while it was copied"
+    FrozenWrite "a frozen slot refused a write"
+    StaleWrite "the former owner refused a write"
+    StaleRead "the former owner refused a read"
+    CrashFrozen "the host that copies was killed while the slots were frozen"
+    SkippedSplit "a member skipped a whole split"
+    OldCatalog "a host started with an older catalog"
+    RemovedLog "a host started with the log of a removed shard"
+    LostDisk "a voter lost its disk"
+    LostEntries "a promotion lost entries"
+    LostFreeze "a promotion lost a freeze"
+    LostMemory "a log in memory lost everything"
+    LostFrozen "a log in memory was lost while its slots were frozen"
+    Linearizable "keys were checked for linearizability after a copy under faults"
+}
