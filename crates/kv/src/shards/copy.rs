@@ -75,7 +75,7 @@ pub(super) async fn run(
             quickest: Duration::MAX,
             percent: &percent,
         };
-        let frozen = copy.prepare().await?;
+        let frozen = copy.prepare(number).await?;
         if persist(host, || order(host, Order::Finish(number, frozen))).await? {
             // The target's leader would do that, too, but clients wait.
             let generation = 1;
@@ -123,7 +123,7 @@ async fn side(host: &impl Logs, id: ShardId, policy: Policy) -> Result<Side, Why
 
 impl<H: Logs> Copy<'_, H> {
     /// Makes the target equal to the frozen slots of the source, and returns the log index of that state.
-    async fn prepare(&mut self) -> Result<Position, Why> {
+    async fn prepare(&mut self, change: u32) -> Result<Position, Why> {
         let (host, source, target) = (self.host, self.source.id, self.target.id);
         let (mut transfer, mut least, mut stalls) = (Transfer::new(self.slots), usize::MAX, 0);
         while least > FEW_BYTES && stalls < STALLS_MAX {
@@ -137,6 +137,10 @@ impl<H: Logs> Copy<'_, H> {
         self.settle(self.target, filled.1).await?;
         let reached = persist(host, || look(host, source, |_, at| at)).await?;
         self.settle(self.source, reached).await?;
+        // Only the catalog ends a freeze, so it should have a quorum now.
+        if !persist(host, || order(host, Order::Progress(change, host.id(), 99))).await? {
+            return Err("it has ended".into());
+        }
         let freeze = ShardCommand::Freeze {
             generation: self.generation,
             slots: self.slots,

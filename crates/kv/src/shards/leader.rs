@@ -116,11 +116,21 @@ impl<H: Logs> Leader<'_, H> {
             return Ok(false);
         };
         match change.target {
-            None => members::relocate(host, (id, self.epoch), number, &change.goal.hosts).await?,
+            None => members::relocate(host, (id, self.epoch), number, &change.goal).await?,
             Some(target) if change.state == State::Waiting && shard.hosts.contains(&host.id()) => {
                 return copy::run(host, known, (number, change), target).await;
             }
-            Some(_) => return Ok(false),
+            Some(_) => {
+                let State::Running { host: copier, .. } = change.state else {
+                    return Ok(false);
+                };
+                // Slots may be frozen, so this does not wait for the watchdog. A copy of this host would not let it get here.
+                if copier != host.id() && members::answering(host, id).await.contains(&copier) {
+                    return Ok(false);
+                }
+                let why = format!("host {copier} has stopped working on it");
+                order(host, Order::Undo(number, why)).await?;
+            }
         }
         Ok(true)
     }

@@ -5,10 +5,10 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use quorate_core::{Change, Epoch, Member, NodeId, Position};
+use quorate_core::{Change, Epoch, Member, NodeId, Position, WriteAck};
 
 use super::{LogState, Logs, PATIENCE, RETRY, Why, failed, order, persist, run_change};
-use crate::catalog::{Order, ShardId, sorted};
+use crate::catalog::{Goal, Order, ShardId, sorted};
 
 /// Time without a message after which a member counts as down.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -16,14 +16,14 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// Log, and the epoch in which this host leads it.
 type Led = (ShardId, Epoch);
 
-/// Runs the change with this number, which moves a shard to `hosts`. The next leader goes on if this one is replaced.
+/// Runs the change with this number, which moves a shard to other hosts. The next leader goes on if this one is replaced.
 pub(super) async fn relocate(
     host: &impl Logs,
     led: Led,
     number: u32,
-    hosts: &[NodeId],
+    goal: &Goal,
 ) -> Result<(), Why> {
-    let percent = AtomicU8::new(0);
+    let (hosts, percent) = (&goal.hosts[..], AtomicU8::new(0));
     let work = async {
         let mut all_answered = host.now();
         loop {
@@ -31,17 +31,27 @@ pub(super) async fn relocate(
                 return Ok(());
             }
             let up = answering(host, led.0).await;
-            let why = match hand_over(host, led, (hosts, hosts[0]), &up).await {
+            let step = async {
+                // Such a log commits nothing while a voter is down, and so no new member either.
+                if goal.policy.write_ack == WriteAck::All {
+                    let voters = steady(host, led)?.configuration.voters();
+                    let is_gone = |id: &&NodeId| !up.contains(id) && !hosts.contains(id);
+                    if let Some(gone) = voters.iter().find(is_gone) {
+                        host.reconfigure(led.0, Change::Remove(*gone)).await?;
+                    }
+                }
+                hand_over(host, led, (hosts, hosts[0]), &up).await
+            };
+            let why = match step.await {
                 Ok(()) => break,
                 Err(why) => why,
             };
             // A host may take any time to fetch the data.
-            match hosts.iter().find(|it| !up.contains(it)) {
-                None => all_answered = host.now(),
-                Some(down) if host.now().since(all_answered) >= PATIENCE => {
-                    return Err(format!("host {down} does not answer ({why})"));
-                }
-                Some(_) => {}
+            let down = hosts.iter().find(|it| !up.contains(it));
+            if down.is_none() && steady(host, led).is_ok() {
+                all_answered = host.now();
+            } else if host.now().since(all_answered) >= PATIENCE {
+                return Err(down.map_or(why, |down| format!("host {down} does not answer")));
             }
             percent.store(progress(host, led.0, hosts).await, Ordering::Relaxed);
             host.sleep(RETRY).await;
@@ -125,7 +135,7 @@ pub(super) fn steady(host: &impl Logs, (id, epoch): Led) -> Result<LogState, Why
 }
 
 /// Returns the members that are up, with this one.
-async fn answering(host: &impl Logs, id: ShardId) -> Vec<NodeId> {
+pub(super) async fn answering(host: &impl Logs, id: ShardId) -> Vec<NodeId> {
     let peers = host.peers(id).await.into_iter();
     let up = peers.filter(|peer| peer.silent_for < SILENCE);
     up.map(|peer| peer.id).chain([host.id()]).collect()

@@ -8,6 +8,7 @@
 
 mod logs;
 mod samples;
+mod shards;
 mod snapshot;
 mod store;
 
