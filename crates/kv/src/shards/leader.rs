@@ -116,7 +116,7 @@ impl<H: Logs> Leader<'_, H> {
             return Ok(false);
         };
         match change.target {
-            None => members::relocate(host, (id, self.epoch), number, &change.goal).await?,
+            None => members::relocate(host, (id, self.epoch), number, &change.goal.hosts).await?,
             Some(target) if change.state == State::Waiting && shard.hosts.contains(&host.id()) => {
                 return copy::run(host, known, (number, change), target).await;
             }

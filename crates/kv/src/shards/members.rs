@@ -5,10 +5,10 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use quorate_core::{Change, Epoch, Member, NodeId, Position, WriteAck};
+use quorate_core::{Change, Epoch, Member, NodeId, Position};
 
 use super::{LogState, Logs, PATIENCE, RETRY, Why, failed, order, persist, run_change};
-use crate::catalog::{Goal, Order, ShardId, sorted};
+use crate::catalog::{Order, ShardId, sorted};
 
 /// Time without a message after which a member counts as down.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -21,9 +21,9 @@ pub(super) async fn relocate(
     host: &impl Logs,
     led: Led,
     number: u32,
-    goal: &Goal,
+    hosts: &[NodeId],
 ) -> Result<(), Why> {
-    let (hosts, percent) = (&goal.hosts[..], AtomicU8::new(0));
+    let percent = AtomicU8::new(0);
     let work = async {
         let mut all_answered = host.now();
         loop {
@@ -31,18 +31,7 @@ pub(super) async fn relocate(
                 return Ok(());
             }
             let up = answering(host, led.0).await;
-            let step = async {
-                // Such a log commits nothing while a voter is down, and so no new member either.
-                if goal.policy.write_ack == WriteAck::All {
-                    let voters = steady(host, led)?.configuration.voters();
-                    let is_gone = |id: &&NodeId| !up.contains(id) && !hosts.contains(id);
-                    if let Some(gone) = voters.iter().find(is_gone) {
-                        host.reconfigure(led.0, Change::Remove(*gone)).await?;
-                    }
-                }
-                hand_over(host, led, (hosts, hosts[0]), &up).await
-            };
-            let why = match step.await {
+            let why = match hand_over(host, led, (hosts, hosts[0]), &up).await {
                 Ok(()) => break,
                 Err(why) => why,
             };

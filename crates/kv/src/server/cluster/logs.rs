@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Change, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind};
-use quorate_node::{HostError, Node};
+use quorate_node::{HostError, Node, OrderError};
 use tokio::time::{sleep, timeout};
 
 use super::host::ShardHost;
@@ -16,6 +16,8 @@ use crate::store::{KvStore, Reply};
 
 /// Time before a log that has failed is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
+/// Time after which a change of members counts as undecided.
+const ORDER_MAX: Duration = Duration::from_secs(2);
 /// Largest size of the keys and values that are copied with one command, in bytes.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Beginning of the name of a shard's log. Its number follows.
@@ -112,7 +114,9 @@ impl Logs for Arc<ShardHost> {
 
     async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String> {
         let node = self.node(log).map_err(|error| error.to_string())?;
-        let changed = node.reconfigure(change).await;
+        // A leader waits for ever for an entry that cannot be committed.
+        let changed = timeout(ORDER_MAX, node.reconfigure(change)).await;
+        let changed = changed.unwrap_or(Err(OrderError::Undecided));
         changed.map(drop).map_err(|error| error.to_string())
     }
 
