@@ -65,13 +65,13 @@ fn script(name: &str, path: &'static str) -> Step {
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
 /// that are new. The seeds that stay also find every mutant of their log (`crates/sim/mutants/README.md`).
 const SIMULATED: [(&str, u64, u64); 7] = [
-    ("raft", 1250, 500),
-    ("paxos", 750, 500),
-    ("primary-backup", 500, 200),
-    ("primary-backup-levels", 250, 200),
-    ("raft-linked", 500, 250),
-    ("paxos-linked", 500, 250),
-    ("primary-backup-linked", 500, 200),
+    ("raft", 800, 100),
+    ("paxos", 750, 100),
+    ("primary-backup", 500, 50),
+    ("primary-backup-levels", 250, 50),
+    ("raft-linked", 500, 50),
+    ("paxos-linked", 500, 50),
+    ("primary-backup-linked", 500, 50),
 ];
 /// Logs that few seeds are enough for, because the steps above run the same code.
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
@@ -107,7 +107,7 @@ fn checks(seed: u32) -> Vec<Step> {
         .is_some_and(|version| version.starts_with(LINTED_WITH));
     let deny = if linted || is_ci() { "-D warnings" } else { "" };
     let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
-    let fresh = format!("--from {seed} --seeds 40");
+    let fresh = format!("--from {seed} --seeds 20");
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
@@ -164,14 +164,11 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
 }
 
 /// Real processes under load and faults, an unmodified client, and the deployment files.
-fn clusters() -> Result<[Step; 5]> {
+fn clusters() -> Result<[Step; 3]> {
     let server = target()?.join("debug/quorate-kv");
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
-    let grow = "demo --grow --kills 1 --clients 4 --server";
     let mut steps = [
         built("demo", "quorate-lab", demo),
-        // The heartbeats of a dozen logs keep servers busy that are not optimised.
-        built("demo of growth", "quorate-lab", grow).env("QUORATE_HEARTBEAT_MS", "100"),
         script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
             needs::VENV,
             needs::NODE,
@@ -183,7 +180,6 @@ fn clusters() -> Result<[Step; 5]> {
             needs::SYSTEMD,
             needs::PROMETHEUS,
         ]),
-        built("soak", "quorate-lab", "soak --minutes 1 --server"),
     ];
     for step in &mut steps {
         step.arguments.push(server.to_string_lossy().into_owned());

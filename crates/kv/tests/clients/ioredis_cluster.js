@@ -10,9 +10,13 @@ const onPrimaries = (call) => Promise.all(r.nodes("master").map(call));
 r.defineCommand("swap", { numberOfKeys: 2, lua: "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[2], old) return old" });
 
 async function allKeys() {
-  // A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
-  await promisify(r.refreshSlotsCache).call(r);
-  await onPrimaries((node) => node.flushdb());
+  const flush = async () => {
+    // A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
+    await promisify(r.refreshSlotsCache).call(r);
+    await onPrimaries((node) => node.flushdb());
+  };
+  // A host that has lost a shard says so once on each connection.
+  await flush().catch((error) => (/^CLUSTERDOWN other hosts/.test(error.message) ? flush() : Promise.reject(error)));
   await Promise.all(keys.map((key) => r.set(key, key)));
   assert.deepEqual(await Promise.all(keys.map((key) => r.get(key))), keys);
   assert.equal((await onPrimaries((node) => node.dbsize())).reduce((sum, size) => sum + size), keys.length);

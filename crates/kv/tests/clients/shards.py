@@ -107,9 +107,17 @@ def python(r: RedisCluster) -> Callable[..., str]:
 
 
 def check_keys(r: RedisCluster) -> None:
-    # A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
-    r.nodes_manager.initialize()
-    assert r.flushdb() and r.dbsize(target_nodes=r.PRIMARIES) == 0
+    def flush() -> bool:
+        # A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
+        r.nodes_manager.initialize()
+        try:
+            return bool(r.flushdb())
+        except redis.exceptions.ClusterDownError:
+            # A host that has lost a shard says so once on each connection.
+            return False
+
+    until(flush)
+    assert r.dbsize(target_nodes=r.PRIMARIES) == 0
     pipe = r.pipeline()
     for key in KEYS:
         pipe.set(key, 1).incr(key).get(key)

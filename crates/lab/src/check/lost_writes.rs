@@ -171,7 +171,11 @@ impl Reader {
         }
         let mut values = Vec::new();
         for key in &command[1..] {
-            match self.redirections.ask(connection, &[b"GET", *key]).await? {
+            match self
+                .redirections
+                .ask(connection, &[&b"GET"[..], *key])
+                .await?
+            {
                 error @ Answer::Error(_) => return Ok(error),
                 value => values.push(value),
             }
