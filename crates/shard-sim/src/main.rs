@@ -25,7 +25,7 @@ use crate::world::Report;
 /// Split, move and copy shards under faults, one run for each seed.
 #[derive(Parser)]
 struct Arguments {
-    /// What to run. It cannot be combined with other logs.
+    /// Log to simulate. It cannot be combined with other logs.
     #[arg(long, value_parser = ["shards"])]
     log: Option<String>,
     /// Number of seeds.

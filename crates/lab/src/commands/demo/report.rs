@@ -28,7 +28,7 @@ pub(crate) struct Report {
     pub(crate) faults: Vec<InjectedFault>,
     pub(crate) checks: Vec<Check>,
     pub(super) growth: Option<Growth>,
-    /// How often clients got each error.
+    /// Number of times that clients got each error.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
