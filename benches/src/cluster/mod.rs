@@ -6,6 +6,8 @@ mod nodes;
 mod tally;
 
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -56,7 +58,9 @@ pub async fn closed_loop<S: Service>(
     commits as f64 / begun.elapsed().as_secs_f64()
 }
 
-/// Commits `commits` commands in total with `clients` tasks, at least one for each. Returns the time.
+/// Commits `commits` commands in total with `clients` tasks. Returns the time.
+///
+/// The tasks share the work. With equal parts, those of a quick log would end early, and leave less load than asked for.
 ///
 /// # Panics
 /// If a client panics.
@@ -68,11 +72,11 @@ pub async fn closed_count<S: Service>(
 ) -> Duration {
     let begun = Instant::now();
     let mut tasks = JoinSet::new();
-    for client in 0..clients as u64 {
-        let share = commits / clients as u64 + u64::from(client < commits % clients as u64);
-        let service = service.for_client(client as usize);
+    let begun_commits = Arc::new(AtomicU64::new(0));
+    for client in 0..clients {
+        let (service, begun_commits) = (service.for_client(client), Arc::clone(&begun_commits));
         tasks.spawn(async move {
-            for _ in 0..share {
+            while begun_commits.fetch_add(1, Ordering::Relaxed) < commits {
                 service.commit(command(payload)).await;
             }
         });

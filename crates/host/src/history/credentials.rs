@@ -32,11 +32,18 @@ impl View {
 
     /// Returns `true` if this is still the view of `replica`. Does not allocate.
     pub fn is_of<L: ReplicatedLog, S: StateMachine>(&self, replica: &Replica<L, S>) -> bool {
+        self.has_status_of(replica) && self.configuration == *replica.configuration()
+    }
+
+    /// Does what [`Self::is_of`] does, for a caller that knows that the configuration is the same.
+    pub fn has_status_of<L: ReplicatedLog, S: StateMachine>(
+        &self,
+        replica: &Replica<L, S>,
+    ) -> bool {
         let status = replica.status();
         (self.configured, self.leader) == (status.configured, status.leader)
             && self.is_excluded == (replica.participation() == Participation::Excluded)
             && self.later_start == replica.later_start()
-            && self.configuration == *replica.configuration()
     }
 }
 

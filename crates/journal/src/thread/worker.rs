@@ -71,9 +71,9 @@ pub(super) struct Worker<D: Disk, F> {
     pub(super) reclaim: Option<Mark>,
 }
 
-/// Work taken from the queue.
+/// Work taken from the queue, besides its records.
+#[derive(Clone, Copy)]
 struct Work {
-    entries: Vec<JournalRecord>,
     reclaim: Option<Mark>,
     stopping: bool,
 }
@@ -86,11 +86,15 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
         };
+        let mut taken = Vec::new();
         loop {
             let (room, held) = shared_journal().state();
-            let work = self.shared.take(room, held || self.reclaim.is_some());
+            let work = self
+                .shared
+                .take(room, held || self.reclaim.is_some(), &mut taken);
             let stopping = work.stopping;
             let mut locked = shared_journal();
+            locked.held.extend(taken.drain(..));
             let done = match self.turn(&mut locked, work) {
                 Ok(()) if stopping => locked.finish(),
                 Ok(()) => continue,
@@ -111,7 +115,6 @@ impl<D: Disk, F: FnMut(JournalEvent)> Worker<D, F> {
     ) -> Result<(), JournalError> {
         let SharedJournal { journal, held } = shared_journal;
         let journal = journal.as_mut().expect("it is there until the end");
-        held.extend(work.entries);
         let mut bytes = 0;
         while let Some(entry) = held.front() {
             match journal.append(entry) {
@@ -185,8 +188,8 @@ impl<D: Disk> SharedJournal<D> {
 }
 
 impl Shared {
-    /// Takes all queued work. Waits if there is nothing to do.
-    fn take(&self, room: SpareSegment, held: bool) -> Work {
+    /// Takes all queued work, and swaps the records with the empty `entries`. Waits if there is nothing to do.
+    fn take(&self, room: SpareSegment, held: bool, entries: &mut Vec<JournalRecord>) -> Work {
         let mut queue = self.lock();
         if queue.is_empty() {
             let asleep = |queue: &mut Queue| queue.waiting;
@@ -206,8 +209,8 @@ impl Shared {
                 }
             }
         }
+        std::mem::swap(&mut queue.entries, entries);
         Work {
-            entries: std::mem::take(&mut queue.entries),
             reclaim: queue.reclaim.take(),
             stopping: queue.stopping,
         }

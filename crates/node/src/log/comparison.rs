@@ -42,7 +42,11 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             return Err(StopReason::Wiped { by });
         }
         let (verifier, replica) = (&self.outputs.verifier.0, &self.replica);
-        verifier.follow(|view| view.is_of(replica), || View::of(replica));
+        let is_same = !self.outputs.members.take_news();
+        verifier.follow(
+            |view| is_same && view.has_status_of(replica),
+            || View::of(replica),
+        );
         let participation = self.replica.participation();
         if participation == self.state.participation {
             return Ok(());

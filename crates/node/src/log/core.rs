@@ -134,8 +134,8 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     }
 
     fn turn(&mut self) -> Result<(), StopReason> {
-        self.stages.begin();
         self.take_inputs();
+        self.stages.begin();
         let mut clock = self.clocks.read();
         self.take_durable(clock)?;
         self.take_notices(clock)?;
@@ -191,7 +191,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         let panic = match applied {
             Ok(more) => {
                 if waiting > 0 {
-                    let took = self.clocks.read().now.since(clock.now);
+                    let took = self.clocks.now().since(clock.now);
                     let bytes = waiting.saturating_sub(replica.backlog_bytes());
                     self.state.apply_pace.on_applied(bytes, took, more);
                 }
@@ -437,11 +437,10 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
         }
         self.outputs.orders.on_snapshot(self.replica.snapshot());
         self.outputs.follow_version(&self.replica);
-        let status = self.outputs.status(
-            &self.replica,
-            &self.inputs.peers,
-            (clock.now, self.state.space.no_room),
-        );
+        self.outputs.follow_health(&self.replica, clock.now);
+        let status =
+            self.outputs
+                .status(&self.replica, &self.inputs.peers, self.state.space.no_room);
         self.stages.note(&status);
         self.publisher.publish(status);
         self.publisher.publish_storage(Storage {

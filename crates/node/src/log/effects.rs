@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use quorate_core::{
     Clock, Effect, Event, Incarnation, Instant, Life, Message, NodeId, Position, Replica,
@@ -38,8 +39,10 @@ pub(crate) struct Outputs<S: StateMachine> {
     pub(crate) lost: Lost,
     /// Number of changes of replication mode since the start.
     pub(crate) link_changes: u64,
-    /// Automatic leadership transfers since the start.
+    /// Health, and automatic leadership transfers since the start.
     pub(crate) health: HealthStatus,
+    /// Time from which on the health is measured again.
+    health_due: Instant,
     /// Operators' requests without an outcome.
     pub(crate) orders: Orders,
     /// Entries that this member applied and then lost.
@@ -94,6 +97,7 @@ impl<S: StateMachine> Outputs<S> {
             lost: Lost::default(),
             link_changes: 0,
             health: HealthStatus::default(),
+            health_due: Instant::ZERO,
             orders: Orders::default(),
             losses: Losses::default(),
             is_unstorable: false,
@@ -316,11 +320,23 @@ impl<S: StateMachine> Outputs<S> {
         }
     }
 
+    /// Measures the health for the status, unless that was just done: a busy log has thousands of iterations a second.
+    pub(crate) fn follow_health<L: ReplicatedLog>(
+        &mut self,
+        replica: &Replica<L, S>,
+        now: Instant,
+    ) {
+        if self.health_due <= now {
+            self.health_due = now + Duration::from_millis(10);
+            self.health.measured = replica.health(now);
+        }
+    }
+
     pub(crate) fn status<L: ReplicatedLog>(
         &self,
         replica: &Replica<L, S>,
         inbox: &PeerInboxReceiver<L::Message>,
-        (now, no_room): (Instant, bool),
+        no_room: bool,
     ) -> NodeStatus {
         let (commands_open, command_bytes_open, reads_open) = replica.open();
         let RunIdentity {
@@ -348,10 +364,7 @@ impl<S: StateMachine> Outputs<S> {
             },
             leader_changes: 0,
             link_changes: self.link_changes,
-            health: HealthStatus {
-                measured: replica.health(now),
-                ..self.health
-            },
+            health: self.health,
             entries_lost: (self.losses.uncounted == 0).then_some(self.losses.known),
         }
     }

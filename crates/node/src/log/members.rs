@@ -19,6 +19,8 @@ pub(crate) struct Members {
     held: BTreeSet<NodeId>,
     /// Set until the links are adjusted to the configuration.
     changed: bool,
+    /// Set until [`Self::take_news`] has told of the configuration.
+    is_new: bool,
     /// Time at which links to former members are closed.
     sweep_at: Option<Instant>,
 }
@@ -38,6 +40,7 @@ impl Members {
             configuration: Arc::new(replica.configuration().clone()),
             held: BTreeSet::new(),
             changed: true,
+            is_new: true,
             sweep_at: None,
         };
         this.follow(Instant::ZERO);
@@ -52,7 +55,12 @@ impl Members {
     pub(crate) fn on_configured(&mut self, configuration: Configuration) {
         tracing::info!(members = %configuration, "configuration changed");
         self.configuration = Arc::new(configuration);
-        self.changed = true;
+        (self.changed, self.is_new) = (true, true);
+    }
+
+    /// Returns `true` once for each configuration.
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.is_new)
     }
 
     /// Adjusts the links to the configuration, and later closes those to former members.

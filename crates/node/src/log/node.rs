@@ -375,7 +375,10 @@ impl<S: StateMachine> Node<S> {
     /// Each iteration of the event loop that changes the status updates it. The last value remains after the member has
     /// ended.
     pub fn status(&self) -> watch::Receiver<NodeStatus> {
-        self.handle.status.clone()
+        let mut status = self.handle.status.clone();
+        // Changes are not announced while nobody watches.
+        status.mark_changed();
+        status
     }
 
     /// Returns a channel with the current leader. Changes within one iteration of the event loop appear as one.

@@ -18,7 +18,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 answer,
                 since,
             } => {
-                self.stages.times.waiting.record(since.elapsed());
+                self.stages.on_taken(since);
                 self.write(clock, Waiter::Write(answer), kind, command);
             }
             Request::Open { ttl, answer } => {

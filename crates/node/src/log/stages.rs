@@ -1,7 +1,7 @@
 //! Time that writes spend in each stage: waiting, disk, network, applying.
 //!
 //! The event loop notes once in each iteration how far the journal, the log and the state have come. So the cost does not depend on
-//! the number of commands, and nothing is allocated.
+//! the number of commands.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,11 +27,14 @@ pub(crate) struct Histogram {
 
 impl Histogram {
     pub(crate) fn record(&self, time: Duration) {
-        let mut bounds = (0..BUCKETS).map(|index| FIRST * (1 << index));
-        let bucket = bounds.position(|bound| time <= bound);
-        let count = bucket.map_or(&self.longer, |index| &self.buckets[index]);
-        count.fetch_add(1, Ordering::Relaxed);
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        let above = nanos.saturating_sub(1) / FIRST.as_nanos() as u64;
+        let bucket = self
+            .buckets
+            .get((u64::BITS - above.leading_zeros()) as usize);
+        bucket
+            .unwrap_or(&self.longer)
+            .fetch_add(1, Ordering::Relaxed);
         self.nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 
@@ -89,6 +92,13 @@ impl Stages {
         self.begun = Instant::now();
     }
 
+    /// Notes that this iteration takes a command that a client has given at `since`.
+    pub(crate) fn on_taken(&self, since: Instant) {
+        self.times
+            .waiting
+            .record(self.begun.saturating_duration_since(since));
+    }
+
     /// Notes the state after an iteration of the event loop.
     pub(crate) fn note(&mut self, status: &NodeStatus) {
         let NodeStatus { log, journal, .. } = status;
@@ -111,7 +121,7 @@ struct Steps {
 impl Steps {
     fn new() -> Self {
         Self {
-            open: VecDeque::with_capacity(OPEN_MAX),
+            open: VecDeque::new(),
             begun: None,
         }
     }
@@ -140,6 +150,18 @@ impl Steps {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bucket_includes_its_upper_bound() {
+        for index in 0..BUCKETS {
+            let (times, bound) = (Histogram::default(), FIRST * (1 << index));
+            times.record(bound);
+            times.record(bound + Duration::from_nanos(1));
+            let next = times.buckets.get(index + 1).unwrap_or(&times.longer);
+            let counts = [&times.buckets[index], next].map(|it| it.load(Ordering::Relaxed));
+            assert_eq!(counts, [1, 1], "{bound:?}");
+        }
+    }
 
     #[test]
     fn a_step_lasts_until_its_number_is_reached() {

@@ -229,7 +229,7 @@ fn assemble<L: ReplicatedLog + Send + 'static, S: StateMachine>(
         members,
         around.verifier,
     );
-    let status = outputs.status(&replica, &around.peers, (clocks.now(), false));
+    let status = outputs.status(&replica, &around.peers, false);
     let (clients, requests) = batch_queue(lane_limits::bytes(config.replica.budget.door));
     let (stop, stopping) = watermark(0);
     let core = Box::new(Core {

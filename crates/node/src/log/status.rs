@@ -182,7 +182,8 @@ impl StatusPublisher {
             if changed {
                 *current = status;
             }
-            changed
+            // The handle's own receiver never waits. A clone that is made after this count sees the new value.
+            changed && self.status.receiver_count() > 1
         });
     }
 }
