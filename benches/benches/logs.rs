@@ -17,6 +17,8 @@ const PAYLOAD: usize = 256;
 
 fn main() {
     let mut suite = Suite::new(Duration::from_secs(2));
+    // One log waits for the disk and many for the processors, so noise does not cancel in their ratio.
+    suite.rounds = 41;
     let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
     // Those of a row run side by side, and take turns. 256 separate logs would slow down all others.
     for (group, row, clients) in [

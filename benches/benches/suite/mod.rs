@@ -7,13 +7,14 @@ use quorate_benches::comparison::Comparison;
 use quorate_benches::rounds::alternate;
 use quorate_benches::workloads::Workload;
 
-/// Number and length of the rounds behind a row of the table.
-const ROUNDS: usize = 7;
+/// Length of a round behind a row of the table.
 const ROUND: Duration = Duration::from_millis(200);
 
 pub(crate) struct Suite {
     criterion: Criterion,
     table: Comparison,
+    /// Number of rounds behind a row of the table.
+    pub(crate) rounds: usize,
 }
 
 impl Suite {
@@ -26,7 +27,11 @@ impl Suite {
             .measurement_time(time)
             .configure_from_args();
         let table = Comparison::default();
-        Self { criterion, table }
+        Self {
+            criterion,
+            table,
+            rounds: 7,
+        }
     }
 
     /// Measures the workloads that criterion's filter selects, and adds them to the table.
@@ -53,7 +58,7 @@ impl Suite {
 
         // Criterion measures one workload after the other, so a host that slows down meanwhile
         // looks like a slower protocol. For the table, they take turns.
-        let rates = alternate(ROUNDS, &mut selected, |(workload, iterations)| {
+        let rates = alternate(self.rounds, &mut selected, |(workload, iterations)| {
             (workload.commits * *iterations) as f64 / (workload.run)(*iterations).as_secs_f64()
         });
         let names = selected.into_iter().map(|(workload, _)| workload.name);

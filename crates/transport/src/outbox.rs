@@ -218,9 +218,12 @@ impl Outbox {
 
     /// Writes the queue on the caller's thread, even if the link task was woken for it.
     pub(crate) fn flush(&self) {
-        self.pump_here();
+        let is_written = self.pump_here();
         // The task continues if the socket is full, and it ends if the queue has stopped.
-        if let Some(link) = &lock(&self.queue).link {
+        let queue = lock(&self.queue);
+        if !(is_written && queue.state == QueueState::Open)
+            && let Some(link) = &queue.link
+        {
             link.wake_by_ref();
         }
     }

@@ -99,23 +99,21 @@ impl<M, S: StateMachine> Inputs<M, S> {
         .await
     }
 
-    /// Polls every source, so that each of them can wake the task.
+    /// Polls the sources up to the first with an input. Without one, each of them can wake the task.
     fn poll_any(
         &mut self,
         accepting: Accepting,
         deadline: Option<Instant>,
         context: &mut Context<'_>,
     ) -> bool {
-        let mut any = self.peers.poll_arrived(Lane::Control, context);
-        any |= accepting.bulk && self.peers.poll_arrived(Lane::Bulk, context);
-        any |= accepting.requests && has_items(self.clients.poll_ready(context));
-        any |= has_items(self.notices.poll_ready(context));
-        any |= self
-            .durable
-            .as_mut()
-            .is_some_and(|durable| durable.poll_news(context));
-        any |= self.stop.poll_news(context);
-        any || deadline.is_some_and(|deadline| self.alarm.poll(deadline, context))
+        // An iteration takes all other inputs, but learns of the signal only here. So nothing may hide it.
+        self.stop.poll_news(context)
+            || (self.durable.as_mut()).is_some_and(|durable| durable.poll_news(context))
+            || self.peers.poll_arrived(Lane::Control, context)
+            || (accepting.bulk && self.peers.poll_arrived(Lane::Bulk, context))
+            || (accepting.requests && has_items(self.clients.poll_ready(context)))
+            || has_items(self.notices.poll_ready(context))
+            || deadline.is_some_and(|deadline| self.alarm.poll(deadline, context))
     }
 }
 

@@ -16,7 +16,7 @@ const BUCKETS: usize = 18;
 /// Steps that may be in progress. Beyond that, some are not measured.
 const OPEN_MAX: usize = 256;
 
-/// Distribution of durations.
+/// Distribution of durations. Only the event loop writes it, which saves locked instructions.
 #[derive(Debug, Default)]
 pub(crate) struct Histogram {
     buckets: [AtomicU64; BUCKETS],
@@ -32,10 +32,12 @@ impl Histogram {
         let bucket = self
             .buckets
             .get((u64::BITS - above.leading_zeros()) as usize);
-        bucket
-            .unwrap_or(&self.longer)
-            .fetch_add(1, Ordering::Relaxed);
-        self.nanos.fetch_add(nanos, Ordering::Relaxed);
+        for (sum, more) in [(bucket.unwrap_or(&self.longer), 1), (&self.nanos, nanos)] {
+            sum.store(
+                sum.load(Ordering::Relaxed).wrapping_add(more),
+                Ordering::Relaxed,
+            );
+        }
     }
 
     /// Returns the upper bound of each bucket with the number of durations up to there, their total number, and their sum.
