@@ -35,7 +35,12 @@ impl Build {
         let helps = has("--help") || has("-h");
         let starts = words[0] != "cluster" || words.get(1).is_some_and(|word| word == "up");
         let server = starts && !helps && !has("--server");
-        let release = !helps && (measures || server && has("--release"));
+        // Growth without faults is there to show the longest wait of a write.
+        let is_calm = has("--grow")
+            && words
+                .iter()
+                .any(|word| word == "none" || word == "--fault=none");
+        let release = !helps && (measures || server && (has("--release") || is_calm));
         Self {
             profile: if release { "release" } else { "quick" },
             server,
@@ -93,6 +98,8 @@ fn figures_come_from_optimised_builds_and_help_from_the_quickest() {
     for (line, profile, server) in [
         ("demo", "quick", true),
         ("demo --release --seconds 5", "release", true),
+        ("demo --grow", "quick", true),
+        ("demo --grow --fault none", "release", true),
         ("demo --server x --release", "quick", false),
         ("demo --server=x", "quick", false),
         ("cluster up --release", "release", true),

@@ -93,7 +93,7 @@ pub(crate) struct Args {
     /// Server program to run, instead of a new build.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Build an optimised server, as for published figures, which takes minutes longer.
+    /// Build an optimised server, as for published figures, which takes minutes longer. --grow --fault none implies it.
     #[arg(long)]
     release: bool,
     /// Seed for the requests of the clients.
@@ -115,7 +115,12 @@ impl Args {
                 (self.fault, self.member) = (vec![fault], self.member.or(member));
             }
         }
+        self.release |= self.measures_growth();
         self
+    }
+
+    fn measures_growth(&self) -> bool {
+        self.grow && self.fault == [Fault::None]
     }
 
     /// Returns the faults of a load of this length.
@@ -144,6 +149,10 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
         None => workspace::server(Profile::of(args.release))?,
     };
     let (dir, temporary) = workspace::data_dir(args.dir.as_deref(), args.keep)?;
+    if args.measures_growth() {
+        // The files of a build reach the disk half a minute later, and would hold up the syncs of the servers.
+        rustix::fs::sync();
+    }
     let hosts = if args.grow { grow::HOSTS } else { args.nodes };
     // A member behind a relay takes the ports of two.
     let ports = args
