@@ -107,8 +107,9 @@ impl<D: Disk> Store<D> {
                 .unwrap_or_else(|| latest.get().saturating_add(1 + rng.below(1 << 20))),
         };
         let (own, life) = records(&mut this, identity)?;
-        let files = Files::open(&this.disk, file, &identity, own, settings, environment)?;
+        let mut files = Files::open(&this.disk, file, &identity, own, settings, environment)?;
         this.record = files.record(found, settings, (own, this.last()));
+        files.restore_founders(&this.record)?;
         (this.life, this.files) = (life, Some(files));
         Ok(this)
     }

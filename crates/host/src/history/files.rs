@@ -6,6 +6,7 @@ use quorate_journal::{
     RunRecord,
 };
 
+use super::joining::first_list;
 use super::record::{Record, Retirement, Standing};
 use crate::{Environment, Settings};
 
@@ -36,6 +37,22 @@ impl<D: Disk> Files<D> {
             former: FormerDisks::open(disk.clone(), cluster, id, own)?,
             run: RunRecord::begin(disk.clone(), (cluster, id, own), durability, boot)?,
         })
+    }
+
+    /// Takes the founders from the history if a repair has found their own file damaged.
+    ///
+    /// The list of this start would be recorded otherwise. It may only say whom to ask, and the log would begin with it.
+    pub(crate) fn restore_founders(&mut self, record: &Record) -> Result<(), JournalError> {
+        let is_lost = self.run.is_repaired() && self.founders.founders().is_none();
+        let known = record.history.as_ref().and_then(|it| it.founders.as_ref());
+        if let Some(known) = known.filter(|_| is_lost)
+            && !self
+                .founders
+                .record(&first_list(known, record.member), false)?
+        {
+            return Err(JournalError::NoRoom { bytes: 4096 });
+        }
+        Ok(())
     }
 
     /// Returns the record `found`, with what a program without history ids has added to the

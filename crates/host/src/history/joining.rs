@@ -17,6 +17,15 @@ enum List {
     Wrong,
 }
 
+/// Returns the list with which the log of member `id` begins in a cluster with these founders.
+pub(super) fn first_list(founders: &Founders, id: NodeId) -> Founders {
+    if founders.members().contains(&id) {
+        founders.clone()
+    } else {
+        Founders::new(&founders.voters, &[id])
+    }
+}
+
 impl<D: Disk> Admission<D> {
     /// Joins or founds a history. Returns what the member waits for, if it does.
     pub(super) fn seek_admission(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
@@ -135,10 +144,8 @@ impl<D: Disk> Admission<D> {
             List::Fits
         } else if !is_joining && !present.is_in_force(own) {
             List::Wrong
-        } else if founders.members().contains(&id) {
-            List::Replace(founders.clone())
         } else {
-            List::Replace(Founders::new(&founders.voters, &[id]))
+            List::Replace(first_list(founders, id))
         }
     }
 

@@ -40,6 +40,21 @@ async fn a_damaged_journal_stops_a_host_unless_it_repairs_each_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_that_joins_with_damaged_founders_is_a_voter_again() {
+    let mut hosts = Hosts::start(|_| {}, &["a"]).await;
+    let written = hosts.increment("a", "x").await;
+    count(&hosts.log(HURT, "a"), "x").await;
+    hosts.stop_host(HURT).await;
+    flip(&hosts.dir(HURT).join("logs/a.founders"), 30);
+
+    hosts.start_host(HURT, &[]).await;
+    let joined = hosts.running[&HURT].join("a", raft(&VOTERS)).await.unwrap();
+    assert_eq!(count(&joined, "x").await, written);
+    assert_eq!(joined.status().borrow().configuration.voters(), VOTERS);
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_journal_is_noticed_and_the_only_voter_is_not_repaired() {
     let mut hosts = Hosts::start(|_| {}, &[]).await;
     let alone = hosts.running[&HURT]
