@@ -12,6 +12,7 @@ use quorate_node::{StoppedMember, create_from_state, read_stopped_member};
 use super::arguments::{invalid, parse, settings, settings_of, with_log};
 use super::file;
 use super::restore_shard::{Source, replace};
+use super::slots::with_all_slots;
 use crate::End;
 
 /// Log index behind every entry.
@@ -79,7 +80,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         );
         return Err(End::new(78, why));
     }
-    let settings = settings(&options)?;
+    let (settings, state) = (settings(&options)?, with_all_slots(state)?);
     let (dir, id) = (settings.node.data_dir, settings.node.id);
     let state = match &arguments.replay {
         None => (position, state),

@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use quorate_core::{ApplyContext, Durability, Position, StateMachine};
+use quorate_core::{Durability, Position};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Shard, ShardId};
-use quorate_kv::store::ShardCommand;
 use quorate_node::HostError;
 
 use super::recover::Member;
-use super::slots::state_of;
+use super::slots::{grant, state_of};
 use super::stopped_host::StoppedHost;
 use crate::End;
 
@@ -24,13 +23,20 @@ pub(super) struct Source<'a> {
 pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) -> Result<(), End> {
     let shard = find(first, id);
     let shard = shard.map_err(|why| End::new(78, format_args!("--replace-shard {id}: {why}")))?;
+    let saved = from.store.ownership().owned;
+    if !(saved.contains(shard.slots.start()) && saved.contains(shard.slots.end() - 1)) {
+        let why = format!(
+            "--replace-shard {id}: it has the slots {}, but the file only {saved}. Nothing was changed",
+            shard.slots
+        );
+        return Err(End::new(78, why));
+    }
     // The catalog ignores configurations before the one that it knows.
     let position = from.position.max(shard.settled).plus(from.skip);
     let (mut store, generation, slots) = (KvStore::without_slots(), shard.generation, shard.slots);
     store.merge(from.store, |slot| slots.contains(slot));
-    let (time, keys) = (store.time(), store.dbsize());
-    let grant = ShardCommand::Grant { generation, slots };
-    store.apply(ApplyContext { position, time }, &grant.encode());
+    let keys = store.dbsize();
+    grant(&mut store, generation, slots);
     let state = (position, state_of(store)?);
     StoppedHost::open(dir, first.cluster, first.id)
         .and_then(|host| host.replace(id, shard, state))

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_core::{Batch, Committed, Epoch, Position, Protocol, Restored, SnapshotSource};
+use quorate_core::{
+    ApplyContext, Batch, Committed, Epoch, Position, Protocol, Restored, SnapshotSource,
+    StateMachine,
+};
 use quorate_kv::KvStore;
-use quorate_kv::store::Slots;
+use quorate_kv::store::{ShardCommand, Slots};
 
 use super::file;
 use crate::End;
@@ -24,6 +27,7 @@ pub(super) fn parse_slots(text: &str) -> Result<Slots, String> {
 /// Keys of a data set, as far as they were found.
 pub(super) struct Gathered {
     store: KvStore,
+    wanted: Slots,
     /// Each slot is taken once, from the first shard that has it.
     missing: BTreeSet<u16>,
     /// Highest log index that clients of these shards can have seen.
@@ -33,7 +37,12 @@ pub(super) struct Gathered {
 impl Gathered {
     pub(super) fn new(slots: Slots) -> Self {
         Self {
-            store: KvStore::new(),
+            store: if slots == Slots::ALL {
+                KvStore::new()
+            } else {
+                KvStore::without_slots()
+            },
+            wanted: slots,
             missing: (slots.start()..slots.end()).collect(),
             position: Position::ZERO,
         }
@@ -73,7 +82,11 @@ impl Gathered {
     }
 
     /// Writes the backup and reads it back. Returns its size in bytes.
-    pub(super) fn write(self, path: &Path, protocol: Option<Protocol>) -> Result<u64, End> {
+    pub(super) fn write(mut self, path: &Path, protocol: Option<Protocol>) -> Result<u64, End> {
+        if self.wanted != Slots::ALL {
+            // The file names its slots, so that it replaces no shard that has others.
+            grant(&mut self.store, 1, self.wanted);
+        }
         let state = state_of(self.store)?;
         let digest = state.machine().keys_digest();
         let mut stream = state.into_new_cluster();
@@ -86,6 +99,23 @@ impl Gathered {
         }
         Ok(meta.bytes)
     }
+}
+
+/// Makes a store own these slots.
+pub(super) fn grant(store: &mut KvStore, generation: u64, slots: Slots) {
+    let (position, time) = (Position(1), store.time());
+    let grant = ShardCommand::Grant { generation, slots };
+    store.apply(ApplyContext { position, time }, &grant.encode());
+}
+
+/// Returns the state of a backup for a new cluster, which serves all slots.
+pub(super) fn with_all_slots(state: Restored<KvStore>) -> Result<Restored<KvStore>, End> {
+    if state.machine().ownership().owned == Slots::ALL {
+        return Ok(state);
+    }
+    let mut store = KvStore::new();
+    store.merge(state.machine(), |_| true);
+    state_of(store)
 }
 
 /// Returns the state of a log that holds this store.

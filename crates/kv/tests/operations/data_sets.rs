@@ -296,6 +296,14 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
     // Only with the vote of the repaired host is there a quorum.
     hosts.host(2).until("SELECT 1\nSET a 1\n", &OK.repeat(2));
     succeed(&["backup", &hosts.host(2).client, &file, "--database", "1"]);
+    let (part, backup) = (format!("{file}.part"), ["backup", &hosts.host(2).client]);
+    succeed(
+        &[
+            &backup[..],
+            &[&part, "--database", "1", "--slots", "0-8191"],
+        ]
+        .concat(),
+    );
     let fence = number(hosts.host(2), "SELECT 1\nSET b 1\nQUORATE INDEX\n");
 
     hosts.kill(3);
@@ -308,12 +316,19 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         hosts.kill(id);
         let (own, dir) = (id.to_string(), hosts.dir(id));
         let settings = ["--id", &own, "--data", dir.to_str().unwrap()];
+        let partly = [&["restore", &part, "--replace-shard", "1"][..], &settings].concat();
+        assert!(fail(78, &partly).contains("only 0-8191"));
         let restore = ["restore", &file, "--replace-shard", "1", "--skip", "1000"];
         succeed(&[&restore[..], &settings].concat());
         hosts.start(id, &["--repair"]);
     }
     hosts.shows(0, "102 ok");
     assert!(number(hosts.host(2), "SELECT 1\nSET b 2\nQUORATE INDEX\n") > fence + 900);
+
+    // As a new cluster, that part serves all slots. `foo` is in the upper half.
+    let new = format!("{part}.restored");
+    succeed(&["restore", &part, "--id", "1", "--data", &new]);
+    Member::start(1, new.as_ref(), &ANY).until("SET foo 1\n", OK);
 }
 
 #[test]
