@@ -211,6 +211,10 @@ impl World {
         {
             // A primary that was replaced acknowledges entries that nobody else will have.
             let former = log.replicas[&from].held.clone();
+            assert!(
+                Some(former.epoch) <= log.replicas[&from].leads,
+                "it has stepped down"
+            );
             let (reply, next) = self.successor(&former, from, Some(command));
             let (next, replica) = (Rc::new(next), self.replica(id, from)?);
             (replica.held, replica.applied) = (next.clone(), next.clone());
@@ -326,7 +330,9 @@ impl World {
             let log = self.log(id);
             let holds = |it| log.is_admitted(it) && Rc::ptr_eq(&log.replicas[&it].held, &next);
             if needs_quorum && log.is_admitted(host) && !next.has_quorum(holds) {
-                self.replica(id, host).expect("it is reached").held = next.clone();
+                let replica = self.replica(id, host).expect("it is reached");
+                // A former leader that stores an entry of its successor has learned of it.
+                (replica.held, replica.leads) = (next.clone(), None);
             }
             self.send(id, leader, host);
         }
