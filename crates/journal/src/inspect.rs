@@ -177,7 +177,7 @@ impl<D: Disk> Inspection<D> {
 
     /// Describes a segment. After damage, it continues with the next valid header.
     fn look(&mut self, image: &Image) {
-        let written = image.rest(PAGE).end;
+        let written = image.written_end(PAGE);
         let mut offset = PAGE;
         loop {
             let (end, what) = match image.record(offset, self.cursor) {

@@ -175,7 +175,7 @@ fn remove_unused<D: Disk>(disk: &D, head: &Head, names: &[String]) -> Result<(),
         };
         let file = disk.open(name).at("open", name)?;
         let image = Image::read::<D>(&file, &head.owner, generation, Vec::new())?;
-        if generation != 1 || image.rest(PAGE).end > PAGE {
+        if generation != 1 || image.written_end(PAGE) > PAGE {
             let why =
                 format!("the head names no segment, but there is {name}: this is an old head");
             return Err(JournalError::corrupt(HEAD, 0, None, why));

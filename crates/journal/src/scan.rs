@@ -87,19 +87,22 @@ impl Image {
         RecordHeader::decode(head, self.tag).ok_or(Flaw::Header)
     }
 
-    /// Examines the bytes from `offset` on, at which no valid record follows.
+    /// Returns the offset from which on only zeros follow, or `offset` if that is later. Missing bytes count as written.
+    pub(crate) fn written_end(&self, offset: u64) -> u64 {
+        if self.present < self.bytes.len() as u64 {
+            return self.bytes.len() as u64;
+        }
+        let rest = self.bytes.get(offset as usize..).unwrap_or_default();
+        offset + written_len(rest) as u64
+    }
+
+    /// Examines the bytes from `offset` on, at which no valid record follows. Slow, because a header may begin anywhere.
     pub(crate) fn rest(&self, offset: u64) -> Rest {
         let mut rest = Rest {
-            end: offset,
+            end: self.written_end(offset),
             records: 0,
             durable: Mark::ZERO,
         };
-        if let Some(written) = self.bytes.get(offset as usize..) {
-            rest.end = offset + written_len(written) as u64;
-        }
-        if self.present < self.bytes.len() as u64 {
-            rest.end = self.bytes.len() as u64;
-        }
         for at in (offset..rest.end).step_by(ALIGN as usize) {
             if let Ok((header, _)) = self.header(at) {
                 rest.records += 1;

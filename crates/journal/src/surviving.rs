@@ -100,7 +100,7 @@ impl Survivor {
 /// Returns all valid records of a segment whose marks are above `last`.
 pub(crate) fn undamaged(image: Image, mut last: Mark) -> Vec<Survivor> {
     let mut found: Vec<(RecordHeader, u32, Range<usize>)> = Vec::new();
-    let end = image.rest(PAGE).end;
+    let end = image.written_end(PAGE);
     let mut at = PAGE;
     while at < end {
         let valid = image.header(at).ok().and_then(|(header, check)| {
