@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use quorate_core::{Durability, Policy};
+use quorate_core::{Durability, Policy, WriteAck};
 
 use super::client::{Client, Fields, fields, get, rows};
 use super::status::{health, table};
@@ -118,7 +118,7 @@ fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
         let is_stopped = matches!(answer(host), Some(Err(_)));
         (!is_stopped, health != "no leader", !all.contains_key(*host))
     });
-    let (health, next_step) = (leader.is_none().then(|| lost(shard, running())).flatten())
+    let (health, next_step) = lost(shard, leader.is_some(), running())
         .or(worst.map(|it| it.0))
         .unwrap_or_else(|| ("ok".to_owned(), String::new()));
     [
@@ -135,16 +135,25 @@ fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
     .map(str::to_owned)
 }
 
-/// Returns health and next step of a shard without a leader, if too few hosts have its data.
-fn lost<'a>(shard: &Fields, running: impl Iterator<Item = &'a Fields>) -> Option<(String, String)> {
-    let lacks_data = |it: &&Fields| get(it, "role") == "learner" || get(it, "returning") == "yes";
+/// Returns health and next step of a shard if too few hosts have its data.
+fn lost<'a>(
+    shard: &Fields,
+    has_leader: bool,
+    running: impl Iterator<Item = &'a Fields>,
+) -> Option<(String, String)> {
+    // A leader fills learners. A primary goes on leading without a quorum, but cannot readmit anybody.
+    let lacks_data = |it: &&Fields| match get(it, "role") {
+        "learner" => !has_leader,
+        _ => get(it, "returning") == "yes",
+    };
     let empty: Vec<_> = running.filter(lacks_data).map(|it| get(it, "id")).collect();
     let (id, policy) = (
         get(shard, "shard"),
         get(shard, "policy").parse::<Policy>().ok()?,
     );
     // The others go on from a single copy, by themselves or after a promotion.
-    let needs_quorum = policy.protocol.is_consensus() && policy.durability != Durability::Memory;
+    let counts_majority = policy.protocol.is_consensus() || policy.write_ack == WriteAck::Quorum;
+    let needs_quorum = counts_majority && policy.durability != Durability::Memory;
     // A shard that has never had a leader is still being founded.
     let is_founded = id != "0" && get(shard, "leader") != "none";
     let step = format!(
@@ -177,4 +186,28 @@ fn change_row(change: &Fields) -> [String; 8] {
         reason,
     ]
     .map(str::to_owned)
+}
+
+#[test]
+fn a_shard_is_lost_if_the_majority_that_its_policy_needs_lacks_the_data() {
+    let fields = |pairs: &[(&str, &str)]| -> Fields {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        pairs.iter().map(owned).collect()
+    };
+    let is_lost = |policy, has_leader, role, count| {
+        let shard = [("shard", "1"), ("hosts", "1,2,3"), ("policy", policy)];
+        let empty = vec![fields(&[("role", role), ("returning", "yes")]); count];
+        lost(&fields(&shard), has_leader, empty.iter()).is_some()
+    };
+    assert!(is_lost("raft", false, "learner", 2) && !is_lost("raft", true, "learner", 2));
+    for has_leader in [false, true] {
+        assert!(is_lost("primary-backup", has_leader, "follower", 2));
+        assert!(!is_lost("primary-backup", has_leader, "follower", 1));
+        assert!(!is_lost(
+            "primary-backup/push/all",
+            has_leader,
+            "follower",
+            2
+        ));
+    }
 }
