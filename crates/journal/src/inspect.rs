@@ -13,7 +13,7 @@ use crate::format::{
 };
 use crate::head::HeadFile;
 use crate::scan::{Cursor, Image};
-use crate::watermark::WatermarkFile;
+use crate::watermark::{WATERMARK, WatermarkFile};
 use crate::{Disk, JournalError};
 
 /// Properties of a journal, and an iterator over the content of its segments.
@@ -30,6 +30,7 @@ pub struct Inspection<D: Disk> {
     pub first: Mark,
     /// Last record that is known to be durable.
     pub watermark: Mark,
+    no_watermark: Option<JournalError>,
     disk: D,
     owner: Owner,
     cursor: Cursor,
@@ -103,14 +104,23 @@ impl fmt::Display for Row {
 /// # Errors
 /// [`JournalError`] if the head or the watermark cannot be read. Damaged segments are reported in the rows.
 pub fn inspect<D: Disk>(disk: D) -> Result<Inspection<D>, JournalError> {
+    let mut inspection = inspect_remains(disk)?;
+    inspection.no_watermark.take().map_or(Ok(inspection), Err)
+}
+
+/// Inspects a journal as [`inspect`] does, also if its watermark cannot be read. A last row then reports that damage.
+///
+/// # Errors
+/// [`JournalError`] if the head cannot be read.
+pub fn inspect_remains<D: Disk>(disk: D) -> Result<Inspection<D>, JournalError> {
     let head = HeadFile::open(&disk)?.head;
     let owner = head.owner;
     let names = disk.list().at("list", "the directory")?;
     let generations = names.iter().filter_map(|name| segment_generation(name));
     let generations = generations.filter(|number| *number >= head.first_generation.max(1));
     let watermark = match head.first_generation {
-        0 => Mark::ZERO,
-        _ => WatermarkFile::open(&disk, &owner)?.durable,
+        0 => Ok(Mark::ZERO),
+        _ => WatermarkFile::open(&disk, &owner).map(|file| file.durable),
     };
     Ok(Inspection {
         cluster: owner.cluster,
@@ -118,7 +128,8 @@ pub fn inspect<D: Disk>(disk: D) -> Result<Inspection<D>, JournalError> {
         incarnation: owner.incarnation,
         life: head.life,
         first: head.first_mark,
-        watermark,
+        watermark: *watermark.as_ref().unwrap_or(&Mark::ZERO),
+        no_watermark: watermark.err(),
         generations: generations.collect(),
         disk,
         owner,
@@ -149,18 +160,16 @@ impl<D: Disk> Iterator for Inspection<D> {
 
     fn next(&mut self) -> Option<Row> {
         while self.rows.is_empty() {
-            let generation = self.generations.pop_front()?;
+            let Some(generation) = self.generations.pop_front() else {
+                let error = self.no_watermark.take()?;
+                return Some(self.unreadable(WATERMARK.to_owned(), &error));
+            };
             let name = segment_name(generation);
             let file = self.disk.open(&name).at("open", &name);
             match file.and_then(|file| Image::read::<D>(&file, &self.owner, generation, Vec::new()))
             {
                 Ok(image) => self.look(&image),
-                Err(error) => self.rows.push_back(Row {
-                    file: name,
-                    offset: 0,
-                    bytes: 0,
-                    what: self.damaged(error.to_string()),
-                }),
+                Err(error) => return Some(self.unreadable(name, &error)),
             }
         }
         self.rows.pop_front()
@@ -168,6 +177,15 @@ impl<D: Disk> Iterator for Inspection<D> {
 }
 
 impl<D: Disk> Inspection<D> {
+    fn unreadable(&self, file: String, error: &JournalError) -> Row {
+        Row {
+            file,
+            offset: 0,
+            bytes: 0,
+            what: self.damaged(error.to_string()),
+        }
+    }
+
     fn damaged(&self, why: String) -> SegmentItem {
         SegmentItem::Damaged {
             expected: self.cursor.next,

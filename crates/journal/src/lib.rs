@@ -92,7 +92,7 @@ pub use former_disks::FormerDisks;
 pub use founders::{FoundersFile, recorded_founders};
 pub use history_file::HistoryFile;
 pub use host_mark::mark_beside_logs;
-pub use inspect::{Inspection, Row, SegmentItem, inspect, read_payload};
+pub use inspect::{Inspection, Row, SegmentItem, inspect, inspect_remains, read_payload};
 pub use journal::Journal;
 pub use mem::{DiskFault, MemDisk, MemFile};
 pub use peer_disks::{PeerDiskCheck, PeerDisks};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_core::{Protocol, ReplicatedLog, decode};
-use quorate_journal::{FileDisk, SegmentItem, inspect, read_payload};
+use quorate_journal::{FileDisk, SegmentItem, inspect_remains, read_payload};
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
@@ -20,7 +20,7 @@ pub(crate) fn written_with(dir: &Path) -> Option<Protocol> {
 
 fn decodes<L: ReplicatedLog>(dir: &Path) -> bool {
     let disk = FileDisk::read_only(dir);
-    inspect(disk.clone()).is_ok_and(|rows| {
+    inspect_remains(disk.clone()).is_ok_and(|rows| {
         rows.filter(|row| matches!(row.what, SegmentItem::Record { .. }))
             .all(|row| read_payload(&disk, &row).is_ok_and(|it| decode::<L::Record>(it).is_ok()))
     })

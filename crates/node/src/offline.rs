@@ -6,14 +6,14 @@ use std::fs;
 use std::path::Path;
 
 use quorate_core::{
-    ByteBudget, ClusterId, Committed, Configuration, Epoch, Incarnation, Instant, Mark, NodeId,
-    PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource, StateMachine,
-    Timestamp, decode, encode,
+    ByteBudget, ClusterId, Committed, Configuration, Epoch, Founders, Incarnation, Instant, Mark,
+    NodeId, PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource,
+    StateMachine, Timestamp, decode, encode,
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
     CHUNK_BYTES, Disk, FileDisk, Identity, Inspection, Journal, JournalConfig, JournalError,
-    JournalRecord, Row, SegmentItem, SetAside, SnapshotStore, inspect, read_payload,
+    JournalRecord, Row, SegmentItem, SetAside, SnapshotStore, inspect_remains, read_payload,
     recorded_founders,
 };
 
@@ -101,11 +101,9 @@ fn read<L: ReplicatedLog, S: StateMachine>(
     empty: impl FnOnce() -> S,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
-    if let Some(founders) = recorded_founders(dir)? {
-        L::founders(&mut log, Some(&founders));
-    }
-    let inspection = inspect(disk.clone())?;
+    let inspection = inspect_remains(disk.clone())?;
     let history = StoredHistory::read(disk, &inspection)?;
+    set_founders::<L>(dir, &history, &mut log)?;
     let (cluster, id) = (inspection.cluster, inspection.member);
     let (store, found) = SnapshotStore::read_only(disk.clone(), cluster)?;
     let load = |snapshot: SnapshotMeta| -> Result<Restored<S>, StartError> {
@@ -158,6 +156,24 @@ fn read<L: ReplicatedLog, S: StateMachine>(
         position,
         state,
     })
+}
+
+/// Writes the founders into the config. They are the members until the log names others, and so tell if a majority is left.
+fn set_founders<L: ReplicatedLog>(
+    dir: &Path,
+    history: &StoredHistory,
+    log: &mut L::Config,
+) -> Result<(), JournalError> {
+    let known = match recorded_founders(dir) {
+        Ok(recorded) => recorded.or_else(|| history.founders()),
+        Err(error) => Some(history.founders().ok_or(error)?),
+    };
+    // Version 0.1.0 has recorded none. A member that has met others was not alone, whatever the config says.
+    let alone = L::founders(log, None).filter(|(_, given)| given.members().len() == 1);
+    let met = alone.map(|(id, _)| history.met().chain([id]).collect::<Vec<_>>());
+    let founders = known.or(met.map(|all| Founders::new(&all, &[])));
+    L::founders(log, founders.as_ref());
+    Ok(())
 }
 
 /// Returns the records up to the first damage, and a description of that.

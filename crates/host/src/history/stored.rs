@@ -1,10 +1,11 @@
 //! The history in the directory of a member that does not run.
 
-use quorate_core::{ClusterId, Incarnation, NodeId};
+use quorate_core::{ClusterId, Founders, Incarnation, NodeId};
 use quorate_journal::{
     Disk, FormerDisks, HistoryFile, Inspection, JournalError, PeerDisks, RunRecord,
 };
 
+use super::joining::first_list;
 use super::record::{KnownDisk, Record};
 use super::{HistoryId, Standing};
 
@@ -80,6 +81,17 @@ impl StoredHistory {
     /// Returns the id of the history, if it has one.
     pub fn id(&self) -> Option<HistoryId> {
         self.record.history.as_ref().map(|history| history.id)
+    }
+
+    /// Returns the list with which the member began, if the history names its founders.
+    pub fn founders(&self) -> Option<Founders> {
+        let founders = self.record.history.as_ref()?.founders.as_ref()?;
+        Some(first_list(founders, self.record.member))
+    }
+
+    /// Returns the other members that this one has met.
+    pub fn met(&self) -> impl Iterator<Item = NodeId> {
+        self.record.peers.keys().copied()
     }
 
     /// Returns the number of the cluster.

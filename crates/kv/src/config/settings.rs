@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use quorate_core::{ByteBudget, ClusterId, Durability, NodeId, Policy, Protocol, WriteAck};
-use quorate_journal::{FileDisk, inspect};
+use quorate_journal::{FileDisk, inspect_remains};
 use quorate_node::NodeConfig;
 use quorate_paxos::{Lease as PaxosLease, PaxosConfig};
 use quorate_primary_backup::PrimaryBackupConfig;
@@ -271,7 +271,7 @@ fn directory(options: &Options, durability: Durability) -> Result<PathBuf, Confi
 
 /// Returns the cluster to which the directory belongs, or 1 if it belongs to none. A restored cluster has a number of its own.
 fn recorded_cluster(dir: &Path) -> u64 {
-    let found = inspect(FileDisk::read_only(dir));
+    let found = inspect_remains(FileDisk::read_only(dir));
     found.map_or(1, |found| found.cluster.get())
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_core::{Policy, Protocol};
-use quorate_journal::{FileDisk, inspect};
+use quorate_journal::{FileDisk, inspect_remains};
 use quorate_kv::config::{ConfigError, Options, Settings};
 
 use crate::End;
@@ -31,7 +31,7 @@ pub(super) fn protocol(options: &Options) -> Option<Protocol> {
 
 /// Returns the settings of the stopped member that owns `dir`.
 pub(super) fn settings_of(dir: &Path, options: &Options) -> Result<Settings, End> {
-    let owner = inspect(FileDisk::read_only(dir)).map_err(|error| {
+    let owner = inspect_remains(FileDisk::read_only(dir)).map_err(|error| {
         End::new(
             error.exit_code(),
             format_args!("{}: {error}", dir.display()),

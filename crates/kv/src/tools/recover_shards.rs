@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate_journal::{FileDisk, inspect};
+use quorate_journal::{FileDisk, inspect_remains};
 use quorate_kv::catalog::{Catalog, Shard, ShardId};
 use quorate_kv::config::with_flags;
 use quorate_kv::store::Slots;
@@ -26,7 +26,7 @@ impl Remains<'_> {
     pub(super) fn gather(&self, database: u16) -> Result<Gathered, End> {
         let mut hosts = Vec::new();
         for dir in self.dirs.iter().filter(|dir| dir.join(LOGS).is_dir()) {
-            let owner = inspect(FileDisk::read_only(dir)).map_err(Failure::from);
+            let owner = inspect_remains(FileDisk::read_only(dir)).map_err(Failure::from);
             match owner.and_then(|it| StoppedHost::open_copy(dir, self.first.cluster, it.member)) {
                 Ok(host) => hosts.push(host),
                 Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),

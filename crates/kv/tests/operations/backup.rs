@@ -201,6 +201,30 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
     assert!(said.contains("may be missing"), "{said}");
     assert!(said.contains(" keys=1 data="), "as in 0.1.1: {said}");
     let last = field(&said, "last");
+    let garbage = Some([7; 2000]);
+    for (names, content) in [
+        (&["founders"][..], garbage),
+        (&["founders"], None),
+        (&["founders", "history"], None),
+        (&["watermark"], garbage),
+        (&["watermark"], None),
+    ] {
+        let paths = names.iter().map(|name| left.join(name));
+        let whole: Vec<_> = paths.map(|it| (fs::read(&it).unwrap(), it)).collect();
+        for (_, path) in &whole {
+            fs::remove_file(path).unwrap();
+            content.inspect(|content| fs::write(path, content).unwrap());
+        }
+        let said = succeed(&["recover", text(&left)]);
+        assert_eq!(field(&said, "last"), last, "{names:?}");
+        // Without its watermark, the end of the journal may be missing.
+        let own = if names == ["watermark"] { ", 3," } else { "," };
+        let lost = format!("Without member 1, 2{own} writes");
+        assert!(said.contains(&lost), "{names:?}: {said}");
+        for (content, path) in whole {
+            fs::write(path, content).unwrap();
+        }
+    }
     let accept = |position| {
         run(&[
             "recover",

@@ -152,6 +152,7 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     let replay = [&["restore", &zero, "--replay", &old][..], &settings].concat();
     assert!(fail(78, &replay).contains("whose writes --replay cannot apply"));
     let recover = ["recover", &old, "--database", "1"];
+    fs::write(Path::new(&old).join("logs/shard-1.founders"), [7; 100]).unwrap();
     let said = succeed(&recover);
     let position = said.split_whitespace().nth_back(2).unwrap();
     succeed(&[&recover[..], &["--accept", position, "--to", &saved]].concat());
