@@ -7,11 +7,16 @@ mod suite;
 
 use std::time::Duration;
 
+use mimalloc::MiMalloc;
 use quorate_benches::cluster::{Logs, closed_count};
 use quorate_benches::journal::directory;
 use quorate_benches::workloads::Workload;
 
 use self::suite::Suite;
+
+/// The allocator of the server. With that of glibc, many logs are a tenth slower.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 const PAYLOAD: usize = 256;
 
@@ -20,14 +25,11 @@ fn main() {
     // One log waits for the disk and many for the processors, so noise does not cancel in their ratio.
     suite.rounds = 41;
     let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
-    // Those of a row run side by side, and take turns. 256 separate logs would slow down all others.
+    // Those of a row run side by side, and take turns. Separate logs need processor time even while idle, so they have rows of their own.
     for (group, row, clients) in [
         ("one log", &[("nodes", 1), ("hosts", 1)][..], &[1, 256][..]),
-        (
-            "16 logs",
-            &[("hosts", 1), ("hosts", 16), ("nodes", 16)],
-            &[256],
-        ),
+        ("16 logs", &[("hosts", 1), ("hosts", 16)], &[256]),
+        ("16 separate logs", &[("nodes", 16), ("hosts", 16)], &[256]),
         ("256 logs", &[("hosts", 1), ("hosts", 256)], &[256]),
         ("256 separate logs", &[("nodes", 256)], &[256]),
     ] {
