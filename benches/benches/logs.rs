@@ -14,7 +14,7 @@ use quorate_benches::workloads::Workload;
 
 use self::suite::Suite;
 
-/// The allocator of the server. With that of glibc, many logs are a tenth slower.
+/// The allocator of the server. With that of glibc, many logs are up to a tenth slower.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
