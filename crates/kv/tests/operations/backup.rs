@@ -219,8 +219,8 @@ fn one_of_three_members_that_is_left_founds_a_new_cluster() {
         assert_eq!(field(&said, "last"), last, "{names:?}");
         // Without its watermark, the end of the journal may be missing.
         let own = if names == ["watermark"] { ", 3," } else { "," };
-        let lost = format!("Without member 1, 2{own} writes");
-        assert!(said.contains(&lost), "{names:?}: {said}");
+        let warning = format!("Without member 1, 2{own} writes");
+        assert!(said.contains(&warning), "{names:?}: {said}");
         for (content, path) in whole {
             fs::write(path, content).unwrap();
         }
