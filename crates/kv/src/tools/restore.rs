@@ -93,6 +93,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
             }
             check_log(old, &options, (position, &state), upto)?;
             let replayed = read_log(old, &options, Some(state), upto)?;
+            warn_of_damage(&replayed, upto);
             (replayed.position, replayed.state)
         }
     };
@@ -113,6 +114,14 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         settings.server.policy.protocol
     );
     Ok(())
+}
+
+/// Warns if damage has ended a replay before `upto`. It is no error, because a copy of a running member may end in an incomplete record.
+fn warn_of_damage(replayed: &StoppedMember<KvStore>, upto: Position) {
+    let position = replayed.position;
+    if let Some(damage) = replayed.damage.as_ref().filter(|_| position < upto) {
+        eprintln!("quorate-kv: writes after position {position} may be missing: {damage}");
+    }
 }
 
 /// Fails unless the log in `dir` holds all writes between the backup and `upto`.

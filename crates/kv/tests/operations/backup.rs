@@ -169,6 +169,26 @@ fn primary_backup_is_restored_without_its_protocol_and_its_founders() {
 }
 
 #[test]
+fn a_replay_of_a_damaged_log_warns_of_missing_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let [old, file] = ["old", "file"].map(|name| dir.path().join(name));
+    let member = Member::start(1, &old, &ANY);
+    member.until("SET a 1\n", "+OK\r\n");
+    succeed(&["backup", &member.client, text(&file)]);
+    member.stop();
+    let warns = |name| {
+        let new = dir.path().join(name);
+        let replay = ["restore", text(&file), "--replay", text(&old)];
+        let ended = run(&[&replay[..], &["--id", "1", "--data", text(&new)]].concat());
+        assert!(ended.status.success());
+        String::from_utf8_lossy(&ended.stderr).contains("may be missing")
+    };
+    assert!(!warns("whole"));
+    fs::remove_file(old.join("watermark")).unwrap();
+    assert!(warns("damaged"));
+}
+
+#[test]
 fn a_backup_of_version_0_1_1_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     let (data, file) = (dir.path().join("data"), dir.path().join("file"));
