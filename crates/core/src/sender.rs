@@ -67,7 +67,7 @@ pub struct SenderInfo {
     pub commits_early: bool,
     /// Its epoch, if its votes count. Sent with questions about the read index.
     pub follows: Option<Epoch>,
-    /// `true` if its log is quiet, and its next heartbeat may be 500 ms late. Sent with heartbeats.
+    /// `true` if its log is quiet, and its next heartbeat may be 700 ms late. Sent with heartbeats.
     pub rests: bool,
 }
 

@@ -21,8 +21,9 @@ use crate::{
 
 /// Time after which a leader no longer waits for a silent peer to confirm a rest.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Time between the heartbeats of a leader that rests.
-const PERIOD: Duration = Duration::from_millis(500);
+/// Time between the heartbeats of a leader that rests. With [`SLACK`], it stays below the second after which a change of
+/// members takes a peer for silent.
+const PERIOD: Duration = Duration::from_millis(700);
 /// Time by which such a heartbeat may be late before the election timeout begins.
 const SLACK: Duration = Duration::from_millis(150);
 /// Time within which heartbeats are not repeated again.
@@ -72,7 +73,7 @@ impl<M> Default for Rest<M> {
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Lets the log rest after a `quiet` time without a request, if all its members allow that. The leader then sends a heartbeat
-    /// every 500 ms, and its failure is noticed up to 650 ms later. Call this before the first event.
+    /// every 700 ms, and its failure is noticed up to 850 ms later. Call this before the first event.
     pub const fn rest_after(&mut self, quiet: Duration) {
         self.rest.after = Some(quiet);
     }
