@@ -48,7 +48,7 @@ pub use history::{
 };
 pub use logs::{
     FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,
-    OpenedLogs, Pressure, SharedJournal, on_grid,
+    OpenedLogs, Pressure, SharedJournal, StoppedDirectory, on_grid,
 };
 pub use repair::{Failure, NoRepair, Repairs, repair};
 pub use settings::{Environment, Settings};

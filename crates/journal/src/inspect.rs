@@ -177,6 +177,20 @@ impl<D: Disk> Iterator for Inspection<D> {
 }
 
 impl<D: Disk> Inspection<D> {
+    /// Describes the first damage, given all `rows` of this inspection. An incomplete end counts as damage.
+    pub fn first_damage(&self, rows: &[Row]) -> Option<String> {
+        let (mut next, durable) = (self.first, self.watermark);
+        for row in rows {
+            match row.what {
+                SegmentItem::Record { mark, .. } => next = mark.next(),
+                SegmentItem::Damaged { .. } => return Some(row.to_string()),
+                SegmentItem::Blank => {}
+            }
+        }
+        // A segment that is missing or all zeros looks like the end of the journal.
+        (next <= durable).then(|| format!("records {next} to {durable} are missing"))
+    }
+
     fn unreadable(&self, file: String, error: &JournalError) -> Row {
         Row {
             file,

@@ -122,6 +122,17 @@ impl SharedHead {
         })
     }
 
+    /// Returns the stream of the directory, if that is in `journal`. This changes nothing.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the head cannot be read.
+    pub fn stream<D: Disk>(
+        disk: &D,
+        journal: Incarnation,
+    ) -> Result<Option<StreamId>, JournalError> {
+        Ok(stream_in(&HeadFile::open(disk)?.head, journal))
+    }
+
     /// Returns the stream that the directory had before its last repair, if that is in `journal`.
     ///
     /// # Errors

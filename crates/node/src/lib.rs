@@ -120,7 +120,9 @@ pub use log::session::{Session, SessionConfig};
 pub use log::status::{HealthStatus, JournalStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
 pub use metrics::{serve_metrics, serve_metrics_with};
-pub use offline::{StoppedMember, create_from_state, read_set_aside, read_stopped_member};
+pub use offline::{
+    StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
+};
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 pub use quorate_host::{
     FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,

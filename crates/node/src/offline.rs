@@ -2,9 +2,12 @@
 //!
 //! Both serve to restore a backup, and to go on after the loss of a quorum.
 
+mod logs;
+
 use std::fs;
 use std::path::Path;
 
+use bytes::Bytes;
 use quorate_core::{
     ByteBudget, ClusterId, Committed, Configuration, Epoch, Founders, Incarnation, Instant, Mark,
     NodeId, PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource,
@@ -17,6 +20,7 @@ use quorate_journal::{
     recorded_founders,
 };
 
+pub use self::logs::StoppedLogs;
 use crate::error::StartError;
 use crate::host::any_disk::AnyDisk;
 use crate::host::clock::unix_time;
@@ -46,7 +50,7 @@ pub struct StoppedMember<S> {
     pub last: (Position, Epoch),
     /// Log time of the last entry.
     pub written: Timestamp,
-    /// Damage in the journal. Entries behind it are left out.
+    /// Damage in the journal. Entries behind it may be left out.
     pub damage: Option<String>,
     /// Last log index in `state`.
     pub position: Position,
@@ -69,7 +73,7 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
     let disk = AnyDisk::new(FileDisk::read_only(dir));
-    read::<L, S>(dir, &disk, log, base, empty, upto)
+    read_directory::<L, S>(dir, &disk, log, base, empty, upto)
 }
 
 /// Reads the files that a repair has set aside, up to their damage, as [`read_stopped_member`] reads the others.
@@ -88,12 +92,23 @@ pub fn read_set_aside<L: ReplicatedLog, S: StateMachine>(
         return Ok(None);
     };
     let upto = Position(u64::MAX - 1);
-    let mut member = read::<L, S>(dir, &AnyDisk::new(disk), log, None, empty, upto)?;
+    let mut member = read_directory::<L, S>(dir, &AnyDisk::new(disk), log, None, empty, upto)?;
     member.is_set_aside = true;
     Ok(Some(member))
 }
 
-fn read<L: ReplicatedLog, S: StateMachine>(
+/// Files of a member, or of a log of a host.
+struct Files<'a> {
+    dir: &'a Path,
+    disk: &'a AnyDisk,
+    head: &'a Inspection<AnyDisk>,
+    damage: Option<String>,
+}
+
+/// Newest snapshot, and the members in it.
+type Newest = (Option<SnapshotMeta>, Option<(Position, Configuration)>);
+
+fn read_directory<L: ReplicatedLog, S: StateMachine>(
     dir: &Path,
     disk: &AnyDisk,
     mut log: L::Config,
@@ -101,21 +116,52 @@ fn read<L: ReplicatedLog, S: StateMachine>(
     empty: impl FnOnce() -> S,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
-    let inspection = inspect_remains(disk.clone())?;
-    let history = StoredHistory::read(disk, &inspection)?;
-    set_founders::<L>(dir, &history, &mut log)?;
-    let (cluster, id) = (inspection.cluster, inspection.member);
+    let mut head = inspect_remains(disk.clone())?;
+    let rows: Vec<_> = head.by_ref().collect();
+    let is_sound = |row: &&Row| !matches!(row.what, SegmentItem::Damaged { .. });
+    let sound = rows.iter().take_while(is_sound);
+    let records = sound.filter_map(|row| match row.what {
+        SegmentItem::Record { mark, .. } => Some((mark, row)),
+        _ => None,
+    });
+    let records: Vec<_> = records.collect();
+    let open_log = |history: &StoredHistory, newest| {
+        set_founders::<L>(recorded_founders(dir), history, &mut log)?;
+        restore::<L, _>(dir, log, &records, |row| read_payload(disk, row), newest)
+    };
+    let files = Files {
+        dir,
+        disk,
+        head: &head,
+        damage: head.first_damage(&rows),
+    };
+    read(files, open_log, base, empty, upto)
+}
+
+fn read<L: ReplicatedLog, S: StateMachine>(
+    Files {
+        dir,
+        disk,
+        head,
+        damage,
+    }: Files<'_>,
+    open_log: impl FnOnce(&StoredHistory, Newest) -> Result<L, StartError>,
+    base: Option<Restored<S>>,
+    empty: impl FnOnce() -> S,
+    upto: Position,
+) -> Result<StoppedMember<S>, StartError> {
+    let history = StoredHistory::read(disk, head)?;
+    let (cluster, id) = (head.cluster, head.member);
     let (store, found) = SnapshotStore::read_only(disk.clone(), cluster)?;
     let load = |snapshot: SnapshotMeta| -> Result<Restored<S>, StartError> {
         snapshot_loading::load(&store, snapshot, &S::restore)?
             .map_err(|why| StartError::MalformedSnapshot { snapshot, why })
     };
     let newest = found.newest.map(load).transpose()?;
-    let (rows, damage) = records(inspection);
     let configured = newest
         .as_ref()
         .and_then(|newest| newest.configuration().cloned());
-    let log = restore::<L>(dir, disk, log, &rows, (found.newest, configured))?;
+    let log = open_log(&history, (found.newest, configured))?;
     let fits = |snapshot: &SnapshotMeta| snapshot.position <= upto;
     let base = match (base, newest) {
         (Some(base), _) => base,
@@ -160,11 +206,11 @@ fn read<L: ReplicatedLog, S: StateMachine>(
 
 /// Writes the founders into the config. They are the members until the log names others, and so tell if a majority is left.
 fn set_founders<L: ReplicatedLog>(
-    dir: &Path,
+    recorded: Result<Option<Founders>, JournalError>,
     history: &StoredHistory,
     log: &mut L::Config,
 ) -> Result<(), JournalError> {
-    let known = match recorded_founders(dir) {
+    let known = match recorded {
         Ok(recorded) => recorded.or_else(|| history.founders()),
         Err(error) => Some(history.founders().ok_or(error)?),
     };
@@ -176,42 +222,18 @@ fn set_founders<L: ReplicatedLog>(
     Ok(())
 }
 
-/// Returns the records up to the first damage, and a description of that.
-fn records(inspection: Inspection<AnyDisk>) -> (Vec<Row>, Option<String>) {
-    let (mut next, durable) = (inspection.first, inspection.watermark);
-    let mut rows = Vec::new();
-    for row in inspection {
-        match row.what {
-            SegmentItem::Record { mark, .. } => {
-                next = mark.next();
-                rows.push(row);
-            }
-            SegmentItem::Damaged { .. } => return (rows, Some(row.to_string())),
-            SegmentItem::Blank => {}
-        }
-    }
-    // A segment that is missing or all zeros looks like the end of the journal.
-    let missing = (next <= durable).then(|| format!("records {next} to {durable} are missing"));
-    (rows, missing)
-}
-
 /// Restores the log from its records, as a start does.
-fn restore<L: ReplicatedLog>(
+fn restore<L: ReplicatedLog, R>(
     dir: &Path,
-    disk: &AnyDisk,
     config: L::Config,
-    rows: &[Row],
-    (snapshot, configuration): (Option<SnapshotMeta>, Option<(Position, Configuration)>),
+    all: &[(Mark, R)],
+    payload: impl Fn(&R) -> Result<Bytes, JournalError>,
+    (snapshot, configuration): Newest,
 ) -> Result<L, StartError> {
     let shown = || dir.display().to_string();
-    let mark = |row: &Row| match row.what {
-        SegmentItem::Record { mark, .. } => mark,
-        _ => Mark::ZERO,
-    };
     let mut failed = None;
-    let mut records = rows.iter().map_while(|row| {
-        let mark = mark(row);
-        let read = read_payload(disk, row).map_err(StartError::Journal);
+    let mut records = all.iter().map_while(|&(mark, ref record)| {
+        let read = payload(record).map_err(StartError::Journal);
         let record = read.and_then(|payload| {
             decode(payload).map_err(|source| StartError::Record {
                 dir: shown(),
@@ -224,7 +246,7 @@ fn restore<L: ReplicatedLog>(
     });
     let memory = PersistedState {
         records: &mut records,
-        durable: rows.last().map_or(Mark::ZERO, mark),
+        durable: all.last().map_or(Mark::ZERO, |(mark, _)| *mark),
         snapshot,
         configuration,
     };

@@ -21,7 +21,7 @@ use crate::store::SharedRecords;
 use crate::{Environment, RecoveryError, Settings, Store};
 
 /// Owner of the files of the shared journal. No log has this name.
-const SHARED: &str = "_shared";
+pub(super) const SHARED: &str = "_shared";
 /// File of a log that is being removed or imported. While it exists, the others count for nothing.
 pub(super) const GONE: &str = "gone";
 /// Largest segment of the shared journal, in bytes. A whole one is read to copy the records in it.
@@ -315,7 +315,7 @@ pub(super) fn identity(settings: &Settings, environment: Environment) -> Identit
     }
 }
 
-fn logs_in<D: Disk>(files: &Listing<D>) -> Result<Vec<LogName>, JournalError> {
+pub(super) fn logs_in<D: Disk>(files: &Listing<D>) -> Result<Vec<LogName>, JournalError> {
     let mut logs = Vec::new();
     for owner in files.owners() {
         if let Ok(name) = owner.parse()

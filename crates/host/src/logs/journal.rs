@@ -110,36 +110,17 @@ impl SharedJournal {
         logs: &[LogName],
         segment_bytes: u64,
     ) -> Result<Self, JournalError> {
-        let mut found =
-            BTreeMap::<StreamId, (&LogName, Mark, BTreeMap<Mark, (Place, Bytes)>)>::new();
         let mut last = Place {
             mark: before,
             ..Place::default()
         };
-        for record in records {
+        let placed = records.map(|record| {
             let (_, payload) = record?;
             last = last.next(payload.len() as u64);
-            let (name, envelope, payload) = Envelope::open(&payload).ok_or_else(|| {
-                let why = "the shared journal has a record of a later version: start that version";
-                JournalError::Config(why.to_owned())
-            })?;
-            let Ok(at) = logs.binary_search_by_key(&name, LogName::as_str) else {
-                continue;
-            };
-            let new = || (&logs[at], Mark::ZERO, BTreeMap::new());
-            let (_, first, records) = found.entry(envelope.stream).or_insert_with(new);
-            records.insert(envelope.mark, (last, payload));
-            *first = envelope.first.max(*first);
-            while records
-                .first_key_value()
-                .is_some_and(|(mark, _)| mark < first)
-            {
-                records.pop_first();
-            }
-        }
-        let streams = found
-            .into_iter()
-            .map(|(id, (name, _, records))| (id, stream_of(name, records)));
+            Ok((last, payload))
+        });
+        let found = sort_by_stream(placed, logs)?.into_iter();
+        let streams = found.map(|(id, (name, records))| (id, stream_of(name, records)));
         let streams: BTreeMap<_, _> = streams.collect();
         Ok(Self {
             live_bytes: streams.values().map(Stream::bytes).sum(),
@@ -390,10 +371,42 @@ impl SharedJournal {
     }
 }
 
+/// Records of a stream by their own numbers, each with its place.
+type Numbered<P> = BTreeMap<Mark, (P, Bytes)>;
+
+/// Returns the records that each stream of the sorted `logs` may need, without their envelopes.
+pub(super) fn sort_by_stream<P>(
+    records: impl Iterator<Item = Result<(P, Bytes), JournalError>>,
+    logs: &[LogName],
+) -> Result<BTreeMap<StreamId, (&LogName, Numbered<P>)>, JournalError> {
+    let mut found = BTreeMap::new();
+    for record in records {
+        let (place, payload) = record?;
+        let (name, envelope, payload) = Envelope::open(&payload).ok_or_else(|| {
+            let why = "the shared journal has a record of a later version: start that version";
+            JournalError::Config(why.to_owned())
+        })?;
+        let Ok(at) = logs.binary_search_by_key(&name, LogName::as_str) else {
+            continue;
+        };
+        let new = || (Mark::ZERO, (&logs[at], BTreeMap::new()));
+        let (first, (_, records)) = found.entry(envelope.stream).or_insert_with(new);
+        records.insert(envelope.mark, (place, payload));
+        *first = envelope.first.max(*first);
+        while records
+            .first_key_value()
+            .is_some_and(|(mark, _)| mark < first)
+        {
+            records.pop_first();
+        }
+    }
+    Ok(found.into_iter().map(|(id, (_, it))| (id, it)).collect())
+}
+
 /// Returns the stream of the last records that follow each other.
 ///
 /// Any before a gap are copies that were reclaimed later. The journal itself has no gaps.
-fn stream_of(name: &LogName, mut records: BTreeMap<Mark, (Place, Bytes)>) -> Stream {
+fn stream_of(name: &LogName, mut records: Numbered<Place>) -> Stream {
     let mut first = records.keys().next_back().copied().unwrap_or_default();
     while first > Mark::ZERO && records.contains_key(&first.prev()) {
         first = first.prev();

@@ -11,7 +11,8 @@
 //! | `peers.rs`, `frame.rs` | the connections to each other host |
 //! | `limits.rs` | the memory budget and the timers |
 //!
-//! `moving.rs` converts between such a log and the directory of a single member.
+//! `moving.rs` converts between such a log and the directory of a single member. `stopped.rs` reads the logs
+//! of a host that does not run.
 
 mod directory;
 mod disk;
@@ -22,6 +23,7 @@ mod limits;
 mod moving;
 mod name;
 mod peers;
+mod stopped;
 
 pub use self::directory::{LogDirectory, OpenedLogs};
 pub use self::disk::LogDisk;
@@ -30,3 +32,4 @@ pub use self::journal::SharedJournal;
 pub use self::limits::{Pressure, on_grid};
 pub use self::name::{InvalidName, LogName};
 pub use self::peers::LogPeers;
+pub use self::stopped::StoppedDirectory;

@@ -1,16 +1,17 @@
 //! `quorate-kv recover` for a cluster with a catalog: finds a data set in the logs of stopped hosts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use quorate_journal::{FileDisk, inspect_remains};
+use quorate_kv::KvStore;
 use quorate_kv::catalog::{Catalog, Shard, ShardId};
 use quorate_kv::config::with_flags;
 use quorate_kv::store::Slots;
+use quorate_node::{StartError, StoppedLogs};
 
-use super::LOGS;
+use super::arguments::with_log;
 use super::recover::{Member, is_short_of_quorum, missing, sort};
 use super::slots::Gathered;
-use super::stopped_host::{Failure, StoppedHost};
+use super::stopped_host::{log, name};
 use crate::End;
 
 /// Directories of stopped hosts, and the best of their first logs.
@@ -25,10 +26,9 @@ impl Remains<'_> {
     /// be missing.
     pub(super) fn gather(&self, database: u16) -> Result<Gathered, End> {
         let mut hosts = Vec::new();
-        for dir in self.dirs.iter().filter(|dir| dir.join(LOGS).is_dir()) {
-            let owner = inspect_remains(FileDisk::read_only(dir)).map_err(Failure::from);
-            match owner.and_then(|it| StoppedHost::open_copy(dir, self.first.cluster, it.member)) {
-                Ok(host) => hosts.push(host),
+        for dir in self.dirs {
+            match StoppedLogs::open(dir) {
+                Ok(logs) => hosts.extend(logs.map(|logs| (dir.as_path(), logs))),
                 Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
             }
         }
@@ -60,18 +60,30 @@ impl Remains<'_> {
     }
 }
 
-/// Returns the copies of a shard.
-fn copies(hosts: &[StoppedHost], id: ShardId, shard: &Shard) -> Vec<Member> {
-    let mut found = Vec::new();
-    for host in hosts {
-        match host.read(id, shard) {
-            Ok(member) => found.extend(member),
-            Err(error) => left_out(&format!("shard {id} of host {}", host.id), &error),
-        }
+/// Returns the copies of a shard, also in files that a repair has set aside.
+fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Member> {
+    let (mut found, name, empty) = (Vec::new(), name(id), KvStore::without_slots);
+    for (dir, logs) in hosts {
+        let what = format!("shard {id} in {}", dir.display());
+        let mut take = |read: Result<Option<Member>, StartError>| {
+            let member = read.inspect_err(|error| left_out(&what, error)).ok()??;
+            if let Some(damage) = &member.damage {
+                println!("{what} may lack entries: {damage}");
+            }
+            let is_whole = member.history.is_whole(std::iter::empty());
+            found.push(member);
+            Some(is_whole)
+        };
+        with_log!(log(shard), Log, config => {
+            // Once the log is readmitted, it has everything that counts, and the rest may be wrong.
+            if take(logs.read::<Log, _>(&name, config.clone(), empty)) == Some(false) {
+                take(logs.read_set_aside::<Log, _>(&name, config, empty));
+            }
+        });
     }
     found
 }
 
-fn left_out(what: &str, error: &Failure) {
+fn left_out(what: &str, error: &StartError) {
     println!("left out: {what}: {}", with_flags(&error.to_string()));
 }

@@ -10,15 +10,14 @@ use quorate_core::{ClusterId, NodeId, Position, ReplicatedLog, Restored};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Shard, ShardId};
 use quorate_kv::config::LogConfig;
-use quorate_node::{Host, HostConfig, StoppedMember, create_from_state, read_stopped_member};
+use quorate_node::{Host, HostConfig, create_from_state};
 use quorate_raft::RaftConfig;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 
-use super::LOGS;
 use super::arguments::with_log;
 
-pub(super) type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error>;
 
 /// Private temporary directory. It is removed when this is dropped.
 struct Scratch(PathBuf);
@@ -40,11 +39,10 @@ impl Drop for Scratch {
 
 /// Host that runs no log, and neither listens nor connects.
 pub(super) struct StoppedHost {
-    pub(super) id: NodeId,
+    id: NodeId,
     cluster: ClusterId,
     host: Host,
     runtime: Runtime,
-    copy: Option<Scratch>,
 }
 
 impl StoppedHost {
@@ -58,39 +56,7 @@ impl StoppedHost {
             cluster,
             host: runtime.block_on(Host::start(config))?,
             runtime,
-            copy: None,
         })
-    }
-
-    /// Opens a temporary copy of the logs in a directory, which stays as it is.
-    pub(super) fn open_copy(dir: &Path, cluster: ClusterId, id: NodeId) -> Result<Self, Failure> {
-        let copy = Scratch::new()?;
-        fs::create_dir(copy.0.join(LOGS))?;
-        for file in fs::read_dir(dir.join(LOGS))? {
-            let file = file?;
-            fs::copy(file.path(), copy.0.join(LOGS).join(file.file_name()))?;
-        }
-        let mut this = Self::open(&copy.0, cluster, id)?;
-        this.copy = Some(copy);
-        Ok(this)
-    }
-
-    /// Returns the state of a shard after all entries in its log, or `None` if it is not here.
-    pub(super) fn read(
-        &self,
-        id: ShardId,
-        shard: &Shard,
-    ) -> Result<Option<StoppedMember<KvStore>>, Failure> {
-        if !self.host.logs()?.contains(&name(id)) {
-            return Ok(None);
-        }
-        let dir = Scratch::new()?;
-        self.runtime.block_on(self.host.export(&name(id), &dir.0))?;
-        let (empty, upto) = (KvStore::without_slots, Position(u64::MAX - 1));
-        Ok(Some(with_log!(log(shard), Log, config => {
-            let config = self.own::<Log>(config);
-            read_stopped_member::<Log, KvStore>(&dir.0, config, None, empty, upto)
-        })?))
     }
 
     /// Replaces the log of a shard by that of a founder which begins with this state.
@@ -102,18 +68,14 @@ impl StoppedHost {
     ) -> Result<(), Failure> {
         let (dir, name) = (Scratch::new()?, name(id));
         with_log!(log(shard), Log, config => {
-            let config = self.own::<Log>(config);
+            let mut config = config;
+            Log::member_id(&mut config, self.id);
             create_from_state::<Log, KvStore>(&dir.0, (self.cluster, self.id), &config, state)
         })?;
         if self.host.logs()?.contains(&name) {
             self.runtime.block_on(self.host.remove(&name))?;
         }
         Ok(self.runtime.block_on(self.host.import(&name, &dir.0))?)
-    }
-
-    fn own<L: ReplicatedLog>(&self, mut config: L::Config) -> L::Config {
-        L::member_id(&mut config, self.id);
-        config
     }
 }
 
@@ -123,11 +85,11 @@ impl Drop for StoppedHost {
     }
 }
 
-fn name(id: ShardId) -> String {
+pub(super) fn name(id: ShardId) -> String {
     format!("shard-{id}")
 }
 
 /// Returns the config of a shard's log. Its times do not matter, because it does not run.
-fn log(shard: &Shard) -> LogConfig {
+pub(super) fn log(shard: &Shard) -> LogConfig {
     LogConfig::Raft(RaftConfig::for_voters(&[])).for_shard(shard.policy, &shard.hosts)
 }

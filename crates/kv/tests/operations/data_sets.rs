@@ -153,7 +153,10 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     assert!(fail(78, &replay).contains("whose writes --replay cannot apply"));
     let recover = ["recover", &old, "--database", "1"];
     fs::write(Path::new(&old).join("logs/shard-1.founders"), [7; 100]).unwrap();
+    fs::write(Path::new(&old).join("logs/_shared.watermark"), [7; 100]).unwrap();
     let said = succeed(&recover);
+    assert!(said.contains("may lack entries: watermark"), "{said}");
+    assert!(said.contains("shard 2: member 1 has the most complete state"));
     let position = said.split_whitespace().nth_back(2).unwrap();
     succeed(&[&recover[..], &["--accept", position, "--to", &saved]].concat());
     succeed(&[&["restore", &saved][..], &settings].concat());

@@ -46,6 +46,9 @@ use self::park::lock;
 use crate::error::StartError;
 use crate::log::node::Node;
 
+/// Folder of the named logs.
+pub(crate) const LOGS: &str = "logs";
+
 /// Process with many replicated logs, which share one directory, one port and one memory budget.
 ///
 /// Each log is a [`Node`] with its own state machine, members and protocol. The id of the host is its id in each

@@ -20,13 +20,11 @@ use crate::host::park::lock;
 use crate::host::registry::Registry;
 use crate::host::shared::SharedParts;
 use crate::host::starter::{Home, Root, Site};
-use crate::host::{Host, HostConfig, HostError, LogConfig, blocking};
+use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig, blocking};
 use crate::log::node::Node;
 use crate::log::recovery::{environment, settings};
 use crate::log::start::Hosted;
 
-/// Folder of the named logs.
-const LOGS: &str = "logs";
 /// Number of logs that recover at once, each on a thread.
 const OPENINGS_MAX: usize = 4;
 

@@ -3,6 +3,7 @@
 mod lifecycle;
 mod repairs;
 mod sharing;
+mod stopped;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
