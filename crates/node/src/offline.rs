@@ -287,7 +287,7 @@ fn replay<L: ReplicatedLog, S: StateMachine>(
     Ok((position, state))
 }
 
-/// Makes the directory of a founder of the new cluster `cluster`, which begins with this state behind `position`.
+/// Makes the directory of a founder of the new cluster `cluster`, which begins with this state behind `position`, or 1 if that is 0.
 ///
 /// Every founder must begin with the same state. Its members, sessions and disk ids are left behind, so members of the old cluster
 /// cannot take part. The files appear when they are complete. A directory that exists keeps its owner and mode, and the files get
@@ -302,6 +302,8 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     (position, state): (Position, Restored<S>),
 ) -> Result<(), StartError> {
     let refuse = |why: String| Err(JournalError::Config(why).into());
+    // A snapshot stands for at least one entry.
+    let position = position.max(Position(1));
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };

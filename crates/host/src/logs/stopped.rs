@@ -72,6 +72,11 @@ impl<D: Disk> StoppedDirectory<D> {
         })
     }
 
+    /// Returns the names of the logs, sorted.
+    pub fn names(&self) -> &[LogName] {
+        &self.logs
+    }
+
     /// Returns the files of a log, or `None` if it is not here.
     pub fn disk(&self, name: &LogName) -> Option<LogDisk<D>> {
         let is_here = self.logs.contains(name);
@@ -114,7 +119,9 @@ impl Remains {
         Ok(Self {
             id: inspection.incarnation,
             streams: streams.collect(),
-            damage: inspection.first_damage(&rows).or(known_damage),
+            damage: (inspection.first_damage(&rows))
+                .map(|damage| format!("the shared journal is damaged: {damage}"))
+                .or(known_damage),
         })
     }
 }

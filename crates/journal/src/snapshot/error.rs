@@ -39,7 +39,7 @@ pub enum SnapshotError {
         why: String,
     },
     /// There are snapshots, but no valid one.
-    #[error("none of the {} snapshots is valid; the newest: {}", .0.len(), .0[0])]
+    #[error("none of the {} snapshots is valid: {}", .0.len(), .0[0])]
     AllCorrupt(Vec<SnapshotError>),
     /// The snapshot was replaced by a newer one. The receiver has to start again with that.
     #[error("the snapshot at position {} was replaced by a newer one", .0.position)]

@@ -56,8 +56,10 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         return Err(End::new(65, "none of these directories has any data"));
     }
     let policy = options.policy.as_deref().and_then(|text| text.parse().ok());
+    let has_shards = arguments.dirs.iter().any(|dir| dir.join(LOGS).is_dir());
     println!(
-        "{}",
+        "{}{}",
+        if has_shards { "first log: " } else { "" },
         missing(&found, policy.is_some_and(is_short_of_quorum))
     );
     let best = found.swap_remove(0);
@@ -70,8 +72,8 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         };
         return save_data_set(&arguments, &remains, protocol);
     } else if let Some(database @ 1..) = arguments.database {
-        return Err(no_database(database));
-    } else if arguments.dirs.iter().any(|dir| dir.join(LOGS).is_dir()) {
+        return Err(not_in_catalog(database, has_shards));
+    } else if has_shards {
         println!("ALL KEYS of shards are missing: this state is older than their catalog");
     }
     let Some(path) = arguments.accepted(best.position)? else {
@@ -92,11 +94,11 @@ fn save_data_set(
 ) -> Result<(), End> {
     let (database, all) = (arguments.database.unwrap_or(0), &remains.catalog.data_sets);
     if !all.contains_key(&database) {
-        return Err(no_database(database));
+        return Err(not_in_catalog(database, true));
     }
     let numbers: Vec<_> = all.keys().map(u16::to_string).collect();
     println!(
-        "that is the first log. Its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
+        "its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
         numbers.join(",")
     );
     let gathered = remains.gather(database)?;
@@ -107,6 +109,14 @@ fn save_data_set(
     gathered.write(path, protocol)?;
     println!("position={position} file={}", path.display());
     tell_scope(arguments.database, all.keys().copied().collect())
+}
+
+fn not_in_catalog(database: u16, has_shards: bool) -> End {
+    let mut end = no_database(database);
+    if has_shards {
+        end.why += " in this state of the first log. If it was made later, name a directory that has more of that log";
+    }
+    end
 }
 
 impl Arguments {

@@ -1,5 +1,6 @@
 //! `quorate-kv recover` for a cluster with a catalog: finds a data set in the logs of stopped hosts.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_kv::KvStore;
@@ -30,6 +31,13 @@ impl Remains<'_> {
             match StoppedLogs::open(dir) {
                 Ok(logs) => hosts.extend(logs.map(|logs| (dir.as_path(), logs))),
                 Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
+            }
+        }
+        let known: BTreeSet<_> = self.catalog.shards.keys().map(|id| name(*id)).collect();
+        for (dir, logs) in &hosts {
+            for log in logs.names().filter(|log| !known.contains(*log)) {
+                let dir = dir.display();
+                println!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
             }
         }
         let mut gathered = Gathered::new(Slots::ALL);
@@ -68,7 +76,7 @@ fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Mem
         let mut take = |read: Result<Option<Member>, StartError>| {
             let member = read.inspect_err(|error| left_out(&what, error)).ok()??;
             if let Some(damage) = &member.damage {
-                println!("{what} may lack entries: {damage}");
+                println!("{what} may lack entries: {}", with_flags(damage));
             }
             let is_whole = member.history.is_whole(std::iter::empty());
             found.push(member);

@@ -155,7 +155,8 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     fs::write(Path::new(&old).join("logs/shard-1.founders"), [7; 100]).unwrap();
     fs::write(Path::new(&old).join("logs/_shared.watermark"), [7; 100]).unwrap();
     let said = succeed(&recover);
-    assert!(said.contains("may lack entries: watermark"), "{said}");
+    assert!(said.contains("journal is damaged: watermark"), "{said}");
+    assert!(said.contains("first log: member 1 has the most complete state"));
     assert!(said.contains("shard 2: member 1 has the most complete state"));
     let position = said.split_whitespace().nth_back(2).unwrap();
     succeed(&[&recover[..], &["--accept", position, "--to", &saved]].concat());
@@ -163,7 +164,18 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     let restored = Member::start(1, new.as_ref(), &ANY);
     restored.until("DBSIZE\nGET foo\n", ":101\r\n$4\r\nlast\r\n");
     remove_shard(old.as_ref(), 2);
-    assert!(succeed(&recover).contains("slots 8192-16383 of database 1 are missing"));
+    fs::write(Path::new(&old).join("logs/shard-9.head"), []).unwrap();
+    let said = succeed(&recover);
+    assert!(said.contains("slots 8192-16383 of database 1 are missing"));
+    assert!(said.contains("left out: shard-9 in"), "{said}");
+    assert!(fail(78, &["recover", &old, "--database", "3"]).contains("If it was made later"));
+
+    // What has no entry at all can be restored, too.
+    remove_shard(old.as_ref(), 1);
+    let [empty, blank] = ["empty", "blank"].map(|name| path(dir.path(), name));
+    succeed(&[&recover[..], &["--accept", "0", "--to", &empty]].concat());
+    succeed(&["restore", &empty, "--id", "1", "--data", &blank]);
+    Member::start(1, blank.as_ref(), &ANY).until("DBSIZE\n", ":0\r\n");
 }
 
 fn check_metrics(text: &str, dir: &Path) {

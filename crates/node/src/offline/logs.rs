@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{Epoch, Position, ReplicatedLog, StateMachine};
-use quorate_host::{LogDisk, StoppedDirectory, StoredHistory};
+use quorate_core::{Epoch, Position, ReplicatedLog, RestoreError, StateMachine};
+use quorate_host::{LogDisk, LogName, StoppedDirectory, StoredHistory};
 use quorate_journal::{FileDisk, FoundersFile, SetAside, inspect_remains};
 
 use super::{Files, Newest, StoppedMember, failed, read, restore, set_founders};
@@ -15,7 +15,8 @@ use crate::host::any_disk::AnyDisk;
 /// Named logs in the directory of a [`Host`](crate::Host) that does not run. Reading them changes nothing there.
 ///
 /// If the shared journal is damaged, each log is read up to the first missing entry behind its snapshot. All of them then
-/// report [`StoppedMember::damage`], because a damaged record does not tell whose it was.
+/// report [`StoppedMember::damage`], because a damaged record does not tell whose it was. So does a log that needs a damaged
+/// snapshot: it has the state of an older one.
 #[derive(Debug)]
 pub struct StoppedLogs {
     dir: PathBuf,
@@ -34,6 +35,11 @@ impl StoppedLogs {
         }
         let logs = StoppedDirectory::open(FileDisk::read_only(&dir))?;
         Ok(Some(Self { dir, logs }))
+    }
+
+    /// Returns the names of the logs, sorted.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.logs.names().iter().map(LogName::as_str)
     }
 
     /// Returns the state of a log after all its entries, committed or not. `None` if the host does not have it.
@@ -82,6 +88,7 @@ impl StoppedLogs {
     ) -> Result<StoppedMember<S>, StartError> {
         let (head, dir) = (&inspect_remains(disk.clone())?, &self.dir.join(name));
         let (records, damage) = self.logs.records(disk)?;
+        let mut gap = None;
         let open_log = |history: &StoredHistory, newest: Newest| {
             let file =
                 FoundersFile::open(disk.clone(), head.cluster, head.member, head.incarnation);
@@ -89,13 +96,19 @@ impl StoppedLogs {
             set_founders::<L>(file.map(|it| it.founders().cloned()), history, &mut log)?;
             let payload = |payload: &Bytes| Ok(payload.clone());
             let open = |run| restore::<L, _>(dir, log.clone(), run, payload, newest.clone());
-            let mut runs = records.chunk_by(|one, next| one.0.next() == next.0);
+            let runs = || records.chunk_by(|one, next| one.0.next() == next.0);
             if damage.is_none() {
-                return open(runs.next_back().unwrap_or_default());
+                match open(runs().next_back().unwrap_or_default()) {
+                    Err(StartError::Restore {
+                        source: source @ RestoreError::MissingSnapshot { .. },
+                        ..
+                    }) => gap = Some(format!("a snapshot is damaged or missing: {source}")),
+                    opened => return opened,
+                }
             }
             // The log may not need the missing records any more, so each run of records is tried.
             let begin = newest.0.map_or(Position::ZERO, |meta| meta.position);
-            let logs = runs.filter_map(|run| open(run).ok());
+            let logs = runs().filter_map(|run| open(run).ok());
             let logs = logs.filter(|log| log.status().compacted <= begin);
             let best = logs.max_by_key(|log| reach(log, begin));
             best.map_or_else(|| open(&[]), Ok)
@@ -106,7 +119,9 @@ impl StoppedLogs {
             head,
             damage: damage.map(str::to_owned),
         };
-        read(files, open_log, None, empty, Position(u64::MAX - 1))
+        let mut member = read(files, open_log, None, empty, Position(u64::MAX - 1))?;
+        member.damage = member.damage.or(gap);
+        Ok(member)
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_core::Position;
 use quorate_journal::{FileDisk, SegmentItem, inspect};
-use quorate_node::{StoppedLogs, StoppedMember};
+use quorate_node::{Node, StoppedLogs, StoppedMember};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 
@@ -15,10 +15,10 @@ use super::*;
 const ALONE: [NodeId; 1] = [NodeId(1)];
 const WRITES: usize = 24;
 
-/// Writes to a log of each protocol in turn. Returns the log indexes of the writes of each.
-async fn write(dir: &Path) -> [Vec<Position>; 3] {
+/// Starts a host with a log of each protocol.
+async fn found(dir: &Path, tune: fn(&mut NodeConfig)) -> (Host, [Node<Counters>; 3]) {
     let mut config = NodeConfig::new(ClusterId(1), ALONE[0], dir);
-    small_segments(&mut config);
+    tune(&mut config);
     let host = Host::start(HostConfig::from(config)).await.unwrap();
     let paxos = LogConfig::new::<Paxos>(PaxosConfig::for_voters(&ALONE), Counters::default);
     let primary = PrimaryBackupConfig::for_voters(&ALONE);
@@ -28,6 +28,12 @@ async fn write(dir: &Path) -> [Vec<Position>; 3] {
         host.found("b", paxos).await.unwrap(),
         host.found("c", primary).await.unwrap(),
     ];
+    (host, logs)
+}
+
+/// Writes to each log in turn. Returns the log indexes of the writes of each.
+async fn write(dir: &Path) -> [Vec<Position>; 3] {
+    let (host, logs) = found(dir, small_segments).await;
     let (name, mut written) = ("x".repeat(2000).leak(), [const { Vec::new() }; 3]);
     let files = || fs::read_dir(dir.join("logs")).unwrap().flatten();
     let names = || files().map(|file| file.file_name().into_string().unwrap());
@@ -111,6 +117,28 @@ async fn a_damaged_record_costs_at_most_the_entries_of_its_own_log_behind_the_sn
         flip(&path, row.offset + 50);
     }
     assert!(losses >= least.iter().map(|least| WRITES - least).sum());
+}
+
+#[tokio::test]
+async fn a_compacted_log_without_its_snapshot_counts_as_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let tune = |config: &mut NodeConfig| config.replica.snapshot_every_bytes = 32 << 10;
+    let (host, logs) = found(dir.path(), tune).await;
+    let (name, mut written) = ("x".repeat(2000).leak(), [const { Vec::new() }; 3]);
+    for (log, written) in logs.iter().zip(&mut written) {
+        while log.status().borrow().log.compacted == Position::ZERO {
+            written.push(increment_surely(log, name).await.position);
+        }
+        // This makes the compaction durable.
+        written.push(increment_surely(log, name).await.position);
+    }
+    host.stop().await;
+    for file in fs::read_dir(dir.path().join("logs")).unwrap().flatten() {
+        if file.path().extension().is_some_and(|it| it == "snapshot") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    assert_eq!(counts(dir.path(), &written, true), [0; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
