@@ -325,15 +325,21 @@ impl PrimaryBackup {
         let last = view.log.last().position;
         let offers = primary.peers.iter_mut();
         let beyond = offers.filter_map(|peer| peer.offer(&view, out)).max();
-        let from = beyond.map(Position::next);
+        // At most half of the log, which the snapshot then frees. During a transfer the log must not grow.
+        let room = (self.config.log_bytes_max / 2).saturating_sub(self.log.bytes());
+        let fitting = room / Batch::noop(Timestamp::ZERO).weight();
+        let mut from = beyond.map(Position::next);
+        if fitting == 0 {
+            // A snapshot on the way makes room. It needs an entry behind the newest one.
+            let newest = self.state.newest.map(|newest| newest.position.next());
+            from = from.min(newest.max(Some(last)));
+        }
         if let Some(from) = from {
             out.push(Output::Snapshot { from });
         }
         let missing = from.map_or(0, |from| from.get().saturating_sub(last.get()));
-        // At most half of the log, which the snapshot then frees. During a transfer the log must not grow.
-        let room = (self.config.log_bytes_max / 2).saturating_sub(self.log.bytes());
-        let fitting = room / Batch::noop(Timestamp::ZERO).weight();
-        let count = missing.min(fitting).max(self.before_spare()).min(PADDING);
+        let count = missing.min(fitting.max(1));
+        let count = count.max(self.before_spare()).min(PADDING);
         if count > 0 && self.disk.room && self.handover.is_none() {
             self.append_noops(now, count, out);
         }

@@ -15,6 +15,7 @@ type Outputs = Vec<Output<Message, Record>>;
 struct Primary {
     log: PrimaryBackup,
     written: Mark,
+    now: Instant,
 }
 
 impl Primary {
@@ -30,8 +31,8 @@ impl Primary {
             configuration: None,
         };
         let log = PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap();
-        let written = Mark::ZERO;
-        let mut primary = Self { log, written };
+        let (written, now) = (Mark::ZERO, Instant::ZERO);
+        let mut primary = Self { log, written, now };
         primary.step(Input::Tick);
         primary.sync();
         let epoch = appoint(1, NodeId(1)).unwrap();
@@ -46,7 +47,7 @@ impl Primary {
 
     fn step(&mut self, input: Input<Message>) -> Outputs {
         let mut outbox = Outbox::new();
-        self.log.step(Instant::ZERO, input, &mut outbox);
+        self.log.step(self.now, input, &mut outbox);
         let outputs: Vec<_> = outbox.drain().collect();
         for output in &outputs {
             if let Output::Persist { mark, .. } = output {
@@ -191,6 +192,52 @@ fn a_log_that_would_stay_full_forgets_all_that_its_snapshot_covers() {
     primary.step(Input::Compact { upto, snapshot });
     assert_eq!(primary.log.status().compacted, Position(last));
     assert_eq!(primary.propose(1000), None);
+}
+
+/// No client writes, and only the snapshots that the log asks for are taken.
+#[test]
+fn a_log_grows_beyond_more_lost_entries_than_it_has_room_for() {
+    const LOST: Position = Position(1000);
+    let mut primary = Primary::new(WriteAck::One, |config| {
+        config.uncommitted_bytes_max = 4096;
+        config.log_bytes_max = 8192;
+    });
+    let epoch = primary.log.status().epoch;
+    let holding = Holding {
+        verified: Position::ZERO,
+        matched: Position::ZERO,
+        void: Some(LOST),
+    };
+    primary.hear(Message::Accepted { epoch, holding });
+    let mut newest = Position::ZERO;
+    for _ in 0..100 {
+        primary.now = primary.now + std::time::Duration::from_secs(1);
+        let mut wanted = None;
+        for output in primary.step(Input::Tick) {
+            match output {
+                Output::Snapshot { from } => wanted = Some(from),
+                Output::Send {
+                    message: Message::Snapshot { meta, .. },
+                    ..
+                } => return assert!(meta.position > LOST),
+                _ => {}
+            }
+        }
+        primary.sync();
+        let status = primary.log.status();
+        assert!(status.bytes <= 4096 + 68, "half, and one no-op");
+        if wanted.is_some_and(|from| newest < from && from <= status.committed) {
+            let snapshot = SnapshotMeta {
+                position: status.committed,
+                epoch,
+                bytes: 1,
+                checksum: 1,
+            };
+            let upto = std::mem::replace(&mut newest, status.committed);
+            primary.step(Input::Compact { upto, snapshot });
+        }
+    }
+    panic!("no offer; the log ends at {}", primary.log.status().last);
 }
 
 #[test]
