@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::{Epoch, NodeId, Position, Quorum};
+use crate::{Epoch, Member, NodeId, Position, Quorum};
 
 /// Number of digests that are kept for each member. One that is further behind is compared once it has caught up.
 const KEPT: usize = 8;
@@ -83,15 +83,20 @@ impl Digests {
 
     /// Looks for a newer digest on which a quorum agrees. `own` is the id of this member.
     ///
-    /// Copies do not count, unless all voters agree that are not overruled: then there is no other
-    /// opinion to wait for.
-    pub(super) fn count(&mut self, own: NodeId, is_copy: bool, quorum: &Quorum) {
+    /// Copies do not count, unless all `members` agree that are not overruled: then there is no other
+    /// opinion to wait for. That includes learners, because one of them may have the last right state.
+    pub(super) fn count(
+        &mut self,
+        own: NodeId,
+        is_copy: bool,
+        quorum: &Quorum,
+        members: &[Member],
+    ) {
         let last = self
             .agreed
             .back()
             .map_or(Position::ZERO, |agreed| agreed.at);
         let all = self.others.values().flatten().chain(&self.own);
-        let voters = quorum.members();
         let is_agreed = |digest: &StateDigest| {
             let has = |id, others: &BTreeMap<NodeId, Latest>| {
                 let latest = if id == own {
@@ -103,9 +108,9 @@ impl Digests {
             };
             quorum.reached(|id| has(id, &self.witnessed) && !(id == own && is_copy))
                 || quorum.reached(|id| has(id, &self.others))
-                    && voters
-                        .iter()
-                        .all(|id| has(*id, &self.others) || self.overruled.contains(id))
+                    && members.iter().all(|Member { id, .. }| {
+                        has(*id, &self.others) || self.overruled.contains(id)
+                    })
         };
         let newest = all
             .filter(|digest| digest.at > last && is_agreed(digest))
@@ -215,8 +220,13 @@ mod tests {
     }
 
     fn count(digests: &mut Digests) -> Option<StateDigest> {
-        let quorum = Quorum::majority(&MEMBERS).expect("three members");
-        digests.count(NodeId(1), false, &quorum);
+        count_with(digests, &[])
+    }
+
+    fn count_with(digests: &mut Digests, learners: &[NodeId]) -> Option<StateDigest> {
+        let configuration = crate::Configuration::founding(&MEMBERS, learners);
+        let quorum = configuration.quorum().expect("three voters");
+        digests.count(NodeId(1), false, &quorum, configuration.members());
         digests.agreed()
     }
 
@@ -255,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_counts_only_if_all_voters_agree() {
+    fn a_copy_counts_only_if_all_members_agree() {
         let mut leader = Digests::default();
         leader.take(digest(10, 7));
         leader.report(NodeId(2), digest(10, 8), false);
@@ -269,6 +279,19 @@ mod tests {
         leader.report(NodeId(2), digest(11, 7), true);
         assert_eq!(count(&mut leader), Some(digest(11, 7)));
         assert_eq!(leader.contradicted(), None);
+    }
+
+    #[test]
+    fn copies_do_not_overrule_a_learner() {
+        let (mut leader, learner) = (Digests::default(), NodeId(4));
+        for (at, of_learner, agreed) in [(10, 8, None), (11, 7, Some(digest(11, 7)))] {
+            leader.take(digest(at, 7));
+            leader.report(NodeId(2), digest(at, 7), true);
+            leader.report(NodeId(3), digest(at, 7), true);
+            assert_eq!(count_with(&mut leader, &[learner]), None);
+            leader.report(learner, digest(at, of_learner), false);
+            assert_eq!(count_with(&mut leader, &[learner]), agreed);
+        }
     }
 
     #[test]

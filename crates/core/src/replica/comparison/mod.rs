@@ -184,7 +184,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let is_copy = self.is_copy();
             let digests = &mut self.comparison.digests;
             digests.set_overruled(self.config.id, self.condition.differs_since().is_some());
-            digests.count(self.config.id, is_copy, &quorum);
+            let members = self.log.configuration().members();
+            digests.count(self.config.id, is_copy, &quorum, members);
             self.comparison.disputed = digests.disputed();
             self.comparison.contradicted = digests.has_dissenter();
         }
