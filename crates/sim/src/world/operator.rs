@@ -44,6 +44,8 @@ pub(super) struct Operator {
     pub(super) has_weakened: bool,
     /// Members that cannot lead because their states contain lost entries, one bit each.
     diverged: u16,
+    /// Members that were refused because they know of no vote of theirs, one bit each.
+    unaware: u16,
     /// Members that were refused because another has more entries, and that one.
     behind: Vec<(usize, usize)>,
     /// Time at which all of them were restarted.
@@ -77,6 +79,7 @@ impl Operator {
             forces,
             forced: Vec::new(),
             diverged: 0,
+            unaware: 0,
             behind: Vec::new(),
             restarted: None,
             rng,
@@ -190,11 +193,14 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
         let chosen = if led || dead_end {
             (operator.due, operator.named, operator.diverged) = (None, None, 0);
+            operator.unaware = 0;
             operator.behind.clear();
             None
         } else {
             operator.decide(self.now, in_need, (&voting, &sight))
         };
+        // The change that made them voters has reached none of them (docs/primary-backup.md).
+        let needs_force = in_need && voters & !operator.unaware == 0;
         self.agenda.put(next, Happening::Look);
         if dead_end {
             self.leave_dead_end(&voting);
@@ -203,7 +209,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             self.order_promotion(host, true);
         }
         if let Some(host) = chosen {
-            self.order_promotion(host, false);
+            self.order_promotion(host, needs_force);
         }
     }
 
@@ -380,6 +386,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             operator.diverged |= u16::from(diverged) << host;
             // If the voters have diverged, a member without a vote may be all that is left.
             let has_no_vote = matches!(why, Rejection::Unfit(LeadershipError::NoVote(_)));
+            operator.unaware |= u16::from(has_no_vote) << host;
             if has_no_vote && operator.diverged != 0 && self.phase != Phase::Faults {
                 self.order_promotion(host, true);
             }
