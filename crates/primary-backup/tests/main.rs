@@ -8,6 +8,7 @@
 mod hostile;
 mod limits;
 mod old_disk;
+mod promotion;
 mod restore;
 mod scripts;
 

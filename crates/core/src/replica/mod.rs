@@ -418,6 +418,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.disks.on_leadership(status.last);
             self.leading.advance = None;
             self.comparison.on_leadership();
+            // An appointed leader goes on from its own log. A later snapshot on its disk would keep it from storing its own.
+            if !L::ELECTS && self.leads() {
+                (self.snapshots.fetch, self.snapshots.seeking) = (None, None);
+            }
             // The next leader may complete the change that this one has started.
             for asked in self.leading.orders.give_up(Order::Reconfigure) {
                 Self::tell(asked, OrderAnswer::Undecided, out);

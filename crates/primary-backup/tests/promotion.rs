@@ -1,0 +1,86 @@
+//! What a promotion does to the replica around the log.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{
+    ApplyContext, Clock, Effect, Event, Instant, Life, MalformedSnapshot, Mark, NodeId,
+    PersistedState, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog, Restored,
+    RoleKind, SnapshotMeta, SnapshotSource, StateMachine, Ticket, Timestamp,
+};
+use quorate_primary_backup::{Message, PrimaryBackup, PrimaryBackupConfig, appoint};
+
+struct Empty;
+
+impl SnapshotSource for Empty {
+    fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
+        None
+    }
+}
+
+impl StateMachine for Empty {
+    type Reply = ();
+    type Snapshot = Self;
+
+    fn apply(&mut self, _: ApplyContext, _: &[u8]) {}
+
+    fn snapshot(&self) -> Self {
+        Self
+    }
+
+    fn restore(_: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
+        Ok(Self)
+    }
+
+    fn digest(&self) -> u64 {
+        0
+    }
+}
+
+/// Otherwise it would have to add no-ops up to that snapshot, a billion here.
+#[test]
+fn a_member_that_is_promoted_by_force_gives_up_its_fetch() {
+    let (from, id) = (NodeId(1), NodeId(2));
+    let memory = PersistedState {
+        records: &mut std::iter::empty(),
+        durable: Mark::ZERO,
+        snapshot: None,
+        configuration: None,
+    };
+    let config = PrimaryBackupConfig::new(id, &[from, id]);
+    let log = PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap();
+    let mut replica = Replica::new(ReplicaConfig::new(id, Life(1)), log, Restored::empty(Empty));
+    let (now, wall) = (Instant::ZERO, Timestamp::ZERO);
+    let (mut clock, mut out) = (Clock { now, wall }, Vec::new());
+
+    let epoch = appoint(1, from).unwrap();
+    let meta = SnapshotMeta {
+        position: Position(1_000_000_000),
+        epoch,
+        bytes: 1,
+        checksum: 1,
+    };
+    let parcel = ReplicaMessage::Log(Message::Snapshot {
+        epoch,
+        meta,
+        lost: false,
+        configured: None,
+    });
+    replica.step(clock, Event::Receive { from, parcel }, &mut out);
+    replica.promote(clock, Ticket(1), (None, true), &mut out);
+    for _ in 0..100 {
+        if replica.status().role == RoleKind::Leader {
+            return assert!(replica.snapshot_fetch().is_none());
+        }
+        assert!(replica.snapshot_fetch().is_some());
+        let written = out.drain(..).rev().find_map(|effect| match effect {
+            Effect::Persist { mark, .. } => Some(mark),
+            _ => None,
+        });
+        let event = written.map_or(Event::Tick, |upto| Event::Durable { upto });
+        clock.now = clock.now + Duration::from_millis(50);
+        replica.step(clock, event, &mut out);
+        replica.flush(clock, &mut out);
+    }
+    panic!("not promoted");
+}
