@@ -152,6 +152,11 @@ impl Checkers {
         self.members.on_snapshot(host, upto);
     }
 
+    /// Records that a member has stored the snapshot of another one.
+    pub(crate) fn on_fetched(&mut self, host: usize, upto: Position) {
+        self.opinions.on_fetched(host, upto);
+    }
+
     /// Checks the snapshot and the records with which a member starts again.
     pub(crate) fn on_recovered(
         &mut self,

@@ -14,6 +14,8 @@ struct Opinion {
     shown: Option<Shown>,
     /// Last position that it has applied with this disk. A snapshot beyond it is another member's.
     computed: Position,
+    /// Last snapshot that it has fetched. On its disk, that replaces its own one of the same position.
+    fetched: Option<Position>,
     was_copied: bool,
     was_wrong: bool,
 }
@@ -32,9 +34,15 @@ impl Opinions {
         self.members[host].computed = Position::ZERO;
     }
 
+    pub(super) fn on_fetched(&mut self, host: usize, upto: Position) {
+        self.members[host].fetched = Some(upto);
+    }
+
     pub(super) fn on_state(&mut self, host: usize, shown: &Shown) -> Verdict {
         let opinion = &mut self.members[host];
         opinion.was_copied |= shown.snapshot > opinion.computed;
+        let loads = opinion.shown.is_none_or(|before| before.differs);
+        opinion.was_copied |= loads && opinion.fetched == Some(shown.snapshot);
         opinion.was_wrong |= shown.digest.is_none();
         opinion.computed = opinion.computed.max(shown.applied);
         if shown.differs && !opinion.was_wrong {

@@ -167,6 +167,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// Checks that a member can load the snapshot that it has fetched.
     fn on_fetched(&mut self, host: usize, snapshot: &SnapshotMeta) -> Verdict {
         self.trace.mark("a snapshot was fetched");
+        self.checkers.on_fetched(host, snapshot.position);
         let process = self.hosts[host].process.as_ref();
         let begin =
             process.and_then(|process| process.snapshots.store.read_chunk(snapshot, 0, 12).ok());
