@@ -51,10 +51,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 self.lose_power(member);
                 self.hosts[member].disk.plan(call, CallFault::Crash);
             }
-            Fault::Pause(member) => {
-                // Events during the pause are delayed until its end, so the end must be known now.
-                self.hosts[member].paused = self.now.after(planned.lasts).min(plan.heals);
-            }
+            Fault::Pause(member) => self.pause(member, planned.lasts),
             Fault::Drift { member, ppm } => self.drift(member, ppm),
             Fault::Jump { member, millis } => self.hosts[member].clock.jump(millis),
             Fault::SlowDisk { member, by } => self.hosts[member].slow = by,
@@ -153,6 +150,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         }
     }
 
+    /// Pauses a member. Its events are delayed until the end of the pause, so that must be known now, and never gets earlier.
+    fn pause(&mut self, member: usize, lasts: Duration) {
+        let paused = &mut self.hosts[member].paused;
+        *paused = self.now.after(lasts).min(self.plan.heals).max(*paused);
+    }
+
     /// Changes the speed of a clock and reschedules its timers.
     fn drift(&mut self, member: usize, ppm: i64) {
         self.hosts[member].clock.drift(self.now, ppm);
@@ -183,8 +186,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 return;
             }
             Blow::Pause => {
-                let until = self.now.after(self.plan.faults[index].lasts);
-                self.hosts[host].paused = until.min(self.plan.heals);
+                self.pause(host, self.plan.faults[index].lasts);
                 return;
             }
             Blow::CutOff => (true, true),
