@@ -242,7 +242,7 @@ fn quorums(cluster: &Cluster) -> Quorums {
             phase_2: majority,
         };
     }
-    let left = cluster.left as u64;
+    let left = cluster.left.max(majority) as u64;
     let least = members as u64 + 1 - left;
     let phase_1 = least + rng.below(left + 1 - least);
     Quorums {

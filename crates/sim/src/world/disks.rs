@@ -301,6 +301,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// Returns a cluster with founders that an operator may name by mistake: only this member, one too few or one too many.
     fn with_other_founders(&mut self, id: NodeId, mut cluster: Cluster) -> Cluster {
         let members = &mut cluster.members;
+        // Other settings depend on this number, such as the level of primary-backup, and must stay.
+        let gone = members.len().saturating_sub(cluster.left);
         match self.rng.below(3) {
             0 => *members = vec![id],
             1 if members.len() > 2 => {
@@ -312,7 +314,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         cluster
             .learners
             .retain(|learner| !members.contains(learner));
-        cluster.left = members.len();
+        cluster.left = members.len().saturating_sub(gone);
         cluster
     }
 
