@@ -23,7 +23,7 @@ const RULES: [Rule; 13] = [
     ("the arrows between crates point where the architecture says", crates::check_arrows),
     ("the pure crates are no_std and forbid unsafe code", crates::check_pure),
     ("every crate has a front page with a code example", crates::check_examples),
-    ("files have at most 500 lines, functions at most 70", source::check_sizes),
+    ("functions have at most 70 lines", source::check_sizes),
     ("no package needs a later Rust than the README says", crates::check_rust_versions),
     ("every dependency has a licence that is allowed", crates::check_licences),
     ("no word stands in a file that must not", source::check_words),

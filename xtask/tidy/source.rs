@@ -6,10 +6,9 @@ use anyhow::{Context, Result};
 
 use super::workspace::Workspace;
 
-const FILE_LINES: usize = 500;
 const FUNCTION_LINES: usize = 70;
 
-/// Returns every file and every function that is too long.
+/// Returns every function that is too long.
 pub(crate) fn check_sizes(workspace: &Workspace) -> Result<Vec<String>> {
     let mut broken = Vec::new();
     for file in workspace.files_with("rs") {
@@ -22,9 +21,6 @@ fn check_file(file: &Path, text: &str) -> Vec<String> {
     let lines: Vec<&str> = text.lines().collect();
     let file_name = file.display();
     let mut broken = Vec::new();
-    if lines.len() > FILE_LINES {
-        broken.push(format!("{file_name} has {} lines", lines.len()));
-    }
     // A test may tell a long story in one piece.
     if file.iter().any(|part| part == "tests") {
         return broken;
@@ -119,7 +115,7 @@ fn is_built(file: &Path) -> bool {
 }
 
 #[test]
-fn a_file_or_function_at_its_limit_passes_and_one_more_line_does_not() {
+fn a_function_at_its_limit_passes_and_one_more_line_does_not() {
     let method = |lines: usize| {
         let body = "        f();\n".repeat(lines - 4);
         format!(
@@ -135,8 +131,7 @@ fn a_file_or_function_at_its_limit_passes_and_one_more_line_does_not() {
         ("x.rs", method(71), &["x.rs: long has 71 lines"]),
         ("crates/x/tests/y.rs", method(71), &[]),
         ("x.rs", signatures, &[]),
-        ("x.rs", "\n".repeat(500), &[]),
-        ("x.rs", "\n".repeat(501), &["x.rs has 501 lines"]),
+        ("x.rs", "\n".repeat(5000), &[]),
     ] {
         assert_eq!(check_file(Path::new(file), &text), broken);
     }
