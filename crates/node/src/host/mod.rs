@@ -286,6 +286,29 @@ impl Host {
         status
     }
 
+    /// Returns the error if a write or a sync of the shared journal has failed. A full disk is no failure.
+    ///
+    /// The named logs with files have ended then, and none opens until the host is started again.
+    pub fn failure(&self) -> Option<JournalError> {
+        let failure = self.state.failure.borrow().clone();
+        // A stop on a full disk ends the journal with `NoRoom`.
+        failure.filter(JournalError::is_fatal)
+    }
+
+    /// Waits for a [failure](Self::failure) of the shared journal. Without one, it never returns.
+    ///
+    /// The process should then end with [`JournalError::exit_code`], so that its clients turn to other hosts.
+    pub async fn failed(&self) -> JournalError {
+        let mut changes = self.state.failure.subscribe();
+        loop {
+            if let Some(error) = self.failure() {
+                return error;
+            }
+            // Cannot fail, because the state holds a sender.
+            let _ = changes.changed().await;
+        }
+    }
+
     /// Stops all logs as [`Node::stop`] does. Afterwards another process may use the directory and the port.
     pub async fn stop(&self) {
         let state = Arc::clone(&self.state);

@@ -19,6 +19,7 @@ use crate::host::memory::Gauge;
 use crate::host::park::lock;
 use crate::host::registry::Registry;
 use crate::host::shared::SharedParts;
+use crate::host::shared_journal::Failure;
 use crate::host::starter::{Home, Root, Site};
 use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig, blocking};
 use crate::log::node::Node;
@@ -35,6 +36,7 @@ pub(super) struct State {
     pub(super) memory: Arc<Gauge>,
     /// `None` until there is a named log, so that older programs can go on with the first, and after the end.
     pub(super) shared: Mutex<Option<Arc<SharedParts>>>,
+    pub(super) failure: Failure,
     /// `None` after the end.
     root: Mutex<Option<Root>>,
     logs_disk: Mutex<Option<AnyDisk>>,
@@ -98,6 +100,7 @@ impl State {
             memory: Gauge::new(node.replica.budget.total),
             config: Mutex::new(node),
             shared: Mutex::default(),
+            failure: Failure::default(),
             root: Mutex::new(Some(root)),
             logs_disk: Mutex::default(),
             calls: RwLock::default(),
@@ -154,7 +157,9 @@ impl State {
         let config = lock(&self.config).clone();
         let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
         let open = move || given.map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok);
-        let parts = Arc::new(SharedParts::start(open, (&config, settings), &self.port).await?);
+        let starting =
+            SharedParts::start(open, (&config, settings), &self.port, self.failure.clone());
+        let parts = Arc::new(starting.await?);
         let present = lock(&self.config);
         for (id, address) in present
             .peers

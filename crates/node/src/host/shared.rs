@@ -27,7 +27,7 @@ use crate::host::lane_limits::transport_config;
 use crate::host::links::Links;
 use crate::host::park::lock;
 use crate::host::route::Router;
-use crate::host::shared_journal::{Copying, SharedWriter};
+use crate::host::shared_journal::{Copying, Failure, SharedWriter};
 use crate::log::admission::Verifier;
 use crate::log::connections::Connections;
 use crate::log::peer_inbox::Inbox;
@@ -56,11 +56,12 @@ impl SharedParts {
         open: impl FnOnce() -> Result<AnyDisk, JournalError> + Send + 'static,
         (config, settings): (&NodeConfig, Settings),
         port: &Port,
+        failure: Failure,
     ) -> Result<Self, StartError> {
         let opening = blocking(move || {
             let opened = LogDirectory::open(open()?, &settings, environment())?;
             let identity = (opened.journal.incarnation(), opened.journal.life());
-            Ok((SharedWriter::start(opened)?, identity))
+            Ok((SharedWriter::start(opened, failure)?, identity))
         });
         let (journal, identity) = opening.await?;
         let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());

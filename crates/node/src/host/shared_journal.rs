@@ -3,14 +3,14 @@
 //! [`SharedJournal`] makes the decisions. Records enter the queue of the thread under its lock, which keeps them in order.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::Mark;
 use quorate_handoff::{Observer, Publisher, watermark};
 use quorate_host::{LogDirectory, LogName, OpenedLogs, SharedJournal};
 use quorate_journal::{JournalError, JournalEvent, JournalRecord, JournalThread, StreamId};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -21,6 +21,9 @@ use crate::host::park::lock;
 /// Time without progress on a full disk after which nobody waits for a record.
 const FULL_PATIENCE: Duration = Duration::from_secs(1);
 
+/// Error that has ended the journal. The host has it before the journal is open.
+pub(crate) type Failure = watch::Sender<Option<JournalError>>;
+
 pub(crate) struct SharedWriter {
     pub(crate) directory: LogDirectory<AnyDisk>,
     thread: JournalThread,
@@ -28,10 +31,9 @@ pub(crate) struct SharedWriter {
     gather: Gather,
 }
 
-#[derive(Default)]
 struct Progress {
     logs: Mutex<BTreeMap<StreamId, Listener>>,
-    failure: OnceLock<JournalError>,
+    failure: Failure,
     changed: Notify,
 }
 
@@ -69,15 +71,23 @@ impl Progress {
 
     fn on_failure(&self, error: JournalError) {
         // Set first, because each log asks for it as soon as its watermark fails.
-        let _ = self.failure.set(error);
+        self.failure.send_replace(Some(error));
         lock(&self.logs).clear();
         self.changed.notify_waiters();
     }
 }
 
 impl SharedWriter {
-    pub(crate) fn start(opened: OpenedLogs<AnyDisk>) -> Result<Self, JournalError> {
-        let (directory, progress) = (opened.directory, Arc::<Progress>::default());
+    pub(crate) fn start(
+        opened: OpenedLogs<AnyDisk>,
+        failure: Failure,
+    ) -> Result<Self, JournalError> {
+        let progress = Arc::new(Progress {
+            logs: Mutex::default(),
+            failure,
+            changed: Notify::new(),
+        });
+        let directory = opened.directory;
         let (table, told) = (directory.clone(), Arc::clone(&progress));
         let thread = JournalThread::spawn(opened.journal, move |event| match event {
             JournalEvent::Durable(upto) => told.on_durable(&mut table.journal(), upto, None),
@@ -204,7 +214,7 @@ impl SharedWriter {
     }
 
     fn alive(&self) -> Result<(), JournalError> {
-        self.progress.failure.get().cloned().map_or(Ok(()), Err)
+        self.progress.failure.borrow().clone().map_or(Ok(()), Err)
     }
 
     async fn until(&self, is_done: impl Fn(&SharedJournal) -> bool) -> Result<(), JournalError> {

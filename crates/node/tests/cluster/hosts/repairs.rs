@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use quorate_journal::MemDisk;
+
 use super::*;
 
 const HURT: NodeId = NodeId(3);
@@ -176,4 +178,20 @@ async fn a_damaged_record_of_a_quiet_log_is_replaced_while_it_runs() {
         written
     );
     host.stop().await;
+}
+
+#[tokio::test]
+async fn a_program_learns_that_the_shared_journal_has_failed() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), MemDisk::new());
+    let config = HostConfig::new(ClusterId(1), HURT, dir.path()).logs_disk(disk.clone());
+    let host = Host::start(config).await.unwrap();
+    let log = host.found("a", raft(&[HURT])).await.unwrap();
+    increment_surely(&log, "x").await;
+    assert!(host.failure().is_none());
+    disk.freeze();
+    let (failure, written) =
+        within(async { tokio::join!(host.failed(), log.propose("x".into())) }).await;
+    assert!(written.is_err());
+    assert_eq!(failure.exit_code(), 74, "{failure}");
+    within(host.stop()).await;
 }
