@@ -63,6 +63,7 @@
 
 mod accept;
 mod active_connections;
+mod addresses;
 mod channel;
 #[cfg(feature = "tls")]
 mod client_tls;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tokio_util::codec::Decoder;
 
+use crate::addresses::Addresses;
 use crate::codec::{Arrived, FrameDecoder};
 use crate::config::Timing;
 use crate::credentials::{self, Trust};
@@ -26,7 +27,6 @@ use crate::network::Network;
 use crate::outbox::Outbox;
 use crate::peer::Peer;
 use crate::shared::Shared;
-use crate::sync::lock;
 use crate::wire::{ReadHalf, Wire};
 
 /// Keeps one lane to `peer` connected until the peer is removed or the transport stops.
@@ -36,22 +36,30 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
         dice,
         failures: 0,
     };
-    let mut address = peer.address.subscribe();
-    let mut uses_second = false;
+    let mut address = peer.addresses.subscribe();
+    let (mut first, mut failures) = (None, 0);
     while !shared.stopping.is_cancelled() {
         let begun = Instant::now();
-        if address.borrow_and_update().is_empty() {
+        let (all, target) = {
+            let addresses = address.borrow_and_update();
+            if std::mem::replace(&mut first, addresses.get(0)) != first {
+                failures = 0;
+            }
+            (addresses.all(), addresses.get(failures))
+        };
+        let Some(target) = target else {
             tokio::select! {
                 () = peer.gone.cancelled() => break,
                 () = shared.stopping.cancelled() => break,
                 _ = address.changed() => continue,
             }
-        }
+        };
+        let outdated = until_outdated(&mut address, &target, all);
         tokio::select! {
             biased;
             () = peer.gone.cancelled() => break,
-            connected = attempt(&shared, &peer, lane, &mut address, uses_second) => {
-                uses_second ^= !connected;
+            connected = attempt(&shared, &peer, lane, &target, outdated) => {
+                failures = failures.wrapping_add(usize::from(!connected));
             }
         }
         peer.lane(lane).outbox.close();
@@ -66,6 +74,21 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
         }
     }
     peer.lane(lane).outbox.close();
+}
+
+/// Waits until a connection to `target`, which is among the addresses `known`, has to end.
+async fn until_outdated(
+    addresses: &mut watch::Receiver<Addresses>,
+    target: &String,
+    mut known: Vec<String>,
+) {
+    while addresses.changed().await.is_ok() {
+        let present = addresses.borrow_and_update();
+        if present.outdates(target, &known) {
+            return;
+        }
+        known = present.all();
+    }
 }
 
 /// Random pauses between dials. They grow with every failure, and end early when the peer connects.
@@ -101,19 +124,12 @@ async fn attempt(
     shared: &Arc<Shared>,
     peer: &Peer,
     lane: Lane,
-    address: &mut watch::Receiver<String>,
-    uses_second: bool,
+    target: &str,
+    outdated: impl Future<Output = ()>,
 ) -> bool {
     let state = peer.lane(lane);
-    let first = address.borrow_and_update().clone();
-    let second = lock(&peer.second_address).clone();
-    let target = if uses_second && !second.is_empty() {
-        second
-    } else {
-        first
-    };
     let established = tokio::select! {
-        established = establish(shared, peer, lane, &target) => established,
+        established = establish(shared, peer, lane, target) => established,
         () = shared.stopping.cancelled() => Err(LinkError::Unwanted),
     };
     let Established {
@@ -150,7 +166,8 @@ async fn attempt(
     let error = tokio::select! {
         biased;
         () = trust.withdrawn.cancelled() => LinkError::Replaced,
-        end = connection.run(address) => end.err().unwrap_or(LinkError::Unwanted),
+        end = connection.run() => end.err().unwrap_or(LinkError::Unwanted),
+        () = outdated => LinkError::Unwanted,
     };
     state.outgoing.on_lost(connect, &error);
     shared
@@ -268,7 +285,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Runs until the connection breaks, or until everything is written after a stop.
-    async fn run(&mut self, address: &mut watch::Receiver<String>) -> Result<(), LinkError> {
+    async fn run(&mut self) -> Result<(), LinkError> {
         let outbox = self.outbox;
         let mut changes = self.shared.faults.watch();
         let mut beats = interval(self.shared.config.timing.beat_every);
@@ -286,7 +303,6 @@ impl<'a> Connection<'a> {
                 () = outbox.shaped.notified() => {}
                 _ = changes.changed() => {}
                 () = sleep_until(alarm.unwrap_or(self.heard)), if alarm.is_some() => {}
-                _ = address.changed() => return Err(LinkError::Unwanted),
             }
         }
     }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::active_connections::ActiveConnections;
+use crate::addresses::Addresses;
 use crate::config::TransportConfig;
 use crate::error::LinkError;
 use crate::frame::Lane;
@@ -19,14 +20,9 @@ use crate::sync::lock;
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
-    /// Address to dial. The peer is not dialled while it is empty.
-    pub(crate) address: watch::Sender<String>,
-    /// Address to dial if the first one fails, or empty.
-    pub(crate) second_address: Mutex<String>,
+    pub(crate) addresses: watch::Sender<Addresses>,
     /// Set if the peer is unlisted. It is then removed when it disconnects.
     pub(crate) stranger: AtomicBool,
-    /// Set if only the peer itself tells its address.
-    pub(crate) tells_address: AtomicBool,
     /// Cancelled when the peer is removed or the transport ends.
     pub(crate) gone: CancellationToken,
     pub(crate) connections: Arc<Mutex<ActiveConnections>>,
@@ -54,7 +50,6 @@ pub(crate) struct Received {
 impl Peer {
     pub(crate) fn new(
         id: NodeId,
-        address: String,
         config: &TransportConfig,
         gone: CancellationToken,
         connections: Arc<Mutex<ActiveConnections>>,
@@ -70,9 +65,7 @@ impl Peer {
         Self {
             id,
             stranger: AtomicBool::new(false),
-            tells_address: AtomicBool::new(address.is_empty()),
-            address: watch::Sender::new(address),
-            second_address: Mutex::default(),
+            addresses: watch::Sender::new(Addresses::new()),
             gone,
             connections,
             lanes,
@@ -83,28 +76,18 @@ impl Peer {
         &self.lanes[lane.index()]
     }
 
-    /// Changes the address at once. An empty one leaves it to the peer to announce its address.
-    pub(crate) fn set_address(&self, address: String) {
-        self.tells_address
-            .store(address.is_empty(), Ordering::Relaxed);
-        if !address.is_empty() {
-            self.move_to(address);
-        }
-    }
-
-    /// Uses the address that the peer announces, unless one was set.
-    pub(crate) fn on_told(&self, address: &str) {
-        if !address.is_empty() && self.tells_address.load(Ordering::Relaxed) {
-            self.move_to(address.to_owned());
-        }
-    }
-
-    fn move_to(&self, address: String) {
-        self.address.send_if_modified(|known| {
-            let changed = *known != address;
-            *known = address;
-            changed
+    /// Changes the addresses, and wakes the links if they have to dial others.
+    pub(crate) fn readdress(&self, change: impl FnOnce(&mut Addresses)) {
+        self.addresses.send_if_modified(|addresses| {
+            let before = addresses.all();
+            change(addresses);
+            addresses.all() != before
         });
+    }
+
+    /// Notes the address that the peer announces.
+    pub(crate) fn on_told(&self, address: &str) {
+        self.readdress(|addresses| addresses.on_told(address));
     }
 
     pub(crate) fn is_stranger(&self) -> bool {
@@ -127,7 +110,7 @@ impl Peer {
                 peer: self.id,
                 lane,
                 stranger: self.is_stranger(),
-                address: self.address.borrow().clone(),
+                address: self.addresses.borrow().get(0).unwrap_or_default(),
                 outgoing: state.outgoing.status(),
                 incoming: state.incoming.status(),
                 frames_waiting: tally.frames_waiting,

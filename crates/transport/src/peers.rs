@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use quorate_core::NodeId;
 
 use crate::active_connections::ActiveConnections;
+use crate::addresses::Addresses;
 use crate::error::HandshakeError;
 use crate::frame::Lane;
 use crate::link;
@@ -19,17 +20,22 @@ const FORMER_PEERS_MAX: usize = 1024;
 impl Shared {
     /// Adds a peer, or changes the address of a known one. Ignores this member itself.
     pub(crate) fn set_peer(self: &Arc<Self>, id: NodeId, address: String) {
+        self.list_peer(id, |all| all.set_first(address));
+    }
+
+    /// Lists a peer, and changes its addresses. Ignores this member itself.
+    pub(crate) fn list_peer(self: &Arc<Self>, id: NodeId, change: impl FnOnce(&mut Addresses)) {
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
         if id == self.config.node || self.stopping.is_cancelled() {
             return;
         }
-        match peers.binary_search_by_key(&id, |peer| peer.id) {
-            Ok(at) => {
-                peers[at].stranger.store(false, Ordering::Relaxed);
-                peers[at].set_address(address);
-            }
-            Err(at) => peers.insert(at, self.begin(id, address)),
-        }
+        let found = peers.binary_search_by_key(&id, |peer| peer.id);
+        let at = found.unwrap_or_else(|at| {
+            peers.insert(at, self.begin(id));
+            at
+        });
+        peers[at].stranger.store(false, Ordering::Relaxed);
+        peers[at].readdress(change);
     }
 
     /// Returns the peer that connects from `address`. An unlisted one is added if there is room.
@@ -52,7 +58,7 @@ impl Shared {
         if strangers >= self.config.strangers_max || self.stopping.is_cancelled() {
             return refused;
         }
-        let peer = self.begin(id, String::new());
+        let peer = self.begin(id);
         peer.stranger.store(true, Ordering::Relaxed);
         peer.on_told(address);
         peers.insert(at, Arc::clone(&peer));
@@ -60,9 +66,9 @@ impl Shared {
     }
 
     /// Creates a peer and starts to dial it.
-    fn begin(self: &Arc<Self>, id: NodeId, address: String) -> Arc<Peer> {
+    fn begin(self: &Arc<Self>, id: NodeId) -> Arc<Peer> {
         let gone = self.killed.child_token();
-        let peer = Peer::new(id, address, &self.config, gone, self.connections_of(id));
+        let peer = Peer::new(id, &self.config, gone, self.connections_of(id));
         let peer = Arc::new(peer);
         for lane in Lane::ALL {
             let dice = lock(&self.dice).fork();

@@ -24,7 +24,6 @@ use crate::peer_verifier::{Open, PeerVerifier, Verdict};
 use crate::port::{Port, PortUser};
 use crate::shared::Shared;
 use crate::sink::Sink;
-use crate::sync::lock;
 
 /// Connections of a member to all others.
 ///
@@ -217,8 +216,16 @@ impl Transport {
     /// them answers.
     pub fn set_second_address(&self, id: NodeId, address: impl Into<String>) {
         if let Some(peer) = self.shared.peer(id) {
-            *lock(&peer.second_address) = address.into();
+            peer.readdress(|all| all.set_second(address.into()));
         }
+    }
+
+    /// Adds the peer `id`, or replaces all its addresses. They are dialled in turn, until one of them answers. An empty one
+    /// stands for the address that the peer announces.
+    ///
+    /// A connection stays as long as its address is among them, unless the first one is new.
+    pub fn set_addresses(&self, id: NodeId, addresses: Vec<String>) {
+        self.shared.list_peer(id, |all| all.set_all(addresses));
     }
 
     /// Carries out a decision that the [`CredentialVerifier`](crate::CredentialVerifier) makes

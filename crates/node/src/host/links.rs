@@ -1,6 +1,6 @@
 //! Links to the members of the logs that use a transport.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +10,10 @@ use quorate_transport::Transport;
 /// Time for which links to a removed member stay open, so that it can learn of its removal.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Keeps one link to each member, at the address that takes precedence.
+/// Members to which a log needs links, each with its last address in that log. Empty if it never had one.
+pub(crate) type Held = BTreeMap<NodeId, String>;
+
+/// Keeps one link to each member, at the first of its addresses that answers.
 pub(crate) struct Links {
     transport: Transport,
     own: NodeId,
@@ -25,12 +28,47 @@ struct Addresses {
     config: BTreeMap<NodeId, String>,
     /// Addresses set at run time. They take precedence over all others.
     said: BTreeMap<NodeId, String>,
-    /// Last address of each member in the configuration of a log.
-    logged: BTreeMap<NodeId, String>,
-    /// Number of logs in whose configurations each member is.
-    members: BTreeMap<NodeId, usize>,
+    /// Addresses of each member in the logs, oldest first, each with the number of logs that hold it.
+    members: BTreeMap<NodeId, Vec<(String, usize)>>,
     /// Removed members, and the end of their links.
     leaving: BTreeMap<NodeId, Instant>,
+}
+
+impl Addresses {
+    /// Returns the addresses at which a member is dialled. Those of all logs count, because any of them may be wrong.
+    fn of(&self, id: NodeId) -> Vec<String> {
+        if let Some(said) = self.said.get(&id) {
+            return vec![said.clone()];
+        }
+        let config = self.config.get(&id);
+        // Without an address, the transport uses the one that the member sends itself.
+        let logged = self.members.get(&id).into_iter().flatten();
+        let logged =
+            logged.map(|(address, _)| config.filter(|_| address.is_empty()).unwrap_or(address));
+        // The log may be older than the config, or the config older than the log.
+        logged.chain(config).cloned().collect()
+    }
+
+    fn hold(&mut self, id: NodeId, address: &str) {
+        let all = self.members.entry(id).or_default();
+        match all.iter_mut().find(|(known, _)| known == address) {
+            Some((_, logs)) => *logs += 1,
+            None => all.push((address.to_owned(), 1)),
+        }
+        self.leaving.remove(&id);
+    }
+
+    fn release(&mut self, now: Instant, id: NodeId, address: &str) {
+        let all = self.members.entry(id).or_default();
+        all.retain_mut(|(known, logs)| {
+            *logs -= usize::from(known == address);
+            *logs > 0
+        });
+        if all.is_empty() {
+            self.members.remove(&id);
+            self.leaving.insert(id, now + LINGER);
+        }
+    }
 }
 
 impl Links {
@@ -62,33 +100,23 @@ impl Links {
 
     /// Creates links to all members of a log, which were `held` until now. Links to members that no log has any more are closed
     /// later, by [`Self::sweep`].
-    pub(crate) fn follow(&self, now: Instant, held: &mut BTreeSet<NodeId>, members: &[Member]) {
+    pub(crate) fn follow(&self, now: Instant, held: &mut Held, members: &[Member]) {
         let mut addresses = self.lock();
         let before = std::mem::take(held);
         for Member { id, address, .. } in members.iter().filter(|member| member.id != self.own) {
-            held.insert(*id);
-            *addresses.members.entry(*id).or_default() += 1;
-            addresses.leaving.remove(id);
-            if !address.is_empty() {
-                addresses.logged.insert(*id, address.clone());
-            }
-            let (said, config) = (addresses.said.get(id), addresses.config.get(id));
-            let known = said.or_else(|| addresses.logged.get(id)).or(config);
-            // Without an address, the transport uses the one that the member sends itself.
-            self.transport
-                .set_peer(*id, known.cloned().unwrap_or_default());
-            // The log may be older than the config, or the config older than the log.
-            let second = config.filter(|_| said.is_none()).cloned();
-            self.transport
-                .set_second_address(*id, second.unwrap_or_default());
+            let address = before
+                .get(id)
+                .filter(|_| address.is_empty())
+                .unwrap_or(address);
+            addresses.hold(*id, address);
+            held.insert(*id, address.clone());
         }
-        for id in before {
-            let logs = addresses.members.entry(id).or_insert(1);
-            *logs -= 1;
-            if *logs == 0 {
-                addresses.members.remove(&id);
-                addresses.logged.remove(&id);
-                addresses.leaving.insert(id, now + LINGER);
+        for (id, address) in &before {
+            addresses.release(now, *id, address);
+        }
+        for id in held.keys().chain(before.keys()) {
+            if addresses.members.contains_key(id) {
+                self.transport.set_addresses(*id, addresses.of(*id));
             }
         }
     }
@@ -121,8 +149,7 @@ impl Links {
     pub(crate) fn set_peer(&self, id: NodeId, address: String) {
         let mut addresses = self.lock();
         if !self.is_shared || addresses.members.contains_key(&id) {
-            self.transport.set_peer(id, address.clone());
-            self.transport.set_second_address(id, "");
+            self.transport.set_addresses(id, vec![address.clone()]);
         }
         addresses.said.insert(id, address);
     }
@@ -187,7 +214,7 @@ mod tests {
         let config = config.map(|(id, to)| (NodeId(id), to.to_owned())).into();
         let three = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
         let links = Links::new(transport.clone(), NodeId(1), config, false);
-        let held = &mut BTreeSet::new();
+        let held = &mut Held::new();
         links.dial_all();
         links.follow(Instant::ZERO, held, three.members());
         let before = listed(&[(2, "c:2"), (3, "c:3"), (9, "c:9")]);
@@ -219,7 +246,7 @@ mod tests {
         let two = Configuration::founding(&[NodeId(1)], &[]);
         let two = two.changed(&Change::Set(one.into())).expect("sane");
         let links = Links::new(transport.clone(), NodeId(1), BTreeMap::new(), false);
-        let held = &mut BTreeSet::new();
+        let held = &mut Held::new();
         links.set_peer(NodeId(2), "s:2".into());
         links.follow(Instant::ZERO, held, two.members());
         assert_eq!(dialled(&transport), listed(&[(2, "s:2")]));
@@ -230,12 +257,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_addresses_of_all_logs_are_dialled_and_leave_with_their_log() {
+        let links = Links::new(transport().await, NodeId(1), BTreeMap::new(), true);
+        let mut logs = [Held::new(), Held::new(), Held::new()];
+        for (held, address) in logs.iter_mut().zip(["wrong", "", "right"]) {
+            links.follow(Instant::ZERO, held, &[Member::voter(NodeId(2), address)]);
+        }
+        assert_eq!(links.lock().of(NodeId(2)), ["wrong", "", "right"]);
+        links.follow(Instant::ZERO, &mut logs[0], &[]);
+        assert_eq!(links.lock().of(NodeId(2)), ["", "right"]);
+    }
+
+    #[tokio::test]
     async fn a_host_keeps_a_link_while_any_log_needs_it_and_its_address_after_that() {
         let transport = transport().await;
         let config = BTreeMap::from([(NodeId(2), "c:2".into()), (NodeId(3), "c:3".into())]);
         let two = Configuration::founding(&[1, 2].map(NodeId), &[]);
         let links = Links::new(transport.clone(), NodeId(1), config, true);
-        let (mut first, mut second, now) = (BTreeSet::new(), BTreeSet::new(), Instant::ZERO);
+        let (mut first, mut second, now) = (Held::new(), Held::new(), Instant::ZERO);
         links.dial_all();
         links.set_peer(NodeId(2), "s:2".into());
         assert_eq!(dialled(&transport), []);

@@ -1,6 +1,6 @@
 //! The way of frames between the shared connections and each log. [`LogPeers`] makes the decisions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -122,8 +122,8 @@ impl Route {
         Some((lock(&self.peers).header(to)?, &self.name))
     }
 
-    pub(crate) fn set_members(&self, members: &BTreeSet<NodeId>) {
-        lock(&self.peers).set_members(members.iter().copied());
+    pub(crate) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
+        lock(&self.peers).set_members(members);
         self.changed.notify_one();
     }
 

@@ -1,13 +1,10 @@
 //! Configuration in force, and the links that depend on it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_core::{
-    Configuration, Instant, NodeId, Position, Replica, ReplicatedLog, StateMachine,
-};
+use quorate_core::{Configuration, Instant, Position, Replica, ReplicatedLog, StateMachine};
 
-use crate::host::links::Links;
+use crate::host::links::{Held, Links};
 use crate::host::route::Route;
 
 /// Keeps the links to other members in line with the configuration in force.
@@ -15,8 +12,7 @@ pub(crate) struct Members {
     links: Arc<Links>,
     route: Option<Arc<Route>>,
     configuration: Arc<Configuration>,
-    /// Members to which this log needs links.
-    held: BTreeSet<NodeId>,
+    held: Held,
     /// Set until the links are adjusted to the configuration.
     changed: bool,
     /// Set until [`Self::take_news`] has told of the configuration.
@@ -38,7 +34,7 @@ impl Members {
             links,
             route,
             configuration: Arc::new(replica.configuration().clone()),
-            held: BTreeSet::new(),
+            held: Held::new(),
             changed: true,
             is_new: true,
             sweep_at: None,
@@ -71,7 +67,7 @@ impl Members {
             self.links
                 .follow(now, &mut self.held, self.configuration.members());
             if let Some(route) = &self.route {
-                route.set_members(&self.held);
+                route.set_members(self.held.keys().copied());
             }
             self.sweep_at = self.links.deadline();
         }

@@ -1,5 +1,6 @@
 //! Hosts with many logs, on real sockets and disks.
 
+mod addresses;
 mod lifecycle;
 mod repairs;
 mod sharing;
