@@ -44,7 +44,7 @@ mod store;
 pub use error::RecoveryError;
 pub use history::{
     Admission, Credentials, Ending, FoundingError, HistoryId, HistoryStatus, OlderIntroduction,
-    Outcome, Standing, StoredHistory, View,
+    Outcome, Standing, StoredHistory, View, open_beside_first_log,
 };
 pub use logs::{
     FrameHeader, Greeting, InvalidName, LogDirectory, LogDisk, LogFrame, LogName, LogPeers,

@@ -72,7 +72,9 @@ impl<D: Disk> Admission<D> {
         if present.count() < self.own.view.configuration.voters().len() / 2 {
             return Ok(Err(FoundingError::NoMajority));
         }
-        tracing::warn!("founding a cluster with a majority of the founders, as ordered");
+        if self.own.view.configuration.voters().len() > 1 {
+            tracing::warn!("founding a cluster with a majority of the founders, as ordered");
+        }
         let before = self.own.record.clone();
         self.founding.ordered_until = now + ORDER_TIMEOUT;
         self.own.record.ballots.begin(before.member, before.disk);

@@ -66,7 +66,7 @@ impl<D: Disk> Admission<D> {
         let record = &mut self.own.record;
         if record.history.is_none() && other.history.is_some() {
             record.history.clone_from(&other.history);
-            record.ballots = Ballots::default();
+            (record.cluster, record.ballots) = (other.cluster, Ballots::default());
         }
         // A member without files cannot tell its peers' disks apart, nor they its own.
         if self.files.is_none() {

@@ -5,6 +5,7 @@
 //! | `founding.rs` | empty founders agree on the id of a new history, and older clusters on their first |
 //! | `joining.rs` | an empty or repaired directory takes its id, or waits |
 //! | `linking.rs` | two members exchange messages if neither knows that the other is outdated |
+//! | `number.rs` | the named logs of a host belong to the cluster whose number its first log has learned |
 //! | `older.rs` | the same for programs that know no history ids |
 //!
 //! A member stores each change before it shows it. It also shows the change to every peer before its
@@ -17,6 +18,7 @@ mod files;
 mod founding;
 mod joining;
 mod linking;
+mod number;
 mod older;
 mod record;
 mod stored;
@@ -32,6 +34,7 @@ pub use self::credentials::{Credentials, View};
 pub(crate) use self::files::Files;
 use self::files::unless_full;
 pub use self::founding::FoundingError;
+pub use self::number::open_beside_first_log;
 pub use self::older::OlderIntroduction;
 pub(crate) use self::record::Record;
 use self::record::Retirement;

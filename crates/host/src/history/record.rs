@@ -226,11 +226,10 @@ impl Record {
     /// Returns `true` if both directories belong to one history, as far as their disk ids tell
     /// while one of them has no history id. `None` if they know no member in common.
     pub(super) fn shares_history(&self, other: &Self) -> Option<bool> {
-        if self.cluster != other.cluster {
-            return Some(false);
-        }
+        // A number that a member has learned is lost with its history, so only then can the numbers differ.
+        let has_number = self.cluster == other.cluster;
         if let (Some(ours), Some(theirs)) = (&self.history, &other.history) {
-            return Some(ours.id == theirs.id);
+            return Some(has_number && ours.id == theirs.id);
         }
         // Disk ids are random, so a single one that both know proves a common past.
         let knows = |a: &Self, b: &Self| a.peers.get(&b.member).map(|known| b.had_disk(known.disk));
@@ -244,7 +243,7 @@ impl Record {
             .max();
         // A history gets its id only once it knows the disks of all its members.
         let is_closed = |one: &Self| one.history.is_some() && !one.peers.is_empty();
-        shares.or((is_closed(self) || is_closed(other)).then_some(false))
+        shares.or((!has_number || is_closed(self) || is_closed(other)).then_some(false))
     }
 
     /// Adds what `other` knows of third members.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use quorate_core::{Durability, NodeId, StateMachine};
+use quorate_core::{ClusterId, Durability, NodeId, StateMachine};
 use quorate_host::{LogName, Settings};
 use quorate_journal::{Disk, FileDisk, JournalError};
 use quorate_transport::Port;
@@ -144,7 +144,8 @@ impl State {
             return Ok(parts);
         }
         let root = self.root()?;
-        let settings = root.settings;
+        let (mut settings, first) = (root.settings, root.disk.clone());
+        settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
         root.has_named.store(true, Ordering::Release);
         let marked = match self.logs.get(Host::FIRST_LOG) {
             Some(first) => first.mark_beside_logs().await,
@@ -157,8 +158,13 @@ impl State {
         let config = lock(&self.config).clone();
         let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
         let open = move || given.map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok);
-        let starting =
-            SharedParts::start(open, (&config, settings), &self.port, self.failure.clone());
+        let starting = SharedParts::start(
+            open,
+            first,
+            (&config, settings),
+            &self.port,
+            self.failure.clone(),
+        );
         let parts = Arc::new(starting.await?);
         let present = lock(&self.config);
         for (id, address) in present
@@ -172,12 +178,24 @@ impl State {
         Ok(parts)
     }
 
+    /// Returns the cluster of the first log once it has a history. It may have learned the number since its start.
+    fn learned_cluster(&self) -> Option<ClusterId> {
+        let run = self.logs.get(Host::FIRST_LOG)?.run();
+        let history = run.verifier.status.borrow();
+        history.id.map(|_| history.cluster)
+    }
+
     /// Returns the shared parts if the host has this log on disk.
     fn holder_of(&self, name: &LogName) -> Result<Option<Arc<SharedParts>>, HostError> {
         self.root()?;
         let Some(parts) = lock(&self.shared).clone() else {
             return Ok(None);
         };
+        if self.learned_cluster().is_some_and(|it| it != parts.cluster) {
+            return Err(HostError::Unsupported(
+                "the first log has joined another cluster than the named logs: start the host again",
+            ));
+        }
         Ok(parts.journal.directory.has(name)?.then_some(parts))
     }
 
@@ -289,8 +307,10 @@ impl State {
                 config.journal.durability = Durability::Fsync;
                 config.data_dir = config.data_dir.join(LOGS).join(format!("{name}.*"));
             }
+            let parts = self.shared().await?;
+            (config.cluster, settings.cluster) = (parts.cluster, parts.cluster);
             Home::Named(Hosted {
-                parts: self.shared().await?,
+                parts,
                 name,
                 memory: Arc::clone(&memory.0),
             })
@@ -327,7 +347,8 @@ impl State {
             return Err(JournalError::Config(format!("{} is no directory", dir.display())).into());
         }
         self.check_count()?;
-        let (settings, parts) = (self.root()?.settings, self.shared().await?);
+        let (mut settings, parts) = (self.root()?.settings, self.shared().await?);
+        settings.cluster = parts.cluster;
         let runtime = tokio::runtime::Handle::current();
         Ok(blocking(move || {
             let journal = &parts.journal;
@@ -351,7 +372,8 @@ impl State {
             .holder_of(&name)?
             .ok_or_else(|| HostError::NotFound(name.to_string()))?;
         parts.journal.flushed(&name).await?;
-        let (settings, directory) = (self.root()?.settings, parts.journal.directory.clone());
+        let (mut settings, directory) = (self.root()?.settings, parts.journal.directory.clone());
+        settings.cluster = parts.cluster;
         let export = move || {
             directory.export(
                 &name,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{ClusterId, Incarnation, Life, NodeId};
-use quorate_host::{LogDirectory, Settings};
+use quorate_host::{Settings, open_beside_first_log};
 use quorate_journal::JournalError;
 use quorate_transport::{
     CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,
@@ -39,6 +39,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 
 /// They end when this is dropped. [`Self::stop`] waits for that.
 pub(crate) struct SharedParts {
+    /// Cluster of the named logs.
+    pub(crate) cluster: ClusterId,
     pub(crate) clocks: Clocks,
     pub(crate) journal: Arc<SharedWriter>,
     pub(crate) journal_check: Checked,
@@ -51,25 +53,27 @@ pub(crate) struct SharedParts {
 }
 
 impl SharedParts {
-    /// Opens the directory of the logs with `open`, reads the journal, and takes connections at `port`.
+    /// Opens the directory of the logs with `open`, beside the `first` log, reads the journal, and takes connections at `port`.
     pub(crate) async fn start(
         open: impl FnOnce() -> Result<AnyDisk, JournalError> + Send + 'static,
+        first: AnyDisk,
         (config, settings): (&NodeConfig, Settings),
         port: &Port,
         failure: Failure,
     ) -> Result<Self, StartError> {
         let opening = blocking(move || {
-            let opened = LogDirectory::open(open()?, &settings, environment())?;
+            let (opened, cluster) =
+                open_beside_first_log(open()?, &first, &settings, environment())?;
             let identity = (opened.journal.incarnation(), opened.journal.life());
-            Ok((SharedWriter::start(opened, failure)?, identity))
+            Ok((SharedWriter::start(opened, failure)?, identity, cluster))
         });
-        let (journal, identity) = opening.await?;
+        let (journal, identity, cluster) = opening.await?;
         let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());
         let checker = FileChecker::start().map_err(StartError::Thread)?;
         let mut bound = transport_config(config);
         (bound.incarnation, bound.life) = identity;
-        bound.versions.oldest = 3;
-        let verifier = Arc::new(HostVerifier(config.cluster, Mutex::default()));
+        (bound.cluster, bound.versions.oldest) = (cluster, 3);
+        let verifier = Arc::new(HostVerifier(cluster, Mutex::default()));
         let transport = port
             .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
             .await?;
@@ -103,6 +107,7 @@ impl SharedParts {
         Ok(Self {
             journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
             tending: (stop, tokio::spawn(tending.in_current_span())),
+            cluster,
             clocks,
             journal,
             checker,
