@@ -1,10 +1,15 @@
 //! Condition of this member's data, for the operator and for the handles of the member.
 
-use quorate_core::{Participation, Position, Replica, ReplicatedLog, StateMachine};
+use quorate_core::{
+    Participation, Position, Replica, ReplicatedLog, RequestError, SessionId, StateMachine,
+};
 use quorate_host::{Standing, View};
+use tokio::sync::oneshot;
 
 use crate::error::StopReason;
 use crate::log::core::Core;
+use crate::log::node::Node;
+use crate::log::request::Request;
 
 /// Condition of this member's data. The members' states are compared as [`StateMachine::digest_version`] says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,6 +31,25 @@ impl StateComparison {
             disputed_since: replica.disputed_since(),
             returning: replica.participation() == Participation::Excluded,
         }
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    /// Asks the members to compare their states, with an entry that changes nothing. Returns the last log index at which the
+    /// state of this member was that of a majority, or zero.
+    ///
+    /// The result of a comparison comes with later entries, so repeat the call until it returns the index that you need.
+    ///
+    /// # Errors
+    /// [`RequestError`], as for a command.
+    pub async fn compare_states(&self) -> Result<Position, RequestError> {
+        match self.close_session(SessionId::ZERO).await {
+            Ok(()) | Err(RequestError::Session(_)) => {}
+            Err(error) => return Err(error),
+        }
+        let (answer, agreed) = oneshot::channel();
+        self.push(Request::Agreed { answer })?;
+        agreed.await.map_err(|_| RequestError::Stopped)
     }
 }
 

@@ -137,6 +137,10 @@ pub(crate) enum Request<S: StateMachine> {
     Peers {
         answer: oneshot::Sender<Vec<PeerProgress>>,
     },
+    /// Asks for the last log index at which the state was that of a majority.
+    Agreed {
+        answer: oneshot::Sender<Position>,
+    },
     /// Makes older programs refuse the directory.
     MarkBesideLogs {
         answer: oneshot::Sender<Result<(), JournalError>>,
@@ -184,6 +188,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::SetReplicationMode { .. }
                 | Self::ReplicationLinks { .. }
                 | Self::Peers { .. }
+                | Self::Agreed { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Order(_) => 0,
             }
@@ -204,6 +209,7 @@ impl<S: StateMachine> Request<S> {
             | Self::SetReplicationMode { .. }
             | Self::ReplicationLinks { .. }
             | Self::Peers { .. }
+            | Self::Agreed { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Order(_) => {}
         }

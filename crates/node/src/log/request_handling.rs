@@ -64,10 +64,11 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 tell(answer, self.replica.links());
             }
             Request::Peers { answer } => {
-                let peers = self.replica.log().peers().into_iter();
+                let peers = self.replica.peers().into_iter();
                 let progress = peers.map(|peer| PeerProgress::of(&peer, clock.now));
                 tell(answer, progress.collect());
             }
+            Request::Agreed { answer } => tell(answer, self.replica.agreed_upto()),
             Request::MarkBesideLogs { answer } => {
                 // This blocks for two syncs, once in the life of a directory.
                 let writer = self.outputs.journal.writer();

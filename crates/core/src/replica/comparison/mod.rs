@@ -1,7 +1,8 @@
 //! Comparison of the members' states, and the repair of one that differs.
 //!
 //! 1. Every member takes a digest of its state at the same log indexes: before the first entry of each half second of log time
-//!    ([`Replica::take_digest`]). After the last command, the leader adds an entry for it.
+//!    ([`Replica::take_digest`]). After the last command, the leader adds an entry for it. A program that cannot wait so long
+//!    asks for a further digest, with an entry that closes the session zero.
 //! 2. Its last digest goes with every message ([`SenderInfo`]). The leader returns the one on which a majority agrees.
 //! 3. A member with another digest discards its state, and rebuilds it from its newest snapshot and its log
 //!    ([`Replica::compare_states`]). Until its digest agrees, or equals the leader's while no majority decides, it answers no
@@ -38,6 +39,8 @@ pub(super) struct Comparison {
     pub(super) copies: Copies,
     /// `true` if there are digests that were not compared yet.
     due: bool,
+    /// `true` if an entry has asked for a digest before the next log time.
+    is_asked: bool,
     /// Digest of a wrong state. It is sent until there is a newer one, so that also a later leader adds an entry for the next
     /// comparison.
     wrong: Option<StateDigest>,
@@ -73,6 +76,11 @@ impl Comparison {
         self.changed = at;
     }
 
+    /// Records that an entry asks for a digest.
+    pub(super) const fn on_asked(&mut self) {
+        self.is_asked = true;
+    }
+
     /// Handles a new leader, or a new role of this member.
     pub(super) fn on_leadership(&mut self) {
         self.digests.clear_others();
@@ -104,11 +112,21 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.comparison.disputed
     }
 
-    /// Takes a digest of the state if `next`, the log time of the next entry, begins another interval.
+    /// Returns the last log index at which this member's state was that of a majority, or zero.
+    ///
+    /// States are compared twice a second, and before the first later log time behind an entry that closes
+    /// [`SessionId::ZERO`](crate::SessionId::ZERO).
+    pub fn agreed_upto(&self) -> Position {
+        self.comparison.copies.confirmed.unwrap_or_default()
+    }
+
+    /// Takes a digest of the state if one was asked for, or `next`, the log time of the next entry, begins another interval.
     pub(super) fn take_digest(&mut self, next: Timestamp) {
         let interval = |time: Timestamp| time.as_millis() / EVERY_MILLIS;
         let at = self.state.applied;
-        if at == Position::ZERO || interval(next) == interval(self.state.bookkeeping.time) {
+        let is_due = core::mem::take(&mut self.comparison.is_asked)
+            || interval(next) != interval(self.state.bookkeeping.time);
+        if at == Position::ZERO || !is_due {
             return;
         }
         let Some(version) = self.state.machine.digest_version() else {

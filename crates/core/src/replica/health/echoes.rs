@@ -26,6 +26,8 @@ struct Last {
     at: Instant,
     /// Time of the last measurement.
     measured: Option<Instant>,
+    /// Arrival of the last message with an echo.
+    answered: Option<Instant>,
 }
 
 impl Echoes {
@@ -52,10 +54,20 @@ impl Echoes {
         }
         if let Some(sent) = info.sent {
             let measured = if trip.is_some() { Some(now) } else { before };
-            let at = now;
-            self.last.insert(from, Last { sent, at, measured });
+            let last = Last {
+                sent,
+                at: now,
+                measured,
+                answered: info.echo.map(|_| now).or(self.answered(from)),
+            };
+            self.last.insert(from, last);
         }
         trip
+    }
+
+    /// Returns the last time at which a message of `from` showed that it hears this member.
+    pub(crate) fn answered(&self, from: NodeId) -> Option<Instant> {
+        self.last.get(&from)?.answered
     }
 
     /// Returns the shortest timeout for a question that `leader` must confirm with a quorum.

@@ -92,9 +92,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Some((SessionCall::Open { ttl_millis }, _)) => sessions
                 .open(at, ttl_millis)
                 .map_or_else(failed, Outcome::Opened),
-            Some((SessionCall::Close { session }, _)) => sessions
-                .close(session)
-                .map_or_else(failed, |()| Outcome::Closed),
+            Some((SessionCall::Close { session }, _)) => {
+                if session == SessionId::ZERO {
+                    self.comparison.on_asked();
+                }
+                let closed = sessions.close(session);
+                closed.map_or_else(failed, |()| Outcome::Closed)
+            }
             Some((
                 SessionCall::Apply {
                     session,

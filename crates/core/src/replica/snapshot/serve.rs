@@ -4,6 +4,8 @@
 //! 2. `send_queue` limits how many members are served at once, and how fast.
 //! 3. The driver reads the piece from disk (`serve`), and it is sent (`on_chunk_read`).
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
 use super::image::is_in_place;
@@ -12,10 +14,24 @@ use super::send_queue::Asked;
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{
-    Batch, CommandId, Input, Instant, NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine,
+    Batch, CommandId, Input, Instant, NodeId, PeerStatus, Position, ReplicatedLog, SnapshotMeta,
+    StateMachine,
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Returns the progress of the other members, if this one leads.
+    ///
+    /// The log only hears those whose answers count. Here, one that is new or has lost its data is heard, too, while it fetches
+    /// and loads a snapshot.
+    pub fn peers(&self) -> Vec<PeerStatus> {
+        let mut peers = self.log.peers();
+        for peer in &mut peers {
+            let answered = self.health.echoes.answered(peer.id);
+            peer.heard = peer.heard.max(answered.unwrap_or(Instant::ZERO));
+        }
+        peers
+    }
+
     /// Answers a member that looks for a snapshot. A member that is busy with other receivers offers none.
     pub(crate) fn on_seek(
         &mut self,
