@@ -177,6 +177,7 @@ impl World {
         match command {
             ShardCommand::Fill { number, .. } => {
                 self.mark(Rare::LateChunk, old.is_filling() && number + 1 < old.chunks);
+                self.replace_leader_of_copy(id);
                 if !self.rng.one_in(4) {
                     return;
                 }
@@ -195,6 +196,7 @@ impl World {
                 );
                 // The moment that matters most.
                 self.ambush(id, host);
+                self.damage(id, host);
             }
             ShardCommand::Purge => self.mark(Rare::Purges, *reply == Reply::Nil),
             ShardCommand::Catalog(order) => {
@@ -271,7 +273,12 @@ impl World {
                 Rare::UndoneMove,
                 change.target.is_none() && new.any(|it| votes(*it)),
             );
-            if self.plan.is_calm {
+            if self.plan.has_elections {
+                if change.target.is_some() && !self.is_frozen(id) {
+                    let invariant = "an election undoes no copy that has frozen nothing (K6)";
+                    self.fail(invariant, format_args!("{change:?}"));
+                }
+            } else if self.plan.is_calm {
                 self.fail(
                     "without faults every change is done (K6)",
                     format_args!("{change:?}"),

@@ -30,6 +30,28 @@ impl World {
         self.commit(id, next);
     }
 
+    /// Sometimes elects another leader for one of the logs of the copy that fills `target`, without any other fault.
+    pub(crate) fn replace_leader_of_copy(&mut self, target: ShardId) {
+        let source = self.catalog().change_of(target).map(|(_, it)| it.shard);
+        let Some(source) = source.filter(|_| self.plan.has_elections && self.rng.one_in(4)) else {
+            return;
+        };
+        let id = self
+            .pick(&[source, source, target, ShardId::FIRST])
+            .unwrap_or(source);
+        let head = self.logs[&id].head.clone();
+        let next = self.pick(&head.members.voters());
+        if let (Some(leader), Some(next)) = (self.leader(id), next)
+            && next != leader
+            && self.logs[&id].is_admitted(next)
+            && self.reaches(id, leader, next)
+        {
+            self.mark(Rare::Elected, id == source);
+            self.step_down(id, leader);
+            self.elect(id, next, &head);
+        }
+    }
+
     /// Does what the members of a log do by their timers.
     pub(crate) fn tick(&mut self, id: ShardId) {
         let log = &self.logs[&id];
@@ -84,7 +106,7 @@ impl World {
     }
 
     /// Lets a random voter try to become the leader. With primary-backup, that is a promotion by force.
-    fn campaign(&mut self, id: ShardId, hosts: &[NodeId]) {
+    pub(crate) fn campaign(&mut self, id: ShardId, hosts: &[NodeId]) {
         let Some(host) = self.pick(hosts) else { return };
         let log = &self.logs[&id];
         let (head, own) = (log.head.clone(), log.replicas[&host].held.clone());

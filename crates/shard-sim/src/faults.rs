@@ -1,10 +1,12 @@
 //! Faults of hosts. Each ends after a while, and all end when the run heals.
 
+use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_core::NodeId;
+use quorate_core::{ApplyContext, NodeId, StateMachine};
 use quorate_kv::catalog::{Order, ShardId, State as Progress};
-use quorate_kv::store::ShardCommand;
+use quorate_kv::store::{Raw, ShardCommand};
+use quorate_kv::{Command, KvStore};
 
 use crate::host::Process;
 use crate::log::{Replica, Request, State};
@@ -44,14 +46,59 @@ impl World {
             };
             let delay = self.up_to(self.plan.delay * 3) * self.rng.below(2) as u32;
             self.after(delay, move |world| world.strike(victim, log));
-        } else if self.is_stormy() && self.plan.ambushes > 0 && self.rng.one_in(12) {
-            // The backups miss this step, while the primary can still tell the catalog.
+        } else if self.is_stormy() && self.plan.ambushes > 0 && self.rng.one_in(6) {
+            // The backups miss this step, while the primary can still tell the catalog. Or one misses it, and is promoted.
+            let victim = if self.rng.one_in(3) {
+                host
+            } else {
+                self.any_host()
+            };
             let until = (self.now + self.up_to(ms(2000))).min(self.plan.heals);
             let is_weak = !self.logs[&log].policy.keeps_acknowledged();
-            if let Some(replica) = self.replica(log, host).filter(|_| is_weak) {
+            if let Some(replica) = self.replica(log, victim).filter(|_| is_weak) {
                 replica.stalled_until = until;
+                self.after(until.saturating_sub(self.now), move |world| {
+                    if victim != host && world.replica(log, victim).is_some() {
+                        world.campaign(log, &[victim]);
+                    }
+                });
             }
         }
+    }
+
+    /// Sometimes damages the state of one member for a while, if the other voters can outvote it.
+    pub(crate) fn damage(&mut self, log: ShardId, host: NodeId) {
+        let is_outvoted = self.logs[&log].head.has_quorum(|it| it != host);
+        if self.is_stormy() && is_outvoted && self.rng.one_in(self.plan.ambushes) {
+            let until = self.now + self.up_to(ms(1500));
+            self.trace(format_args!(
+                "host {host} has a wrong state of log {log} until {until:?}"
+            ));
+            self.mark(Rare::WrongState, self.is_frozen(log));
+            if let Some(replica) = self.replica(log, host) {
+                replica.wrong_until = until;
+            }
+        }
+    }
+
+    /// Returns the state that a host reads in its copy of a log.
+    pub(crate) fn visible_state(&mut self, log: ShardId, host: NodeId) -> Option<Rc<State>> {
+        let now = self.now;
+        let replica = self.replica(log, host)?;
+        let mut state = replica.applied.clone();
+        if now < replica.wrong_until {
+            let (mut wrong, position, time) = (KvStore::new(), state.position, state.store.time());
+            for key in b'A'..=b'Z' {
+                let append = Command::Append {
+                    key: Raw(&[key]),
+                    value: Raw(b"wrong"),
+                    bytes_max: u64::MAX,
+                };
+                wrong.apply(ApplyContext { position, time }, &append.encode());
+            }
+            Rc::make_mut(&mut state).store.merge(&wrong, |_| true);
+        }
+        Some(state)
     }
 
     /// Sometimes restarts all voters of a log in memory while the order that finishes its change is under way.

@@ -18,6 +18,8 @@ use crate::world::{HEARTBEAT, Owner, Sim, World, ms};
 
 /// Time after which a request without a leader fails.
 const REQUEST_TIMEOUT: Duration = ms(1000);
+/// Time in which a new host fetches a large shard. It exceeds that after which a silent host is given up.
+const SLOW_FETCH: Duration = ms(7000);
 
 #[derive(Default)]
 pub(crate) struct Host {
@@ -231,18 +233,29 @@ impl Logs for Process {
         if level != ReadLevel::Local {
             self.request(log, Request::Read).await?;
         }
-        let state = self
-            .sim
-            .world()
-            .replica(log, self.id)
-            .map(|it| it.applied.clone());
+        let state = self.sim.world().visible_state(log, self.id);
         self.sim.sleep(Duration::from_micros(100)).await;
         let state = state.ok_or(RequestError::Stopped)?;
         Ok(query(&state.store, state.position))
     }
 
+    async fn compare(&self, log: ShardId) -> Result<Position, RequestError> {
+        self.request(log, Request::Read).await?;
+        let mut world = self.sim.world();
+        let (now, is_soon) = (world.now, world.rng.one_in(2));
+        let replica = world.replica(log, self.id).ok_or(RequestError::Stopped)?;
+        // The result of a comparison comes with a later entry.
+        let is_agreed = is_soon && replica.wrong_until <= now;
+        Ok(if is_agreed {
+            replica.applied.position
+        } else {
+            Position::ZERO
+        })
+    }
+
     fn state(&self, log: ShardId) -> Option<LogState> {
         let mut world = self.sim.world();
+        let now = world.now;
         let replica = world.replica(log, self.id)?;
         let node = NodeId::ZERO;
         Some(LogState {
@@ -251,6 +264,8 @@ impl Logs for Process {
             configured: replica.held.configured,
             committed: replica.applied.position,
             durable: replica.held.position,
+            // It is noticed only when the repair begins, which a host can miss.
+            differs: now < replica.wrong_until && replica.wrong_until < now + HEARTBEAT,
         })
     }
 
@@ -305,10 +320,14 @@ impl Logs for Process {
         ));
         let empty = State::empty(id, Configuration::founding(&shard.hosts, &[]));
         let new = || Log::new(shard.policy, shard.data_set, empty.clone());
+        let is_slow = !shard.hosts.contains(&self.id) && world.is_busy() && world.rng.one_in(12);
+        world.mark(Rare::SlowFetch, is_slow);
+        let fetches_until = world.now + if is_slow { SLOW_FETCH } else { Duration::ZERO };
         let replicas = &mut world.logs.entry(id).or_insert_with(new).replicas;
-        replicas
-            .entry(self.id)
-            .or_insert_with(|| Replica::new(&empty, founds));
+        replicas.entry(self.id).or_insert_with(|| Replica {
+            fetches_until,
+            ..Replica::new(&empty, founds)
+        });
         self.run_log(&mut world, id);
         world.notify(self.id);
     }

@@ -81,6 +81,10 @@ pub(crate) struct Replica {
     pub(crate) peers: BTreeMap<NodeId, (Position, Duration)>,
     /// Time until which it gets no messages, although other logs of its host do.
     pub(crate) stalled_until: Duration,
+    /// Time until which its state has keys that no other member has.
+    pub(crate) wrong_until: Duration,
+    /// Time until which it answers, but has no data yet.
+    pub(crate) fetches_until: Duration,
 }
 
 impl Replica {
@@ -95,6 +99,8 @@ impl Replica {
             leads: None,
             peers: BTreeMap::new(),
             stalled_until: Duration::ZERO,
+            wrong_until: Duration::ZERO,
+            fetches_until: Duration::ZERO,
         }
     }
 }
@@ -342,6 +348,13 @@ impl World {
     /// Sends the last state to a follower.
     pub(crate) fn send(&mut self, id: ShardId, leader: NodeId, to: NodeId) {
         let state = self.logs[&id].head.clone();
+        if self.now < self.logs[&id].replicas[&to].fetches_until {
+            let nothing = State {
+                position: Position::ZERO,
+                ..(*state).clone()
+            };
+            return self.acknowledge(id, leader, to, &nothing);
+        }
         // Most heartbeats bring nothing new, and an event for each would take most of the time of a run.
         if Rc::ptr_eq(&self.logs[&id].replicas[&to].applied, &state) {
             return self.acknowledge(id, leader, to, &state);

@@ -46,6 +46,8 @@ pub(crate) struct Report {
 pub(crate) struct Plan {
     /// `true` if nothing fails and nothing is cancelled.
     pub(crate) is_calm: bool,
+    /// `true` if the leaders of a calm run change while keys are copied.
+    pub(crate) has_elections: bool,
     /// `true` if the operator also chooses policies that can lose writes.
     pub(crate) has_weak_logs: bool,
     /// End of faults, orders and load.
@@ -182,8 +184,10 @@ impl World {
     fn new(seed: u64, this: Weak<RefCell<Self>>, traces: bool) -> Self {
         let mut rng = Rng::new(seed);
         let mut pick = |all: &[u64]| all[rng.below(all.len() as u64) as usize];
+        let kind = pick(&[0, 1, 2, 2, 2, 2, 2, 2]);
         let plan = Plan {
-            is_calm: pick(&[1, 0, 0, 0, 0, 0, 0, 0]) == 1,
+            is_calm: kind < 2,
+            has_elections: kind == 1,
             has_weak_logs: pick(&[0, 1]) == 1,
             heals: ms(pick(&[8000, 15_000, 25_000])),
             delay: ms(pick(&[1, 5, 20])),

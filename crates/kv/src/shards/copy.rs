@@ -3,13 +3,16 @@
 //! It is a two-phase commit whose decision is an entry of the catalog. One host that has both logs copies the keys in
 //! rounds, freezes the slots in the source, copies the rest and compares digests. Neither shard serves the slots from
 //! the freeze until the catalog has ended the change, and granted them to one of the two.
+//!
+//! Both digests come from that host, so they cannot show that its state is wrong. For that, a majority of the source has to
+//! agree on the state from which the last round was read.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
 
-use super::{Logs, Why, command, failed, members, order, persist, run_change};
+use super::{Logs, PATIENCE, TICK, Why, command, failed, members, order, persist, run_change};
 use crate::catalog::{Catalog, Change, Order, ShardId};
 use crate::store::{KvStore, ShardCommand, Slots, Transfer};
 
@@ -28,6 +31,7 @@ const SKEW_MAX: u64 = 50;
 #[derive(Clone, Copy)]
 struct Side {
     id: ShardId,
+    policy: Policy,
     /// Epoch in which this host leads it, if the log can lose entries that it has acknowledged.
     weak: Option<Epoch>,
 }
@@ -39,6 +43,8 @@ struct Copy<'a, H> {
     slots: Slots,
     /// Number of the source's grant while the change is open.
     generation: u64,
+    /// `true` once clients may wait for the slots.
+    is_frozen: bool,
     chunk_bytes: usize,
     quickest: Duration,
     percent: &'a AtomicU8,
@@ -71,6 +77,7 @@ pub(super) async fn run(
             source: side(host, change.shard, source.policy).await?,
             slots,
             generation: source.generation,
+            is_frozen: false,
             chunk_bytes: CHUNK_BYTES_MIN.min(host.chunk_bytes_max()),
             quickest: Duration::MAX,
             percent: &percent,
@@ -107,7 +114,11 @@ async fn side(host: &impl Logs, id: ShardId, policy: Policy) -> Result<Side, Why
     let leads = || host.state(id)?.leads;
     if id == ShardId::FIRST {
         // It is never weak, and this host may have no vote in it.
-        return Ok(Side { id, weak: None });
+        return Ok(Side {
+            id,
+            policy,
+            weak: None,
+        });
     }
     let epoch = persist(host, || async {
         if leads().is_none() {
@@ -118,7 +129,7 @@ async fn side(host: &impl Logs, id: ShardId, policy: Policy) -> Result<Side, Why
     });
     let epoch = epoch.await;
     let weak = if is_weak { Some(epoch?) } else { None };
-    Ok(Side { id, weak })
+    Ok(Side { id, policy, weak })
 }
 
 impl<H: Logs> Copy<'_, H> {
@@ -132,11 +143,12 @@ impl<H: Logs> Copy<'_, H> {
             stalls += u32::from(bytes > least / 4 * 3);
             least = least.min(bytes);
         }
-        let filled = persist(host, || look(host, target, |store, at| (store.time(), at))).await?;
-        // A voter that is down would otherwise be noticed while clients wait.
-        self.settle(self.target, filled.1).await?;
+        // A voter that is down or disagrees would otherwise be noticed while clients wait.
         let reached = persist(host, || look(host, source, |_, at| at)).await?;
-        self.settle(self.source, reached).await?;
+        self.await_agreement(reached).await?;
+        self.target = self.await_voters(self.target).await?;
+        self.source = self.await_voters(self.source).await?;
+        let time = persist(host, || look(host, target, |store, _| store.time())).await?;
         // Only the catalog ends a freeze, so it should have a quorum now.
         if !persist(host, || order(host, Order::Progress(change, host.id(), 99))).await? {
             return Err("it has ended".into());
@@ -144,8 +156,9 @@ impl<H: Logs> Copy<'_, H> {
         let freeze = ShardCommand::Freeze {
             generation: self.generation,
             slots: self.slots,
-            not_before: Timestamp(filled.0.as_millis().saturating_sub(SKEW_MAX)),
+            not_before: Timestamp(time.as_millis().saturating_sub(SKEW_MAX)),
         };
+        self.is_frozen = true;
         if !persist(host, || command(host, source, freeze.encode())).await? {
             return Err(format!(
                 "the log time of shard {target} is more than {SKEW_MAX} ms ahead of that of shard {source}: set the clocks"
@@ -159,6 +172,8 @@ impl<H: Logs> Copy<'_, H> {
                 "shard {target} differs from the slots of shard {source}"
             ));
         }
+        self.await_agreement(frozen).await?;
+        self.check_unchanged(transfer).await?;
         self.settle(self.source, frozen).await?;
         self.settle(self.target, filled).await?;
         Ok(frozen)
@@ -211,12 +226,64 @@ impl<H: Logs> Copy<'_, H> {
         self.chunk_bytes = next.max(CHUNK_BYTES_MIN).min(self.host.chunk_bytes_max());
     }
 
+    /// Waits until a majority of the source has had the state of this host, at `position` or later.
+    async fn await_agreement(&self, position: Position) -> Result<(), Why> {
+        let (host, source, begun) = (self.host, self.source.id, self.host.now());
+        loop {
+            let agreed = host.compare(source).await;
+            let waited = host.now().since(begun);
+            match agreed {
+                _ if host.state(source).is_some_and(|it| it.differs) => return Err(self.differs()),
+                Ok(agreed) if agreed >= position => return Ok(()),
+                // Members keep only their last digests, so those of a slow one must not be crowded out.
+                _ if waited < PATIENCE => host.sleep(pause_after(waited)).await,
+                Ok(_) => {
+                    let why = format!("no majority confirms the state of host {}", host.id());
+                    return Err(failed(source, why));
+                }
+                Err(error) => return Err(failed(source, error)),
+            }
+        }
+    }
+
+    /// Fails unless this host still has the keys that it has copied. The majority may have agreed on a state that was repaired since.
+    async fn check_unchanged(&self, transfer: Transfer) -> Result<(), Why> {
+        let (host, source) = (self.host, self.source.id);
+        let moment = persist(host, || look(host, source, |store, _| store.moment())).await?;
+        let matches = host.compute(move || transfer.matches(&moment)).await;
+        matches.then_some(()).ok_or_else(|| self.differs())
+    }
+
+    fn differs(&self) -> Why {
+        let why = format!(
+            "the state of host {} was not that of the majority",
+            self.host.id()
+        );
+        failed(self.source.id, why)
+    }
+
+    /// Waits until all voters of a weak log have caught up. Takes its lead again after an election, and returns it with that epoch.
+    async fn await_voters(&self, mut log: Side) -> Result<Side, Why> {
+        let host = self.host;
+        let is_led = |log: Side| log.weak == host.state(log.id).and_then(|it| it.leads);
+        while log.weak.is_some() {
+            log = side(host, log.id, log.policy).await?;
+            let reached = persist(host, || look(host, log.id, |_, at| at)).await?;
+            let settled = self.settle(log, reached).await;
+            if is_led(log) {
+                return settled.map(|()| log);
+            }
+        }
+        Ok(log)
+    }
+
     /// Waits until no later leader of a log can lack the entries up to `position`.
-    async fn settle(&self, Side { id, weak }: Side, position: Position) -> Result<(), Why> {
+    async fn settle(&self, Side { id, weak, .. }: Side, position: Position) -> Result<(), Why> {
         let (host, Some(epoch)) = (self.host, weak) else {
             return Ok(());
         };
         let begun = host.now();
+        let mut answered = begun;
         loop {
             let peers = host.peers(id).await;
             let state = members::steady(host, (id, epoch))?;
@@ -228,10 +295,18 @@ impl<H: Logs> Copy<'_, H> {
             let Some(behind) = voters.into_iter().find(|voter| !has_it(*voter)) else {
                 return Ok(());
             };
-            if host.now().since(begun) >= super::PATIENCE {
+            // It may take any time to fetch the data, as long as no client waits.
+            if !self.is_frozen && members::answering(host, id).await.contains(&behind) {
+                answered = host.now();
+            } else if host.now().since(answered) >= PATIENCE {
                 return Err(failed(id, format_args!("host {behind} does not catch up")));
             }
-            host.sleep(Duration::from_millis(1)).await;
+            host.sleep(pause_after(host.now().since(begun))).await;
         }
     }
+}
+
+/// Returns the time until the next look at something that has not happened for `waited`.
+fn pause_after(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(1), TICK)
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use quorate_core::{Epoch, Instant, ReadLevel};
+use quorate_core::{Epoch, Instant, NodeId, ReadLevel};
 
 use super::watchdog::Watchdog;
 use super::{LINGER, Logs, TICK, Why, catalog, command, copy, failed, members, order};
@@ -124,8 +124,8 @@ impl<H: Logs> Leader<'_, H> {
                 let State::Running { host: copier, .. } = change.state else {
                     return Ok(false);
                 };
-                // Slots may be frozen, so this does not wait for the watchdog. A copy of this host would not let it get here.
-                if copier != host.id() && members::answering(host, id).await.contains(&copier) {
+                // A copy of this host would not let it get here.
+                if copier != host.id() && !self.is_stuck(change.shard, copier).await? {
                     return Ok(false);
                 }
                 let why = format!("host {copier} has stopped working on it");
@@ -133,6 +133,18 @@ impl<H: Logs> Leader<'_, H> {
             }
         }
         Ok(true)
+    }
+
+    /// Returns `true` if slots of `source` are frozen for a host that does not answer.
+    ///
+    /// A new leader has heard nobody yet. So unless clients wait, it leaves the judgement to the watchdog.
+    async fn is_stuck(&self, source: ShardId, copier: NodeId) -> Result<bool, Why> {
+        let own = self
+            .host
+            .read(source, ReadLevel::Local, |store, _| *store.ownership());
+        let own = own.await.map_err(|error| failed(source, error))?;
+        let up = members::answering(self.host, self.id).await;
+        Ok(!own.frozen.is_empty() && !up.contains(&copier))
     }
 
     /// Takes a step towards a log whose members are the hosts of the shard, and tells the catalog once they are.

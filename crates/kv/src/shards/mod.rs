@@ -54,6 +54,8 @@ pub struct LogState {
     pub committed: Position,
     /// Last log index on the disk of this host.
     pub durable: Position,
+    /// `true` while the state of this host is known to differ from that of the majority.
+    pub differs: bool,
 }
 
 /// Progress of another member, as the leader knows it.
@@ -98,6 +100,9 @@ pub trait Logs {
         level: ReadLevel,
         query: impl FnOnce(&KvStore, Position) -> R + Send + 'static,
     ) -> Result<R, RequestError>;
+
+    /// Asks the members of a log to compare their states. Returns the last log index at which that of this host was a majority's.
+    async fn compare(&self, log: ShardId) -> Result<Position, RequestError>;
 
     /// Returns the state of a log, or `None` if it does not run.
     fn state(&self, log: ShardId) -> Option<LogState>;
@@ -171,7 +176,10 @@ async fn run_change(
     percent: &AtomicU8,
     work: impl Future<Output = Result<(), Why>>,
 ) -> Result<(), Why> {
-    if !order(host, Order::Start(change, host.id())).await? {
+    // An election can swallow the answer. The repetition is refused then, but a report shows that this host runs the change.
+    if !persist(host, || order(host, Order::Start(change, host.id()))).await?
+        && !persist(host, || order(host, Order::Progress(change, host.id(), 0))).await?
+    {
         return Ok(());
     }
     let mut reports = pin!(async {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::Instant;
+use quorate_core::{Instant, ReadLevel};
 
 use super::{Logs, PATIENCE, Why, order};
-use crate::catalog::{Catalog, Order, State};
+use crate::catalog::{Catalog, Order, ShardId, State};
 
 /// State of each change that has its turn, and since when the leader of the first log sees it.
 #[derive(Default)]
@@ -26,7 +26,12 @@ impl Watchdog {
                 State::Running { host, .. } => format!("host {host} has stopped working on it"),
                 _ => "no leader has begun it: are all its hosts up?".to_owned(),
             };
-            order(host, Order::Undo(*id, why)).await?;
+            // A busy disk may have held up the first log itself. The reports that wait in it come before this entry.
+            order(host, Order::Lead(ShardId::FIRST, host.id())).await?;
+            let present = super::catalog(host, ReadLevel::Local).await?;
+            if present.changes.get(id).is_some_and(|it| it.state == *state) {
+                order(host, Order::Undo(*id, why)).await?;
+            }
         }
         Ok(())
     }

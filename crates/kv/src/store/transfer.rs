@@ -99,6 +99,20 @@ impl Transfer {
         chunk
     }
 
+    /// Returns `true` if a later state has the same keys in these slots as the last round, apart from those that have expired.
+    pub(crate) fn matches(&self, later: &Moment) -> bool {
+        let mut is_same = true;
+        let mut found = |former: Option<&Entry>, present: Option<&Entry>| {
+            let [from, to] = [former, present].map(|entry| {
+                let counts = |it: &&Entry| it.expiry() > later.time && self.slots.covers(it.key());
+                entry.filter(counts).map(Entry::digest)
+            });
+            is_same &= from == to;
+        };
+        later.entries.differences(&self.last.entries, &mut found);
+        is_same
+    }
+
     /// Returns the [`KvStore::keys_digest`] of a target that has all chunks.
     ///
     /// It follows from the source's own digest, so it also shows a key that a round has missed.

@@ -9,7 +9,7 @@ use quorate_kv::store::slot_of;
 use redis::{Connection, FromRedisValue};
 
 use crate::ports::reserved_address;
-use crate::process::{Member, peers, set, until};
+use crate::process::{Member, peers, set, start_three, succeed, until};
 
 type Row = BTreeMap<String, String>;
 
@@ -342,4 +342,108 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     let mut size = || redis::cmd("DBSIZE").query::<u64>(client);
     until(|| size().is_err());
     assert_eq!(size().unwrap(), 0);
+}
+
+/// Gives an order, and returns its only change once that has ended.
+fn outcome(member: &Member, order: &str) -> Row {
+    let [number]: [usize; 1] = ask(&mut connect(&member.client), &format!("QUORATE {order}"));
+    let change = || rows(member, "CHANGES").swap_remove(number - 1);
+    until(|| ["done", "undone"].contains(&change()["state"].as_str()));
+    change()
+}
+
+#[test]
+fn a_copy_does_not_spread_the_wrong_state_of_its_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = start_three(dir.path(), &[&QUIET[..], &["--allow-faults"]].concat());
+    hosts[0].until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    hosts[0].until("SELECT 1\nSET key 1\n", "+OK\r\n+OK\r\n");
+    let leader: usize = rows(&hosts[0], "SHARDS")[1]["leader"].parse().unwrap();
+    // The next command is the freeze.
+    assert_eq!(
+        hosts[leader - 1].ask("QUORATE SHARD 1 FAULT state\n"),
+        "+OK\r\n"
+    );
+    // It is undone, unless another host has got the lead. One that is repaired can copy.
+    until(|| outcome(&hosts[0], "DATABASE 1 POLICY paxos")["state"] == "done");
+    for host in &hosts {
+        host.until("SELECT 1\nKEYS *\n", "+OK\r\n*1\r\n$3\r\nkey\r\n");
+    }
+}
+
+#[test]
+fn a_move_waits_for_a_host_that_fetches_for_long() {
+    let dir = tempfile::tempdir().unwrap();
+    let slow = [
+        "--snapshot-bytes-per-second",
+        "131072",
+        "--snapshot-every-bytes",
+        "100000",
+    ];
+    let hosts = start_three(dir.path(), &[&QUIET[..], &slow].concat());
+    hosts[0].until("QUORATE DATABASE 1 CREATE raft HOSTS 1\n", "+OK\r\n");
+    // Five chunks, of which one is sent every two seconds.
+    hosts[0].until(
+        &format!("SELECT 1\n{}", set('a', 1200 << 10)),
+        "+OK\r\n+OK\r\n",
+    );
+    for _ in 0..2 {
+        let said = hosts[0].ask("SELECT 1\nINCR n\nQUORATE SHARD 1 SNAPSHOT\n");
+        assert!(said.contains("position"), "{said}");
+    }
+    change(&hosts[0], "SHARD 1 HOSTS 2");
+    hosts[1].until("SELECT 1\nSTRLEN a\n", "+OK\r\n:1228800\r\n");
+}
+
+#[test]
+fn a_single_host_that_repairs_can_split() {
+    let dir = tempfile::tempdir().unwrap();
+    // With the flag, the first log would listen before its founding.
+    alone(dir.path(), &[]).stop();
+    let member = alone(dir.path(), &["--repair"]);
+    member.until("SET a 1\nQUORATE DATABASE 0 CLUSTER\n", "+OK\r\n+OK\r\n");
+    change(&member, "SHARD 0 SPLIT");
+    change(&member, "SHARD 1 SPLIT");
+    assert_eq!(member.ask("GET a\n"), "$1\r\n1\r\n");
+}
+
+#[test]
+fn a_restored_cluster_with_shards_repairs_a_lost_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let former = alone(&dir.path().join("former"), &[]);
+    former.until("SET old 1\n", "+OK\r\n");
+    succeed(&["backup", &former.client, &path("file")]);
+    let (list, addresses) = peers();
+    for id in ["1", "2", "3"] {
+        succeed(&["restore", &path("file"), "--id", id, "--data", &path(id)]);
+    }
+    let start = |id: usize| {
+        let own = [
+            "--peers",
+            &list,
+            "--peer-addr",
+            &addresses[id - 1],
+            "--repair",
+        ];
+        Member::start(
+            id as u64,
+            &dir.path().join(id.to_string()),
+            &[&own[..], &QUIET].concat(),
+        )
+    };
+    let (first, _second, mut third) = (start(1), start(2), start(3));
+    first.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    third.until("SELECT 1\nSET a 1\n", "+OK\r\n+OK\r\n");
+    // The whole disk, then nothing, then the file in which the first log has learned the number of the cluster.
+    for lost in ["disk", "nothing", "history"] {
+        third.stop();
+        match lost {
+            "disk" => std::fs::remove_dir_all(path("3")).unwrap(),
+            "history" => std::fs::write(path("3/history"), [0; 8192]).unwrap(),
+            _ => {}
+        }
+        third = start(3);
+        third.until("SELECT 1\nGET a\n", "+OK\r\n$1\r\n1\r\n");
+    }
 }

@@ -265,10 +265,15 @@ impl ShardHost {
         let routes = routes().map(|route| (route.id, route.clone())).collect();
         let map = Arc::new(Map::new(self.id, catalog, hosts, routes));
         drop(open);
+        // First, because a new subscriber checks the map after it has subscribed.
+        self.router.map.send_replace(Some(Arc::clone(&map)));
+        let first_shard = map.catalog.shards.get(&ShardId::FIRST);
         if let Some(former) = former {
             end_subscriptions(&former, &map);
+        } else if first_shard.is_none_or(|it| it.slots != Slots::ALL) {
+            // Without a map, subscribers have counted on the first log for all keys.
+            first.state.events.changes.on_gap();
         }
-        self.router.map.send_replace(Some(map));
         self.router.news().send_replace(());
     }
 

@@ -36,6 +36,7 @@ fn state_of(node: &Node<KvStore>) -> LogState {
         configured: status.log.configured,
         committed: status.log.committed,
         durable: status.log.durable,
+        differs: node.state_comparison().differs_since.is_some(),
     }
 }
 
@@ -95,6 +96,10 @@ impl Logs for Arc<ShardHost> {
             .await
     }
 
+    async fn compare(&self, log: ShardId) -> Result<Position, RequestError> {
+        self.node(log)?.compare_states().await
+    }
+
     fn state(&self, log: ShardId) -> Option<LogState> {
         Some(state_of(&self.node(log).ok()?))
     }
@@ -138,13 +143,22 @@ impl Logs for Arc<ShardHost> {
             return;
         }
         let (name, config) = (name(log), (self.make_log)(shard.policy, &shard.hosts));
+        // A sole founder would listen for a log that has grown. A current catalog knows that there is none, and only such a
+        // catalog opens a log that is not stored.
+        let founds_alone = founds && shard.hosts.len() == 1 && !self.stored().contains(&log);
         let opened = if founds {
             self.host.found(&name, config).await
         } else {
             self.host.join(&name, config).await
         };
         match opened {
-            Ok(node) => self.adopt(log, shard, node),
+            Ok(node) => {
+                self.adopt(log, shard, node.clone());
+                if founds_alone {
+                    // It fails if the log is founded already.
+                    let _ = node.found().await;
+                }
+            }
             Err(HostError::Stopped) => {}
             Err(error) => self.on_failure(log, &error),
         }
