@@ -69,6 +69,10 @@ pub struct SenderInfo {
     pub follows: Option<Epoch>,
     /// `true` if its log is quiet, and its next heartbeat may be 700 ms late. Sent with heartbeats.
     pub rests: bool,
+    /// Bytes that its memory still has for data, if it has a limit. It is full at 0.
+    pub memory_room: Option<u64>,
+    /// `true` if it leads, and the memory of a voter is full.
+    pub voter_memory_full: bool,
 }
 
 const WALL: u8 = 1;
@@ -97,6 +101,8 @@ const STORED_IN: [u8; 2] = [28, 29];
 const FOLLOWS: [u8; 2] = [30, 31];
 const COMMITS_EARLY: u8 = 32;
 const RESTS: u8 = 33;
+const MEMORY_ROOM: u8 = 34;
+const VOTER_MEMORY_FULL: u8 = 35;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -129,6 +135,8 @@ impl SenderInfo {
             (FOLLOWS[1], self.follows.map(|epoch| epoch.node.get())),
             (COMMITS_EARLY, self.commits_early.then_some(1)),
             (RESTS, self.rests.then_some(1)),
+            (MEMORY_ROOM, self.memory_room),
+            (VOTER_MEMORY_FULL, self.voter_memory_full.then_some(1)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -152,7 +160,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; RESTS as usize + 1];
+        let mut facts = [None; VOTER_MEMORY_FULL as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -201,6 +209,8 @@ impl SenderInfo {
             commits_early: holds(COMMITS_EARLY),
             follows: epoch(FOLLOWS),
             rests: holds(RESTS),
+            memory_room: fact(MEMORY_ROOM),
+            voter_memory_full: holds(VOTER_MEMORY_FULL),
         })
     }
 }
@@ -248,6 +258,8 @@ mod tests {
             commits_early: true,
             follows: Some(epoch(4, 0)),
             rests: true,
+            memory_room: Some(0),
+            voter_memory_full: true,
         }
     }
 
@@ -282,6 +294,7 @@ mod tests {
             &[27, 1, 5, 28, 1, 3, 29, 1, 2],
             &[30, 1, 4, 31, 0],
             &[32, 1, 1, 33, 1, 1],
+            &[34, 0, 35, 1, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -75,6 +75,9 @@ impl RequestError {
     pub const NOT_SWITCHED: Self = Self::further(1);
     /// The version cannot be switched, because not every member is known to have it.
     pub const OLDER_MEMBER: Self = Self::further(2);
+    /// The command [adds data](crate::StateMachine::adds_data), and the memory of this member or of a voter
+    /// is [full](crate::Replica::set_memory_room). It can succeed once data is removed.
+    pub const NO_MEMORY: Self = Self::further(16);
 
     const fn further(number: u64) -> Self {
         let (bytes, limit) = (u64::MAX - number, 0);
@@ -100,6 +103,10 @@ impl RequestError {
                 "OLDER_MEMBER",
                 "not every member has reported this version: install it on all members, and start or \
                  remove those that are down",
+            ),
+            Self::NO_MEMORY => (
+                "NO_MEMORY",
+                "the memory of a member is full: remove data, or raise its limit",
             ),
             _ => return None,
         })

@@ -1,10 +1,13 @@
-//! Full disks: which members have one, and how the rest of them is kept for deletes.
+//! Full disks and full memory: which members have them, and how the rest is kept for deletes.
 //!
 //! A member learns that its disk is full when it begins the last journal file that fits. Entries
 //! cannot overtake each other, so a delete is only written if all entries before it are. Therefore
 //! the leader, which all commands pass, keeps one rule: the commands that
 //! [add data](StateMachine::adds_data) and are not written yet fit into the *reserve* of each voter,
 //! a part of that file. Further ones wait. They are refused once a quorum needs a full disk.
+//!
+//! Memory needs no reserve, but a stricter rule. A member applies whatever is committed, also if the
+//! others were a quorum without it. So the leader refuses such commands once any voter is full.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -13,18 +16,19 @@ use super::Replica;
 use super::event::{Clock, Effects};
 use super::write::Proposal;
 use crate::{
-    Batch, BatchKind, Instant, NodeId, Position, Rejection, ReplicatedLog, SenderInfo, SessionCall,
-    StateMachine,
+    Batch, BatchKind, Instant, NodeId, Position, Rejection, ReplicatedLog, RequestError,
+    SenderInfo, SessionCall, StateMachine,
 };
 
 /// Time without a message after which the space of a member no longer counts.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
-/// Space on the disks of a cluster, as one member knows it.
+/// Space on the disks and in the memory of a cluster, as one member knows it.
 ///
 /// While any field is `true`, the member refuses commands that [add data](StateMachine::adds_data).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct DiskSpace {
     /// `true` if the disk of this member is full.
     pub is_full: bool,
@@ -32,6 +36,39 @@ pub struct DiskSpace {
     pub is_quorum_full: bool,
     /// `true` if this member takes no entries any more, not even deletes. Only more space helps.
     pub is_exhausted: bool,
+    /// `true` if this member has no [room in memory](Replica::set_memory_room).
+    pub is_memory_full: bool,
+    /// `true` if the leader knows a voter without room in memory.
+    pub is_voter_memory_full: bool,
+}
+
+impl DiskSpace {
+    /// Returns the error for commands that add data, if this member refuses them.
+    pub(super) const fn refusal(self) -> Option<RequestError> {
+        if self.is_full || self.is_quorum_full {
+            Some(RequestError::NoRoom)
+        } else if self.is_memory_full || self.is_voter_memory_full {
+            Some(RequestError::NO_MEMORY)
+        } else {
+            None
+        }
+    }
+
+    /// Returns `true` if a leader refuses such commands of all members.
+    pub(super) const fn stops_all(self) -> bool {
+        self.is_quorum_full || self.is_voter_memory_full
+    }
+
+    /// Adds the cause to a refusal of the leader. It says `NoRoom` for memory, too, because older
+    /// members know nothing else.
+    pub(super) const fn explain(self, failure: RequestError) -> RequestError {
+        match failure {
+            RequestError::NoRoom if self.is_voter_memory_full && !self.is_quorum_full => {
+                RequestError::NO_MEMORY
+            }
+            failure => failure,
+        }
+    }
 }
 
 /// Last report of another member.
@@ -41,9 +78,16 @@ struct Report {
     is_full: bool,
     is_quorum_full: bool,
     reserve: Option<u64>,
+    memory_room: Option<u64>,
+    is_voter_memory_full: bool,
 }
 
 impl Report {
+    /// Returns its room in memory. A member that is down must not stop the writes for good.
+    fn memory_room(&self, now: Instant) -> Option<u64> {
+        self.memory_room.filter(|_| now.since(self.at) < SILENT_MAX)
+    }
+
     fn has_space(&self, now: Instant) -> bool {
         !self.is_full && now.since(self.at) < SILENT_MAX
     }
@@ -75,6 +119,7 @@ struct Waiting {
 pub(super) struct Disks {
     is_full: bool,
     reserve: Option<u64>,
+    memory_room: Option<u64>,
     told: BTreeMap<NodeId, Report>,
     unwritten: Unwritten,
     waiting: VecDeque<Waiting>,
@@ -121,22 +166,45 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.disks.reserve = Some(bytes);
     }
 
-    /// Returns the space on the disks.
+    /// Records how many bytes of data still fit into memory, and tells the other members. There is
+    /// no limit by default.
+    ///
+    /// At 0, commands that add data fail with [`RequestError::NO_MEMORY`]: on all members if this one
+    /// votes. Committed commands are still applied.
+    pub const fn set_memory_room(&mut self, bytes: Option<u64>) {
+        self.disks.memory_room = bytes;
+    }
+
+    /// Returns the room in memory of this member and of those that it has heard in the last 2 s,
+    /// as far as they have a limit.
+    pub fn memory_room(&self, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
+        let told = self.disks.told.iter();
+        let told = told.filter_map(move |(id, report)| Some((*id, report.memory_room(now)?)));
+        told.chain(self.disks.memory_room.map(|bytes| (self.config.id, bytes)))
+    }
+
+    /// Returns the space on the disks and in memory.
     pub fn disk_space(&self, now: Instant) -> DiskSpace {
         let Disks { is_full, told, .. } = &self.disks;
-        let is_quorum_full = if self.leads() {
+        let (is_quorum_full, is_voter_memory_full) = if self.leads() {
             let has_space = |id| self.has_space(now, id);
-            self.is_any_full()
-                && (self.configuration().quorum()).is_ok_and(|quorum| !quorum.reached(has_space))
+            let is_quorum_full = self.is_any_full()
+                && (self.configuration().quorum()).is_ok_and(|quorum| !quorum.reached(has_space));
+            let is_full_voter = |(id, room)| room == 0 && self.configuration().votes(id);
+            (is_quorum_full, self.memory_room(now).any(is_full_voter))
         } else {
             let leader = self.leading.status.leader.and_then(|id| told.get(&id));
-            leader.is_some_and(|report| report.is_quorum_full)
+            leader.map_or((false, false), |it| {
+                (it.is_quorum_full, it.is_voter_memory_full)
+            })
         };
         let is_log_full = self.leading.status.bytes >= self.config.budget.log;
         DiskSpace {
             is_full: *is_full,
             is_quorum_full,
             is_exhausted: !self.leading.room || (*is_full && is_log_full),
+            is_memory_full: self.disks.memory_room == Some(0),
+            is_voter_memory_full,
         }
     }
 
@@ -197,7 +265,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let exceeds =
             unwritten.weight > 0 && (lacks(self.disks.reserve) || told.iter().any(other_lacks));
         let lags = self.is_any_full() && self.written(now) < unwritten.start;
-        (exceeds || lags) && self.leads() && !self.disk_space(now).is_quorum_full
+        (exceeds || lags) && self.leads() && !self.disk_space(now).stops_all()
     }
 
     /// Proposes or refuses a batch, or lets it wait until earlier ones are written.
@@ -254,7 +322,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     pub(super) fn describe_disks(&self, now: Instant, info: &mut SenderInfo) {
         info.disk_full = self.disks.is_full;
-        info.quorum_full = self.leads() && self.disk_space(now).is_quorum_full;
+        info.memory_room = self.disks.memory_room;
+        if self.leads() {
+            let space = self.disk_space(now);
+            info.quorum_full = space.is_quorum_full;
+            info.voter_memory_full = space.is_voter_memory_full;
+        }
         // Only a leader needs that of the others.
         info.disk_reserve = self.disks.reserve.filter(|_| !self.leads());
     }
@@ -267,6 +340,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 is_full: info.disk_full,
                 is_quorum_full: info.quorum_full,
                 reserve: info.disk_reserve,
+                memory_room: info.memory_room,
+                is_voter_memory_full: info.voter_memory_full,
             };
             self.disks.told.insert(from, report);
         }

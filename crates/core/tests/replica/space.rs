@@ -1,8 +1,8 @@
-//! The reserve of full disks.
+//! The reserve of full disks, and full memory.
 
 use std::time::Duration;
 
-use quorate_core::{Batch, Epoch, NodeId, ReplicaMessage, SenderInfo};
+use quorate_core::{Batch, Epoch, NodeId, Rejection, ReplicaMessage, SenderInfo};
 
 use crate::order::Order;
 use crate::support::{Bench, foreign};
@@ -100,4 +100,61 @@ fn a_write_that_is_larger_than_a_reserve_goes_alone() {
     let mut bench = leader(&[1, 2]);
     assert_eq!(bench.submit(1, &[b'+'; 2000]).handed().len(), 1);
     assert!(bench.submit(2, b"+").handed().is_empty());
+}
+
+const NO_MEMORY: &str = "the memory of a member is full: remove data, or raise its limit";
+
+fn report_memory(bench: &mut Bench, from: u64, room: u64) {
+    let mut info = SenderInfo::default();
+    (info.sent, info.memory_room) = (Some(Duration::ZERO), Some(room));
+    let message = (ReplicaMessage::Log(Order::Doubt(false)), info);
+    (bench.replica).receive(bench.clock, NodeId(from), message, &mut bench.out);
+    bench.turn().seen();
+}
+
+#[test]
+fn one_voter_with_full_memory_stops_writes_but_not_deletes_until_it_has_room() {
+    let mut bench = leader(&[1, 2, 3]);
+    report_memory(&mut bench, 4, 0);
+    assert_eq!(bench.submit(1, b"+").handed().len(), 1, "4 has no vote");
+    report_memory(&mut bench, 3, 0);
+    assert_eq!(
+        bench.submit(2, b"+").seen(),
+        [format!("Fail 2: {NO_MEMORY}")]
+    );
+    let forward = ReplicaMessage::Forward {
+        epoch: Epoch {
+            round: 1,
+            node: NodeId(0),
+        },
+        attempt: theirs(1),
+        batch: foreign(2, 0, &[DATA]),
+    };
+    let seen = bench.receive(2, forward).seen();
+    assert!(matches!(&seen[..], [one] if one.contains("Refused") && one.contains("NoRoom")));
+    assert_eq!(bench.submit(3, b"delete").handed().len(), 1);
+    report_memory(&mut bench, 3, 1);
+    assert_eq!(bench.submit(4, b"+").handed().len(), 1);
+}
+
+#[test]
+fn a_silent_voter_with_full_memory_stops_no_writes() {
+    let mut bench = leader(&[1, 2, 3]);
+    report_memory(&mut bench, 3, 0);
+    bench.after(2000).seen();
+    assert_eq!(bench.submit(1, b"+").handed().len(), 1);
+}
+
+#[test]
+fn a_follower_names_memory_as_the_cause_of_a_refusal() {
+    let mut bench = Bench::new();
+    bench.order(Order::Follow(2, 1)).seen();
+    let (_, attempt, _) = bench.submit(1, DATA).handed().remove(0);
+    let mut info = SenderInfo::default();
+    (info.sent, info.voter_memory_full) = (Some(Duration::ZERO), true);
+    let why = Rejection::NoRoom;
+    let message = (ReplicaMessage::Refused { attempt, why }, info);
+    (bench.replica).receive(bench.clock, NodeId(2), message, &mut bench.out);
+    let expected = [1, 2].map(|ticket| format!("Fail {ticket}: {NO_MEMORY}"));
+    assert_eq!(bench.submit(2, DATA).seen(), expected);
 }

@@ -116,12 +116,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return Err(RequestError::NoRoom);
         }
         let is_command = matches!(call, None | Some(SessionCall::Apply { .. }));
-        let space = self.disk_space(clock.now);
-        if (space.is_full || space.is_quorum_full)
+        if let Some(refusal) = self.disk_space(clock.now).refusal()
             && is_command
             && self.state.machine.adds_data(&command)
         {
-            return Err(RequestError::NoRoom);
+            return Err(refusal);
         }
         self.writes.submit(clock.now, ticket, call, command)
     }
@@ -187,7 +186,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let (is_own, batch) = (proposal.from == self.config.id, &proposal.batch);
         let refused = if proposal.epoch != epoch || !(is_own || self.leads()) {
             Some(Rejection::NotLeader { leader, epoch })
-        } else if self.disk_space(clock.now).is_quorum_full && self.adds_data(batch) {
+        } else if self.disk_space(clock.now).stops_all() && self.adds_data(batch) {
             Some(Rejection::NoRoom)
         } else if is_own {
             self.propose(clock, batch.clone(), out)
@@ -259,7 +258,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         why: Rejection,
         out: &mut Effects<L, S>,
     ) {
-        let fail = |ticket, failure| out.push(Effect::Fail { ticket, failure });
+        let space = self.disk_space(now);
+        let fail = |ticket, failure| {
+            let failure = space.explain(failure);
+            out.push(Effect::Fail { ticket, failure });
+        };
         self.writes.on_refused(now, attempt, why, fail);
     }
 
