@@ -2,7 +2,7 @@
 
 use quorate_core::{Life, ReplicatedLog, StateMachine};
 use quorate_host::Settings;
-use quorate_journal::{Disk, FileDisk, MemDisk};
+use quorate_journal::{Disk, MemDisk, SyncDelay};
 use quorate_transport::Port;
 use tracing::Instrument;
 
@@ -21,6 +21,7 @@ pub struct NodeBuilder {
     config: NodeConfig,
     settings: Settings,
     disk: Option<AnyDisk>,
+    delay: Option<SyncDelay>,
 }
 
 impl NodeBuilder {
@@ -30,6 +31,7 @@ impl NodeBuilder {
             settings: settings(&config),
             config,
             disk: None,
+            delay: None,
         }
     }
 
@@ -63,6 +65,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Delays the syncs in the directory by `delay`, for tests and demos. That includes the further
+    /// logs of its [host](Self::start_with_host), but no [disk](Self::disk) that was given.
+    pub fn delay_syncs(mut self, delay: SyncDelay) -> Self {
+        self.delay = Some(delay);
+        self
+    }
+
     /// Starts the member as [`Node::start_with`] does.
     ///
     /// # Errors
@@ -81,7 +90,7 @@ impl NodeBuilder {
         let dir = config.data_dir.clone();
         let open: OpenDisk = match self.disk {
             Some(disk) => Box::new(|| Ok(disk)),
-            None if config.is_persistent() => Box::new(|| FileDisk::open(dir).map(AnyDisk::new)),
+            None if config.is_persistent() => Box::new(|| AnyDisk::of_directory(dir, self.delay)),
             None => Box::new(|| Ok(AnyDisk::new(MemDisk::new()))),
         };
         launch_alone::<L, S>((open, None), config, self.settings, log, empty).await
@@ -109,10 +118,8 @@ impl NodeBuilder {
             return Err(HostError::Unsupported("a host needs a directory"));
         }
         let dir = config.data_dir.clone();
-        let open = move || {
-            self.disk
-                .map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok)
-        };
+        let (given, delay) = (self.disk, self.delay.clone());
+        let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
         let disk = blocking(open).await?;
         let port = Port::open(transport_config(&config), None).await;
         let (port, own) = (port.map_err(StartError::Bind)?, disk.clone());
@@ -124,7 +131,13 @@ impl NodeBuilder {
                 return Err(error.into());
             }
         };
-        let host = Box::pin(Host::around(&node, (config, settings), (disk, port))).await?;
+        let host = Box::pin(Host::around(
+            &node,
+            (config, settings),
+            (disk, port),
+            self.delay,
+        ))
+        .await?;
         Ok((node, host))
     }
 }

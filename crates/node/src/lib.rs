@@ -119,7 +119,7 @@ pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
 pub use log::status::{HealthStatus, JournalStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
-pub use metrics::{serve_metrics, serve_metrics_with};
+pub use metrics::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };

@@ -1,10 +1,11 @@
 //! Metrics in the text format of Prometheus, and health checks, over HTTP.
 
+mod readiness;
+
 use std::convert::Infallible;
 use std::fmt::{Display, Write};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -13,12 +14,13 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use quorate_core::{ReadLevel, RoleKind, StateMachine};
+use quorate_core::{RoleKind, StateMachine};
 use quorate_transport::LaneStatus;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use self::readiness::{Logs, Readiness};
 use crate::log::node::Node;
 use crate::log::stages::{Histogram, StageTimes};
 use crate::log::status::NodeStatus;
@@ -31,13 +33,23 @@ const CONNECTIONS_MAX: usize = 32;
 const HEAD_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Source of a program's own metrics.
-type More = dyn Fn() -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync;
+/// Function of the program that is called for each request.
+type Source<T> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = T> + Send>> + Send + Sync>;
+
+/// Sources of the answers.
+struct Sources<S: StateMachine> {
+    node: Node<S>,
+    /// The program's own metrics.
+    more: Source<String>,
+    logs: Source<Option<Logs<S>>>,
+    readiness: Readiness,
+}
 
 /// Serves `/metrics`, `/livez` and `/readyz` on `listener` until the member ends.
 ///
-/// A member is live while its event loop answers. It is ready once it has applied everything that was committed when it started, and
-/// as long as it knows a leader.
+/// A member is live while its event loop answers. It is ready once it has applied everything that
+/// was committed when it started, as long as it knows a leader. It is not ready while it lacks data,
+/// is under repair, or waits for its vote.
 pub async fn serve_metrics<S: StateMachine>(node: Node<S>, listener: TcpListener) {
     serve_metrics_with(node, listener, || async { String::new() }).await;
 }
@@ -51,8 +63,33 @@ pub async fn serve_metrics_with<S, F>(
     S: StateMachine,
     F: Future<Output = String> + Send + 'static,
 {
-    let more: Arc<More> = Arc::new(move || Box::pin(more()));
-    let caught_up = Arc::new(AtomicBool::new(false));
+    serve_metrics_of_logs(node, listener, more, || async { Some(Vec::new()) }).await;
+}
+
+/// Serves as [`serve_metrics_with`] does, with a `/readyz` that also covers further logs of the host.
+///
+/// `logs` returns the name of each log that counts on this host, with its member if that runs, or
+/// `None` if it cannot tell. It may take them from the state of `node`.
+///
+/// The host is ready once each log has caught up since its start, as long as one of them has a
+/// leader. It is never ready with a log that does not run, is empty or is under repair. A whole copy
+/// of a log without a quorum stops counting after a minute.
+pub async fn serve_metrics_of_logs<S, F, G>(
+    node: Node<S>,
+    listener: TcpListener,
+    more: impl Fn() -> F + Send + Sync + 'static,
+    logs: impl Fn() -> G + Send + Sync + 'static,
+) where
+    S: StateMachine,
+    F: Future<Output = String> + Send + 'static,
+    G: Future<Output = Option<Vec<(String, Option<Node<S>>)>>> + Send + 'static,
+{
+    let sources = Arc::new(Sources {
+        node,
+        more: Box::new(move || Box::pin(more())),
+        logs: Box::new(move || Box::pin(logs())),
+        readiness: Readiness::default(),
+    });
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let accept = async {
         loop {
@@ -61,36 +98,39 @@ pub async fn serve_metrics_with<S, F>(
                 sleep(PAUSE).await;
                 continue;
             };
-            let (node, caught_up, more) = (node.clone(), Arc::clone(&caught_up), Arc::clone(&more));
+            let sources = Arc::clone(&sources);
             tokio::spawn(async move {
                 let _place = place;
-                serve_connection(node, caught_up, more, stream).await;
+                serve_connection(&sources, stream).await;
             });
         }
     };
     tokio::select! {
-        _ = node.stopped() => {}
+        _ = sources.node.stopped() => {}
         () = accept => {}
-        () = catch_up(&node, &caught_up) => {}
     }
 }
 
-/// Sets `caught_up` once a linearizable read succeeds: it includes everything that was committed when it began. Never returns.
-async fn catch_up<S: StateMachine>(node: &Node<S>, caught_up: &AtomicBool) {
-    while node.read(ReadLevel::Linearizable, |_, _| ()).await.is_err() {
-        sleep(PAUSE).await;
+impl<S: StateMachine> Sources<S> {
+    /// Fails with the reason if the host is not ready.
+    async fn check_readiness(&self) -> Result<(), String> {
+        let list = async || {
+            let logs = timeout(ALIVE_MAX, (self.logs)()).await.ok().flatten();
+            logs.ok_or("this member cannot tell yet which logs it has")
+        };
+        let logs = list().await?;
+        self.readiness.check(&self.node, &logs).await?;
+        // The first list may be from a state that had not caught up.
+        let is_checked = |name: &String| logs.iter().any(|(other, _)| other == name);
+        match list().await?.iter().find(|(name, _)| !is_checked(name)) {
+            Some((name, _)) => Err(format!("{name} is new on this host")),
+            None => Ok(()),
+        }
     }
-    caught_up.store(true, Ordering::Relaxed);
-    std::future::pending::<()>().await;
 }
 
-async fn serve_connection<S: StateMachine>(
-    node: Node<S>,
-    caught_up: Arc<AtomicBool>,
-    more: Arc<More>,
-    stream: TcpStream,
-) {
-    let service = service_fn(|request| answer(&node, &caught_up, &*more, request));
+async fn serve_connection<S: StateMachine>(sources: &Sources<S>, stream: TcpStream) {
+    let service = service_fn(|request| answer(sources, request));
     let mut server = hyper::server::conn::http1::Builder::new();
     server
         .timer(TokioTimer::new())
@@ -101,11 +141,10 @@ async fn serve_connection<S: StateMachine>(
 }
 
 async fn answer<S: StateMachine>(
-    node: &Node<S>,
-    caught_up: &AtomicBool,
-    more: &More,
+    sources: &Sources<S>,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
+    let Sources { node, more, .. } = sources;
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, text) = match request.uri().path() {
         _ if !is_get => (StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned()),
@@ -114,13 +153,10 @@ async fn answer<S: StateMachine>(
             Ok(Ok(())) => (StatusCode::OK, "ok\n".to_owned()),
             _ => unavailable("the event loop does not answer"),
         },
-        "/readyz" if !caught_up.load(Ordering::Relaxed) => {
-            unavailable("this member has not applied yet what was committed when it started")
-        }
-        "/readyz" if node.leadership().borrow().leader.is_none() => {
-            unavailable("this member hears no leader")
-        }
-        "/readyz" => (StatusCode::OK, "ok\n".to_owned()),
+        "/readyz" => match sources.check_readiness().await {
+            Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
+            Err(why) => unavailable(&why),
+        },
         _ => (
             StatusCode::NOT_FOUND,
             "/metrics, /livez or /readyz\n".to_owned(),
@@ -158,8 +194,11 @@ impl<S: StateMachine> Node<S> {
         text.one("state_differs", "gauge", help, u8::from(differs));
         let help = "1 while this member has no vote, because it lost confirmed data";
         text.one("returning", "gauge", help, u8::from(compared.returning));
-        let is_full = u8::from(self.disk_space().is_full);
+        let space = self.disk_space();
+        let is_full = u8::from(space.is_full);
         text.one("disk_full", "gauge", "1 if the disk is full", is_full);
+        let help = "1 if the process has reached its memory limit";
+        text.one("memory_full", "gauge", help, u8::from(space.is_memory_full));
         let fetch = self.snapshot_fetch();
         let left = fetch.map_or(0, |fetch| fetch.snapshot.bytes - fetch.stored);
         let help = "Bytes that are missing of the snapshot that this member fetches";

@@ -4,9 +4,10 @@
 //! each kind of disk. Its virtual calls cost nothing beside the system calls that follow them.
 
 use std::io::{self, IoSlice};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use quorate_journal::{Disk, DiskFile};
+use quorate_journal::{Disk, DiskFile, FileDisk, JournalError, SlowDisk, SyncDelay};
 
 use crate::host::park::lock;
 
@@ -32,6 +33,18 @@ impl AnyDisk {
     /// Wraps a disk.
     pub(crate) fn new<D: Disk<File: Send> + Send + 'static>(disk: D) -> Self {
         Self(Arc::new(Mutex::new(disk)))
+    }
+
+    /// Opens a directory, whose syncs take longer by `delay`.
+    pub(crate) fn of_directory(
+        dir: PathBuf,
+        delay: Option<SyncDelay>,
+    ) -> Result<Self, JournalError> {
+        let disk = FileDisk::open(dir)?;
+        Ok(match delay {
+            Some(delay) => Self::new(SlowDisk::new(disk, delay)),
+            None => Self::new(disk),
+        })
     }
 
     fn files(&self) -> Box<dyn Files + Send> {

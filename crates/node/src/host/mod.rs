@@ -138,8 +138,9 @@ impl Host {
         first: &Node<S>,
         config: (crate::NodeConfig, quorate_host::Settings),
         parts: (any_disk::AnyDisk, quorate_transport::Port),
+        delay: Option<quorate_journal::SyncDelay>,
     ) -> Result<Self, HostError> {
-        let state = Arc::new(State::around(first, config, parts).await?);
+        let state = Arc::new(State::around(first, config, parts, delay).await?);
         Ok(Self { state })
     }
 

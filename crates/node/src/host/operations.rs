@@ -40,6 +40,7 @@ pub(super) struct State {
     /// `None` after the end.
     root: Mutex<Option<Root>>,
     logs_disk: Mutex<Option<AnyDisk>>,
+    sync_delay: Option<quorate_journal::SyncDelay>,
     /// Each call holds it for reading, so that the end can wait for them.
     pub(super) calls: RwLock<()>,
     /// Held while the first log is opened or the shared parts are started, because both write the head.
@@ -103,6 +104,7 @@ impl State {
             failure: Failure::default(),
             root: Mutex::new(Some(root)),
             logs_disk: Mutex::default(),
+            sync_delay: None,
             calls: RwLock::default(),
             head: tokio::sync::Mutex::default(),
             openings: Semaphore::new(OPENINGS_MAX),
@@ -114,13 +116,15 @@ impl State {
         first: &Node<S>,
         (mut node, mut settings): (NodeConfig, Settings),
         (disk, port): (AnyDisk, Port),
+        sync_delay: Option<quorate_journal::SyncDelay>,
     ) -> Result<Self, HostError> {
         // The member may have learned its number, and has checked that the directory may be empty.
         let cluster = first.history().cluster;
         (node.cluster, node.may_create) = (cluster, true);
         (settings.cluster, settings.may_create) = (cluster, true);
         let has_named = node.data_dir.join(LOGS).is_dir();
-        let this = Self::new(node, (disk, settings), port);
+        let mut this = Self::new(node, (disk, settings), port);
+        this.sync_delay = sync_delay;
         let claim = this.logs.claim(Host::FIRST_LOG)?;
         claim.set(Some(Arc::new(first.clone())));
         if has_named && let Err(error) = this.shared().await {
@@ -157,7 +161,8 @@ impl State {
         }
         let config = lock(&self.config).clone();
         let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
-        let open = move || given.map_or_else(|| FileDisk::open(dir).map(AnyDisk::new), Ok);
+        let delay = self.sync_delay.clone();
+        let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
         let starting = SharedParts::start(
             open,
             first,

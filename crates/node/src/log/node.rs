@@ -50,6 +50,7 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) storage: watch::Receiver<crate::log::status::Storage>,
+    pub(crate) memory_room: crate::log::space::MemoryRoom,
     pub(crate) ended: watch::Receiver<Option<StopReason>>,
     pub(crate) halted: HaltedAt,
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.

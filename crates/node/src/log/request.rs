@@ -1,5 +1,6 @@
 //! Requests on their way from a [`Node`](crate::Node) handle to the event loop.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -141,6 +142,9 @@ pub(crate) enum Request<S: StateMachine> {
     Agreed {
         answer: oneshot::Sender<Position>,
     },
+    MemoryRoom {
+        answer: oneshot::Sender<BTreeMap<NodeId, u64>>,
+    },
     /// Makes older programs refuse the directory.
     MarkBesideLogs {
         answer: oneshot::Sender<Result<(), JournalError>>,
@@ -189,6 +193,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::ReplicationLinks { .. }
                 | Self::Peers { .. }
                 | Self::Agreed { .. }
+                | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Order(_) => 0,
             }
@@ -210,6 +215,7 @@ impl<S: StateMachine> Request<S> {
             | Self::ReplicationLinks { .. }
             | Self::Peers { .. }
             | Self::Agreed { .. }
+            | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Order(_) => {}
         }

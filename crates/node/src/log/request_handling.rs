@@ -69,6 +69,9 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 tell(answer, progress.collect());
             }
             Request::Agreed { answer } => tell(answer, self.replica.agreed_upto()),
+            Request::MemoryRoom { answer } => {
+                tell(answer, self.replica.memory_room(clock.now).collect());
+            }
             Request::MarkBesideLogs { answer } => {
                 // This blocks for two syncs, once in the life of a directory.
                 let writer = self.outputs.journal.writer();

@@ -1,13 +1,50 @@
-//! A full disk, in two steps.
+//! A full disk, in two steps, and the room in memory.
 //!
 //! The current segment has just been begun when no further one fits on the disk. The member reports
 //! a full disk then, but goes on. Half of that segment is the reserve for commands under way, and a
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
 
-use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_core::{Clock, Event, NodeId, ReplicatedLog, RequestError, SnapshotMeta, StateMachine};
+use tokio::sync::oneshot;
 
 use crate::log::core::Core;
+use crate::log::node::Node;
+use crate::log::request::Request;
+
+/// Room in memory as the program has last set it, plus one. It is 0 without a limit.
+///
+/// A request would wait behind the writes that it is to stop, and would wake a quiet log.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemoryRoom(Arc<AtomicU64>);
+
+impl<S: StateMachine> Node<S> {
+    /// Sets how many bytes of data still fit into the memory of this process. Call it whenever that
+    /// changes. There is no limit by default.
+    ///
+    /// At 0, commands that [add data](StateMachine::adds_data) fail with [`RequestError::NO_MEMORY`]:
+    /// on all members if this one votes. Committed commands are still applied, so leave room for
+    /// those that are under way.
+    pub fn set_memory_room(&self, bytes: u64) {
+        let MemoryRoom(room) = &self.handle.memory_room;
+        room.store(bytes.saturating_add(1), Ordering::Relaxed);
+    }
+
+    /// Returns the room in memory of this member and of those that it has heard in the last 2 s, in
+    /// bytes. A leader hears all that run. Members without a limit are absent.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    pub async fn memory_room(&self) -> Result<BTreeMap<NodeId, u64>, RequestError> {
+        let (answer, room) = oneshot::channel();
+        self.push(Request::MemoryRoom { answer })?;
+        room.await.map_err(|_| RequestError::Stopped)
+    }
+}
 
 /// Space on this member's disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +80,8 @@ impl Space {
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     /// Tells the replica and the operator about changes.
     pub(crate) fn follow_space(&mut self, clock: Clock) {
+        let room = self.publisher.memory_room.0.load(Ordering::Relaxed);
+        self.replica.set_memory_room(room.checked_sub(1));
         let (space, newest) = (&mut self.state.space, self.replica.snapshot());
         let spare_bytes = self.outputs.journal.spare_bytes();
         space.no_room = spare_bytes.is_none();

@@ -279,6 +279,7 @@ fn with_handle<L: ReplicatedLog, S: StateMachine>(
         status: core.publisher.status.subscribe(),
         leadership: core.publisher.leadership.subscribe(),
         storage: core.publisher.storage.subscribe(),
+        memory_room: core.publisher.memory_room.clone(),
         ended: ended.subscribe(),
         halted: core.halted.clone(),
         version: Arc::clone(&core.outputs.version),

@@ -10,6 +10,7 @@ use quorate_journal::Durability;
 use tokio::sync::watch;
 
 use crate::log::node::Node;
+use crate::log::space::MemoryRoom;
 
 /// Status of a member, as of the last iteration of its event loop.
 ///
@@ -122,7 +123,7 @@ pub(crate) struct Storage {
 }
 
 impl<S: StateMachine> Node<S> {
-    /// Returns whether this member's disk is full, or those of too many members.
+    /// Returns whether this member's disk is full, or those of too many members, and the same for [memory](Node::set_memory_room).
     ///
     /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
     /// member then refuses commands that [add data](StateMachine::adds_data), and takes others until three
@@ -144,6 +145,8 @@ pub(crate) struct StatusPublisher {
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) storage: watch::Sender<Storage>,
+    /// Goes the other way. It is here because the publisher passes from one run to the next.
+    pub(crate) memory_room: MemoryRoom,
     leader_changes: u64,
     /// Published values. Every iteration compares them, and the channels would take a lock for that.
     last: (Leadership, Storage),
@@ -156,6 +159,7 @@ impl StatusPublisher {
             status: watch::Sender::new(status),
             leadership: watch::Sender::new(leadership),
             storage: watch::Sender::default(),
+            memory_room: MemoryRoom::default(),
             leader_changes: 0,
             last: (leadership, Storage::default()),
         }
