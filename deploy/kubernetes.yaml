@@ -67,6 +67,11 @@ spec:
               exec quorate-kv --repair --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member
               --client-addr 0.0.0.0:17001 --peer-addr 0.0.0.0:18001 --metrics-addr 0.0.0.0:19001
               --peers 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001
+          # A little less than the limit below, so that writes are refused before the pod is killed.
+          env:
+            - {name: QUORATE_MAX_MEMORY, value: "4000000000"}
+          resources:
+            limits: {memory: 4Gi}
           ports:
             - {name: clients, containerPort: 17001}
             - {name: members, containerPort: 18001}
@@ -78,6 +83,7 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
+          # A pod is ready once all its logs are back. Wait for that before you replace the next volume.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2

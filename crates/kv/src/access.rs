@@ -23,6 +23,17 @@ fn read_users(path: &Path) -> Result<Users, End> {
     Users::parse(&text).map_err(|error| refused(&error))
 }
 
+fn reload(path: &Path, users: &Users) -> Result<(), End> {
+    let new = read_users(path)?;
+    // A template that has failed, or an editor that rewrites the file, would lock everybody out.
+    if new.is_empty() {
+        let why = format!("--users {}: it names no user", path.display());
+        return Err(End::new(78, why));
+    }
+    users.replace(&new);
+    Ok(())
+}
+
 /// Reads the file of `users` again at each SIGHUP, which no longer ends the process. Certificates
 /// need no signal: each handshake looks whether their files have changed.
 pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Result<(), End> {
@@ -32,10 +43,7 @@ pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Resul
     );
     tokio::spawn(async move {
         while hangups.recv().await.is_some() {
-            match file
-                .as_ref()
-                .map(|(path, users)| read_users(path).map(|new| users.replace(&new)))
-            {
+            match file.as_ref().map(|(path, users)| reload(path, users)) {
                 None => tracing::info!("SIGHUP: there are no --users to read again"),
                 Some(Ok(())) => tracing::info!("SIGHUP: the users were read again"),
                 Some(Err(End { why, .. })) => tracing::error!(why, "SIGHUP: the former users stay"),

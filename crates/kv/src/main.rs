@@ -20,7 +20,7 @@ use mimalloc::MiMalloc;
 use quorate_core::{Founders, Position};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
-use quorate_kv::config::{Options, Settings, with_flags};
+use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
 use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::{Halted, Host, Keep, Node, StartError, StopReason};
@@ -49,13 +49,13 @@ fn main() -> ExitCode {
     if let Some(done) = tools::run() {
         return done.map_or_else(End::tell, |()| ExitCode::SUCCESS);
     }
-    prepare().map_or_else(End::tell, |(options, settings)| {
+    prepare().map_or_else(End::tell, |(options, settings, users)| {
         if let Err(error) = keep_spare_memory() {
             tracing::warn!(%error, "no thread prepares memory: new keys take longer");
         }
-        let mut repairs = Repairs::new(&options);
+        let mut repairs = Repairs::new(&options.member);
         loop {
-            match serve_once(&options, &settings) {
+            match serve_once(&options, &settings, users.clone()) {
                 Ok(Next::Exit) => return ExitCode::SUCCESS,
                 Ok(Next::Restart) => {}
                 Err(end) => match repairs.attempt_until_signalled(&settings.node, end) {
@@ -76,8 +76,13 @@ enum Next {
 }
 
 /// Runs the member until it ends.
-fn serve_once(options: &Options, settings: &Settings) -> Result<Next, End> {
-    let surroundings = Surroundings::open(options)?;
+fn serve_once(
+    options: &ProcessOptions,
+    settings: &Settings,
+    users: Option<Users>,
+) -> Result<Next, End> {
+    let surroundings = Surroundings::open(options, users)?;
+    let options = &options.member;
     let runtime = runtime(settings.threads)?;
     runtime.block_on(async { access::reload_on_hangup(options, surroundings.users.clone()) })?;
     let end = runtime.block_on(run(options, settings, surroundings));
@@ -154,23 +159,27 @@ struct Surroundings {
     metrics: Option<metrics::Endpoint>,
     users: Option<Users>,
     tls: Option<ForClients>,
+    max_memory: Option<u64>,
 }
 
 impl Surroundings {
-    fn open(options: &Options) -> Result<Self, End> {
+    fn open(options: &ProcessOptions, users: Option<Users>) -> Result<Self, End> {
         Ok(Self {
-            metrics: metrics::Endpoint::of(options),
-            users: access::users(options)?,
-            tls: ForClients::open(options)?,
+            metrics: metrics::Endpoint::of(&options.member),
+            users,
+            tls: ForClients::open(&options.member)?,
+            max_memory: options.max_memory,
         })
     }
 }
 
-fn prepare() -> Result<(Options, Settings), End> {
-    let options = Options::gather().map_err(|error| End::new(78, error))?;
-    let mut settings = Settings::new(&options).map_err(|error| End::new(78, error))?;
-    settings.node.network = certificates::network(&options, &settings.node.advertise)?;
-    let Surroundings { users, tls, .. } = Surroundings::open(&options)?;
+/// Reads the settings, and the users, which a repair keeps: their file may be invalid by then.
+fn prepare() -> Result<(ProcessOptions, Settings, Option<Users>), End> {
+    let all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
+    let options = &all.member;
+    let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
+    settings.node.network = certificates::network(options, &settings.node.advertise)?;
+    let (users, tls) = (access::users(options)?, ForClients::open(options)?);
     let filter = options.log.as_deref().unwrap_or("info");
     let filter = EnvFilter::try_new(filter)
         .map_err(|error| End::new(78, format_args!("--log {filter}: {error}")))?;
@@ -181,7 +190,10 @@ fn prepare() -> Result<(Options, Settings), End> {
         .init();
     let verifies_clients = tls.as_ref().is_some_and(ForClients::verifies_clients);
     access::warn_of_open_ports(&settings, users.is_some() || verifies_clients);
-    Ok((options, settings))
+    if users.as_ref().is_some_and(Users::is_empty) {
+        tracing::warn!("--users names no user, so nobody can log in");
+    }
+    Ok((all, settings, users))
 }
 
 /// Writes the log to standard error, with the server's flags. Each call gets one whole event.
@@ -189,7 +201,8 @@ struct LogWriter;
 
 impl Write for LogWriter {
     fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
-        stderr().write_all(with_flags(&String::from_utf8_lossy(event)).as_bytes())?;
+        // The subscriber would print an error to the same stream, and panic if that is closed.
+        let _ = stderr().write_all(with_flags(&String::from_utf8_lossy(event)).as_bytes());
         Ok(event.len())
     }
 
@@ -216,11 +229,6 @@ async fn run(
     settings: &Settings,
     surroundings: Surroundings,
 ) -> Result<Next, End> {
-    let Surroundings {
-        metrics,
-        users,
-        tls,
-    } = surroundings;
     let mut signals = Signals::listen()?;
     // Without a handler, a write beyond the limit for file sizes would end the process without a message. With one, it
     // is an error that the journal reports.
@@ -238,14 +246,14 @@ async fn run(
     let (counters, (close, closing)) = (ServerMetrics::default(), watch::channel(false));
     let serving = async {
         check_addresses(settings, &node)?;
-        if let Some(metrics) = &metrics {
+        if let Some(metrics) = &surroundings.metrics {
             metrics.serve(&node, host.as_ref(), &counters).await?;
         }
         // Clients are accepted last: they are better refused than kept waiting.
         serve(
             settings,
             (&node, host.clone()),
-            (disk, users, tls),
+            (disk, surroundings),
             counters,
             closing,
         )
@@ -255,9 +263,11 @@ async fn run(
     if serving.is_ok() {
         tokio::select! {
             _ = node.stopped() => {}
+            () = journal_failed(host.as_ref()) => {}
             signal = signals.next() => tracing::info!(signal, "stopping"),
         }
     }
+    let failure = host.as_ref().and_then(Host::failure);
     match &host {
         Some(host) => host.stop().await,
         None => node.stop().await,
@@ -265,16 +275,28 @@ async fn run(
     let (mut serving, stopped) = (serving?, node.stopped().await);
     // Clients that wait hear that the member has stopped before the process ends.
     close.send_replace(true);
-    if let StopReason::Asked = stopped {
+    if let (StopReason::Asked, None) = (&stopped, &failure) {
         let _ = (&mut serving).await;
         tracing::info!("stopped");
         return Ok(Next::Exit);
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
-    if node.needs_restart() {
+    if let Some(error) = failure {
+        let why = format_args!("the journal of the shards has failed: {error}");
+        return Err(End::new(error.exit_code(), why));
+    } else if node.needs_restart() {
         return Ok(Next::Restart);
     }
     Err(node.halted().map_or_else(|| stopped.into(), End::from))
+}
+
+/// Waits until the journal of the shards fails. Only a new start can tell what it holds then, and
+/// clients would stay with a host that goes on without its shards.
+async fn journal_failed(host: Option<&Host>) {
+    match host {
+        Some(host) => drop(host.failed().await),
+        None => std::future::pending().await,
+    }
 }
 
 /// Signals that ask the process to stop.
@@ -326,7 +348,7 @@ fn check_addresses(settings: &Settings, node: &Node<KvStore>) -> Result<(), End>
 async fn serve(
     settings: &Settings,
     (node, host): (&Node<KvStore>, Option<Host>),
-    (disk, users, tls): (SyncDelay, Option<Users>, Option<ForClients>),
+    (disk, surroundings): (SyncDelay, Surroundings),
     counters: ServerMetrics,
     closing: watch::Receiver<bool>,
 ) -> Result<JoinHandle<()>, End> {
@@ -342,11 +364,19 @@ async fn serve(
         Some(host) => server.with_host(host, start::shard_logs(settings)),
         None => server,
     };
-    let server = match users {
+    let server = match surroundings.max_memory {
+        Some(limit) => {
+            // Logs, queues and the writes under way can still grow, and so can the allocator's gaps.
+            let reserve = settings.node.replica.budget.total.max(limit / 8);
+            server.with_max_memory(limit - reserve)
+        }
+        None => server,
+    };
+    let server = match surroundings.users {
         Some(users) => server.with_users(users),
         None => server,
     };
-    let server = match tls {
+    let server = match surroundings.tls {
         Some(tls) => tls.protect(server),
         None => server,
     };

@@ -51,7 +51,11 @@ impl Endpoint {
             Ok(listener) => {
                 tracing::info!(address, "metrics");
                 let sources = (node.clone(), server.clone(), options.clone());
-                let host = host.cloned();
+                let (first, host) = (node.clone(), host.cloned());
+                let logs = {
+                    let host = host.clone();
+                    move || crate::shard_metrics::counted_logs(first.clone(), host.clone())
+                };
                 let more = move || {
                     let (node, server, options) = sources.clone();
                     let host = host.clone();
@@ -64,10 +68,11 @@ impl Endpoint {
                         }
                     }
                 };
-                tokio::spawn(quorate_node::serve_metrics_with(
+                tokio::spawn(quorate_node::serve_metrics_of_logs(
                     node.clone(),
                     listener,
                     more,
+                    logs,
                 ));
                 Ok(())
             }

@@ -1,6 +1,6 @@
-//! Metrics of the shards of this host, and of their changes.
+//! Metrics of the shards of this host and of their changes, and the shards that `/readyz` covers.
 //!
-//! They have names of their own, so that queries about the first log keep their meaning.
+//! The metrics have names of their own, so that queries about the first log keep their meaning.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -20,6 +20,30 @@ pub(crate) async fn text(first: &Node<KvStore>, host: &Host) -> String {
         return String::new();
     };
     renamed(&host.metrics().await) + &of_stores(&catalog, first, host).await + &of_changes(&catalog)
+}
+
+/// Returns the shards in which this host votes, with their members if they run.
+///
+/// The catalog names them, because a host that has lost its disk knows no other way. A shard that
+/// is being founded or filled has no data to lose, and would make all its hosts unready at once.
+pub(crate) async fn counted_logs(
+    first: Node<KvStore>,
+    host: Option<Host>,
+) -> Option<Vec<(String, Option<Node<KvStore>>)>> {
+    let catalog = first.inspect(|store, _| store.catalog().cloned());
+    let (Some(catalog), Some(host)) = (catalog.await.ok()?, host) else {
+        return Some(Vec::new());
+    };
+    let own = first.status().borrow().id;
+    let logs = catalog.logs_of(own).into_iter().filter_map(|id| {
+        let (shard, node) = (&catalog.shards[&id], host.get(&format!("shard-{id}")));
+        // During a move, hosts vote before the catalog names them.
+        let votes = |node: &Node<KvStore>| node.status().borrow().configuration.votes(own);
+        let is_voter = shard.hosts.contains(&own) || node.as_ref().is_some_and(votes);
+        let has_data = shard.leader.is_some() && !shard.slots.is_empty();
+        (is_voter && has_data).then(|| (format!("shard {id}"), node))
+    });
+    Some(logs.collect())
 }
 
 /// Gives the metrics of named logs the prefix `quorate_shard_` and the label `shard`, and leaves

@@ -1,7 +1,7 @@
 //! Start of the first log, and the configs of those of shards.
 
 use quorate_core::{NodeId, Policy, ReplicatedLog};
-use quorate_journal::{FileDisk, SlowDisk, SyncDelay};
+use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig, Options, Settings};
 use quorate_node::{Host, HostError, Node, NodeBuilder};
@@ -25,8 +25,8 @@ pub(crate) async fn start(
         let mut builder = NodeBuilder::new(node.clone())
             .repairs(options.repair.unwrap_or(false))
             .learns_cluster(options.cluster.is_none());
-        if settings.server.allow_faults && has_directory(settings) {
-            builder = builder.disk(SlowDisk::new(FileDisk::open(&node.data_dir)?, disk.clone()));
+        if settings.server.allow_faults {
+            builder = builder.delay_syncs(disk.clone());
         }
         match settings.log.clone() {
             LogConfig::Raft(raft) => launch::<Raft>(builder, settings, raft).await,

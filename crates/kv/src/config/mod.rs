@@ -10,7 +10,7 @@ pub use flags::with_flags;
 #[allow(deprecated, reason = "former name")]
 pub use members::Founding;
 pub use members::InitialMembers;
-pub use options::{Options, user_data};
+pub use options::{Options, ProcessOptions, user_data};
 pub use settings::{LogConfig, Settings};
 
 /// Error for invalid settings.

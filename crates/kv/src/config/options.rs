@@ -1,11 +1,16 @@
 //! Settings from flags, environment variables and the file.
 
+use std::io::Write;
 use std::path::PathBuf;
 
-use clap::{CommandFactory, Parser};
+use clap::{Args, CommandFactory, FromArgMatches, Parser};
+use quorate_core::ByteBudget;
 use serde::Deserialize;
+use serde::de::IntoDeserializer;
+use toml::de::DeTable;
 
 use super::ConfigError;
+use super::settings::absurd;
 
 /// A member of a replicated key-value store that speaks the Redis protocol.
 ///
@@ -154,6 +159,23 @@ pub struct Options {
     pub log: Option<String>,
 }
 
+/// [`Options`], and the settings for which that type has no fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+#[command(about = None, long_about = None)]
+#[non_exhaustive]
+pub struct ProcessOptions {
+    /// Settings of the member.
+    #[command(flatten)]
+    pub member: Options,
+    /// Limit for the resident memory of the process. Writes that add data are refused once only --budget-bytes, or an eighth, is
+    /// left. At least twice that budget, whose default becomes a quarter of this, from 160 MiB to 1 GiB. Only on Linux [default: no limit]
+    #[arg(long, env = "QUORATE_MAX_MEMORY", value_name = "BYTES")]
+    pub max_memory: Option<u64>,
+}
+
+/// Smallest budget that `--max-memory` chooses. It holds the largest request that is allowed by default.
+const BUDGET_MIN: u64 = 160 << 20;
+
 /// Returns the directory in which programs keep the data of this user.
 pub fn user_data() -> Option<PathBuf> {
     data_home(|name| std::env::var_os(name).map(PathBuf::from))
@@ -166,30 +188,110 @@ fn data_home(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
     paths.find(|data| data.is_absolute())
 }
 
-impl Options {
+impl ProcessOptions {
     /// Combines the command line, the environment and the configuration file. Ends the process if the command line asks for
     /// help or is invalid.
     ///
     /// # Errors
     /// [`ConfigError`] if a variable is unknown, or the file is invalid.
     pub fn gather() -> Result<Self, ConfigError> {
-        let given = Self::try_parse().unwrap_or_else(|error| {
+        let matches = Self::command().try_get_matches();
+        let given = matches.and_then(|matches| Self::from_arg_matches(&matches));
+        let given = given.unwrap_or_else(|error| {
             let _ = error.print();
             // The exit code for invalid settings.
             std::process::exit(if error.use_stderr() { 78 } else { 0 })
         });
-        refuse_unknown(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
+        let mut given = given.complete()?;
         if given != Self::default() {
-            return given.complete();
+            return Ok(given);
         }
-        let alone = Self::alone(|name| std::env::var_os(name).map(PathBuf::from));
-        if let Some(data) = &alone.data {
-            eprintln!(
+        given.member = Options::alone(|name| std::env::var_os(name).map(PathBuf::from));
+        if let Some(data) = &given.member.data {
+            let _ = writeln!(
+                std::io::stderr(),
                 "quorate-kv: no settings, so member 1 runs alone and keeps its data in {}",
                 data.display()
             );
         }
-        Ok(alone)
+        Ok(given)
+    }
+
+    /// Returns the command line, with the texts of [`Options`].
+    fn command() -> clap::Command {
+        let texts = Options::command();
+        let about = texts.get_about().cloned().unwrap_or_default();
+        let long_about = texts.get_long_about().cloned().unwrap_or_default();
+        let command = Self::augment_args(clap::Command::new("quorate-kv"));
+        command.about(about).long_about(long_about)
+    }
+
+    /// Completes these options by the configuration file that they name.
+    ///
+    /// # Errors
+    /// As [`ProcessOptions::gather`].
+    pub fn complete(self) -> Result<Self, ConfigError> {
+        refuse_unknown(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
+        self.with_file()?.with_budget()
+    }
+
+    /// Adds the settings of the file to those that are given.
+    fn with_file(self) -> Result<Self, ConfigError> {
+        let Some(path) = &self.member.config else {
+            return Ok(self);
+        };
+        let file = path.display().to_string();
+        let text = match std::fs::read_to_string(path) {
+            Ok(text) => text,
+            Err(error) => return Err(ConfigError::File { file, error }),
+        };
+        match Self::from_toml(&text) {
+            Ok(other) => Ok(Self {
+                member: self.member.or(other.member),
+                max_memory: self.max_memory.or(other.max_memory),
+            }),
+            Err(mut error) => {
+                error.set_input(Some(&text));
+                let error = Box::new(error);
+                Err(ConfigError::Toml { file, error })
+            }
+        }
+    }
+
+    fn from_toml(text: &str) -> Result<Self, toml::de::Error> {
+        let mut table = DeTable::parse(text)?;
+        let max_memory = table.get_mut().remove("max-memory");
+        let max_memory = max_memory.map(|value| u64::deserialize(value.into_deserializer()));
+        Ok(Self {
+            max_memory: max_memory.transpose()?,
+            member: Options::deserialize(toml::Deserializer::from(table))?,
+        })
+    }
+
+    /// Fits the budget into the memory limit. No delete would help if logs and queues alone could fill it.
+    fn with_budget(mut self) -> Result<Self, ConfigError> {
+        let Some(limit) = self.max_memory else {
+            return Ok(self);
+        };
+        let default = (limit / 4).clamp(BUDGET_MIN, ByteBudget::DEFAULT.total);
+        let budget = *self.member.budget_bytes.get_or_insert(default);
+        if !cfg!(target_os = "linux") {
+            return absurd("max-memory", limit, "works only on Linux");
+        } else if limit / 2 < budget {
+            let why = format!("must be at least twice --budget-bytes, {budget}");
+            return absurd("max-memory", limit, why);
+        }
+        Ok(self)
+    }
+}
+
+impl Options {
+    /// Returns the settings of the member in [`ProcessOptions::gather`].
+    ///
+    /// # Errors
+    /// [`ConfigError`] if a variable is unknown, or the file is invalid.
+    pub fn gather() -> Result<Self, ConfigError> {
+        Ok(ProcessOptions::gather()?.member)
     }
 
     /// Returns the settings of a member that was given none: it runs alone, and keeps its data in the user's directory.
@@ -209,27 +311,8 @@ impl Options {
     /// # Errors
     /// As [`Options::gather`].
     pub fn complete(self) -> Result<Self, ConfigError> {
-        refuse_unknown(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
-        self.with_file()
-    }
-
-    /// Adds the settings of the file to those that are given.
-    fn with_file(self) -> Result<Self, ConfigError> {
-        let Some(path) = &self.config else {
-            return Ok(self);
-        };
-        let file = path.display().to_string();
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
-            Err(error) => return Err(ConfigError::File { file, error }),
-        };
-        match toml::from_str(&text) {
-            Ok(other) => Ok(self.or(other)),
-            Err(error) => {
-                let error = Box::new(error);
-                Err(ConfigError::Toml { file, error })
-            }
-        }
+        let (member, max_memory) = (self, None);
+        Ok(ProcessOptions { member, max_memory }.complete()?.member)
     }
 
     fn or(self, other: Self) -> Self {
@@ -280,7 +363,7 @@ impl Options {
 
 /// Rejects unknown variables, because one of them may be a misspelt setting.
 fn refuse_unknown(names: impl Iterator<Item = String>) -> Result<(), ConfigError> {
-    let command = Options::command();
+    let command = ProcessOptions::command();
     let known = |name: &str| {
         let variables = command.get_arguments().filter_map(clap::Arg::get_env);
         variables.into_iter().any(|variable| variable == name)
@@ -318,11 +401,29 @@ fn is_service_variable(name: &str) -> bool {
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod tests {
     use super::*;
-    use crate::config::variable;
+    use crate::config::{Settings, variable};
+
+    fn parse(flags: &[&str]) -> ProcessOptions {
+        let matches = ProcessOptions::command().try_get_matches_from(flags);
+        ProcessOptions::from_arg_matches(&matches.unwrap()).unwrap()
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_budget_fits_into_the_memory_limit() {
+        let budget = |mebibytes: u64| {
+            let limit = (mebibytes << 20).to_string();
+            let flags = ["", "--id", "1", "--data", "/d", "--max-memory", &limit];
+            let options = parse(&flags).with_budget().ok()?.member;
+            Some(Settings::new(&options).unwrap().node.replica.budget.total >> 20)
+        };
+        let budgets = [0, 319, 320, 2000, 9000].map(budget);
+        assert_eq!(budgets, [None, None, Some(160), Some(500), Some(1024)]);
+    }
 
     #[test]
     fn every_setting_has_one_name_in_all_three_places() {
-        let command = Options::command();
+        let command = ProcessOptions::command();
         let settings = command
             .get_arguments()
             .filter(|argument| argument.get_env().is_some());
@@ -338,13 +439,13 @@ mod tests {
                 assert!(
                     tried
                         .iter()
-                        .any(|text| toml::from_str::<Options>(text).is_ok()),
+                        .any(|text| ProcessOptions::from_toml(text).is_ok()),
                     "{name}"
                 );
             }
             count += 1;
         }
-        assert_eq!(count, 38);
+        assert_eq!(count, 39);
     }
 
     #[test]
@@ -368,17 +469,14 @@ mod tests {
             "--config",
             file.path().to_str().unwrap(),
         ];
-        let options = Options::try_parse_from(flags).unwrap().with_file().unwrap();
+        let options = parse(&flags).with_file().unwrap().member;
         let (id, cluster, allow_faults) = (options.id, options.cluster, options.allow_faults);
         assert_eq!((id, cluster, allow_faults), (Some(3), Some(9), Some(true)));
         std::fs::write(file.path(), "id = 7\nclutser = 9\n").unwrap();
-        let error = Options::try_parse_from(flags)
-            .unwrap()
-            .with_file()
-            .unwrap_err();
+        let error = parse(&flags).with_file().unwrap_err();
         assert!(error.to_string().contains("clutser"), "{error}");
         std::fs::remove_file(file.path()).unwrap();
-        assert!(Options::try_parse_from(flags).unwrap().with_file().is_err());
+        assert!(parse(&flags).with_file().is_err());
         assert!(Options::try_parse_from(["quorate-kv", "--ids", "3"]).is_err());
         let names = |names: [&str; 2]| refuse_unknown(names.map(String::from).into_iter());
         assert!(names(["QUORATE_ID", "PATH"]).is_ok());

@@ -58,6 +58,7 @@ mod commands;
 mod config;
 mod connection;
 mod events;
+mod memory;
 mod script;
 mod shard;
 mod shared;
@@ -108,6 +109,7 @@ pub struct Server {
     answer_max: Duration,
     shards: Option<Shards>,
     failures: Failures,
+    memory_max: Option<u64>,
 }
 
 /// Host for the logs of shards, and the source of their configs.
@@ -150,6 +152,7 @@ impl Server {
             answer_max: ANSWER_MAX,
             shards: None,
             failures: Failures::default(),
+            memory_max: None,
         })
     }
 
@@ -187,6 +190,13 @@ impl Server {
     pub fn with_users(self, users: Users) -> Self {
         let users = Some(users);
         Self { users, ..self }
+    }
+
+    /// Refuses writes that add data while the process has `bytes` or more of resident memory. It
+    /// has an effect only on Linux.
+    pub fn with_max_memory(self, bytes: u64) -> Self {
+        let memory_max = Some(bytes);
+        Self { memory_max, ..self }
     }
 
     /// Counts commands, errors and clients in `metrics`.
@@ -241,7 +251,8 @@ impl Server {
             () = following => {}
             never = admin::health::log_fetches(&node) => match never {},
             never = shard::space::free_space(&node) => match never {},
-            () = self.serve_router(router, arrived, closing) => {}
+            never = memory::keep_limit(self.memory_max, &router) => match never {},
+            () = self.serve_router(Arc::clone(&router), arrived, closing) => {}
         }
     }
 
@@ -258,7 +269,7 @@ impl Server {
         closing: watch::Receiver<bool>,
     ) {
         let limits = &mut self.config.limits;
-        limits.connections_max = descriptors::clients_max(limits.connections_max);
+        limits.connections_max = descriptors::clients_max(limits.connections_max, 0);
         let Route {
             member,
             state,
@@ -276,6 +287,7 @@ impl Server {
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,
+            memory_max: self.memory_max,
         });
         tokio::select! {
             never = shared.admission.attend() => match never {},
@@ -296,11 +308,22 @@ async fn take_all<M: Member>(
     mut closing: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
-    let mut last_id = 0;
+    let (mut last_id, mut maps) = (0, router.map.subscribe());
+    maps.mark_changed();
+    let wanted = shared.config.limits.connections_max;
+    let (mut ports, mut connections_max) = (0, wanted);
     loop {
         let (stream, address, entrance) = tokio::select! {
             () = closed(&mut closing) => break,
             Some(_) = connections.join_next() => continue,
+            Ok(()) = maps.changed() => {
+                let now = maps.borrow_and_update().as_ref().map_or(0, |map| map.ports());
+                if std::mem::replace(&mut ports, now) != now {
+                    connections_max = descriptors::clients_max(wanted, ports);
+                    shared.clients.keep_oldest(connections_max);
+                }
+                continue;
+            }
             Some(arrival) = arrived.recv() => arrival,
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) => (stream, address, Entrance::default()),
@@ -311,7 +334,7 @@ async fn take_all<M: Member>(
             },
         };
         last_id += 1;
-        if connections.len() >= shared.config.limits.connections_max {
+        if connections.len() >= connections_max {
             if tls.is_none() {
                 refuse(&stream);
             }

@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     pub(crate) failures: Failures,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
+    /// Limit for the memory of the process, in bytes.
+    pub(crate) memory_max: Option<u64>,
     pub(crate) unread_max: Duration,
     pub(crate) answer_max: Duration,
 }

@@ -137,6 +137,11 @@ impl KvStore {
         self.time
     }
 
+    /// Returns an estimate of the memory that its keys and values take, in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        snapshot::bytes(self) + self.table.len() as u64 * spare_memory::ENTRY_BYTES as u64
+    }
+
     /// Damages the state before the next command, so that it differs from that of the other members.
     #[cfg(feature = "server")]
     pub(crate) fn damage_next(&self) {

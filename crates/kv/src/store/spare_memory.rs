@@ -11,7 +11,7 @@ use std::{io, mem};
 /// Size of new entries after which the thread runs again, in bytes.
 const STEP_BYTES: usize = 512 << 10;
 /// Memory that an entry takes beside its key and value, in bytes.
-const ENTRY_BYTES: usize = 80;
+pub(super) const ENTRY_BYTES: usize = 80;
 /// Blocks that are freed at once: four steps, so that the thread may be late.
 const BLOCKS: usize = 4 * STEP_BYTES / BLOCK_BYTES;
 /// Size of a block. `mimalloc` keeps the pages of much larger ones apart from those for entries.

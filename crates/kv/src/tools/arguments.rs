@@ -1,5 +1,6 @@
 //! Arguments and settings of the subcommands.
 
+use std::ffi::OsString;
 use std::path::Path;
 
 use quorate_core::{Policy, Protocol};
@@ -9,7 +10,7 @@ use quorate_kv::config::{ConfigError, Options, Settings};
 use crate::End;
 
 /// Parses the words behind `quorate-kv`. Ends the process if they ask for help or are invalid.
-pub(super) fn parse<T: clap::Parser>(words: impl Iterator<Item = String>) -> T {
+pub(super) fn parse<T: clap::Parser>(words: impl Iterator<Item = OsString>) -> T {
     T::try_parse_from(words).unwrap_or_else(|error| {
         let _ = error.print();
         std::process::exit(if error.use_stderr() { 78 } else { 0 })

@@ -1,5 +1,6 @@
 //! `quorate-kv backup`: copies the state of a running member to a file.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,7 +41,7 @@ struct Arguments {
     slots: Slots,
 }
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
     let (member, path) = (&arguments.member, &arguments.file);
     let failed = |error| End::new(69, format_args!("{member}: {error}"));
@@ -48,8 +49,8 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let mut client = connector.connect(member, ANSWER_MAX).map_err(failed)?;
     let policy = client.ask(&["QUORATE", "POLICY"]).map_err(failed)?;
     let policy = get(&fields(&policy), "policy").parse::<Policy>();
-    let protocol = policy.ok().map(|it| it.protocol);
     let database = arguments.database.unwrap_or(0);
+    let origin = file::Origin::new(policy.ok().map(|it| it.protocol), database);
     let begun = match client.ask(&["QUORATE", "BACKUP"]) {
         Err(error) if error.to_string().starts_with("SHARDED ") => {
             file::check_new(path)?;
@@ -57,7 +58,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
             let all = cluster.shards.iter().map(|it| it.database).collect();
             let gathered = gather(&mut cluster, database, arguments.slots)?;
             let position = gathered.position;
-            tell(position, gathered.write(path, protocol)?, path);
+            tell(position, gathered.write(path, origin)?, path);
             return tell_scope(arguments.database, all);
         }
         begun => begun.map_err(failed)?,
@@ -72,7 +73,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         return Err(End::new(69, why));
     };
     let next = || next_chunk(&mut client).map_err(failed);
-    let meta = file::write(path, position, protocol, next)?;
+    let meta = file::write(path, position, origin, next)?;
     let restored = file::read(path)?.state;
     if format!("{:016x}", restored.digest()) != digest {
         let _ = std::fs::remove_file(path);
@@ -84,7 +85,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
 }
 
 fn tell(position: Position, bytes: u64, path: &Path) {
-    println!("position={position} bytes={bytes} file={}", path.display());
+    say!("position={position} bytes={bytes} file={}", path.display());
 }
 
 fn next_chunk(client: &mut Client) -> io::Result<Option<Bytes>> {

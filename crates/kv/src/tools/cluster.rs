@@ -1,5 +1,6 @@
 //! `quorate-kv cluster`: three members on this machine, to try them.
 
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -39,7 +40,7 @@ impl Drop for Member {
     }
 }
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let Arguments { data, port } = parse(words);
     let data = data.or_else(|| Some(user_data()?.join("quorate-kv-cluster")));
     let data = data.ok_or_else(|| End::new(78, "there is no home directory: give --data"))?;
@@ -54,10 +55,10 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         for (at, member) in (0..MEMBERS).zip(&mut members) {
             wait_until_ready(member, at + 1)?;
             let (port, pid) = (port + at, member.0.id());
-            println!("member {}: redis-cli -p {port}    (process {pid})", at + 1);
+            say!("member {}: redis-cli -p {port}    (process {pid})", at + 1);
         }
-        println!("data: {}", data.display());
-        println!("any member takes any command; kill one, and the others go on; Ctrl-C stops all");
+        say!("data: {}", data.display());
+        say!("any member takes any command; kill one, and the others go on; Ctrl-C stops all");
         tokio::select! {
             () = all_ended(&mut members) => return Err(End::new(70, "all members have ended")),
             Some(()) = terminate.recv() => {}

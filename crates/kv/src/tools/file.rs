@@ -2,14 +2,14 @@
 //!
 //! A backup is a snapshot file, as `docs/journal.md` describes it. Instead of the number of its cluster, it holds that
 //! of the cluster that it will found. This number is random, so no member of the old cluster accepts a restored one.
-//! Instead of an epoch, it names the protocol of the old cluster.
+//! Instead of an epoch, it names the protocol of the old cluster and its data set.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Epoch, Position, Protocol, Restored, SnapshotMeta};
+use quorate_core::{ClusterId, Epoch, NodeId, Position, Protocol, Restored, SnapshotMeta};
 use quorate_journal::{CHUNK_BYTES, FileDisk, SnapshotChunks, SnapshotStore};
 use quorate_kv::KvStore;
 
@@ -25,11 +25,57 @@ const PROTOCOLS: [(Protocol, u64); 3] = [
     (Protocol::PrimaryBackup, 3),
 ];
 
+/// Source of the keys in a backup. Older files name neither part.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) protocol: Option<Protocol>,
+    pub(super) database: Option<u16>,
+}
+
+impl Origin {
+    pub(super) const fn new(protocol: Option<Protocol>, database: u16) -> Self {
+        let database = Some(database);
+        Self { protocol, database }
+    }
+
+    /// Encodes it. Older programs ignore the member of the epoch, so they read such a file, too.
+    fn to_epoch(self) -> Epoch {
+        let known = PROTOCOLS.into_iter().find(|it| Some(it.0) == self.protocol);
+        Epoch {
+            round: known.map_or(0, |(_, round)| round),
+            node: NodeId(self.database.map_or(0, |number| u64::from(number) + 1)),
+        }
+    }
+
+    fn of(epoch: Epoch) -> Self {
+        let known = PROTOCOLS.into_iter().find(|it| it.1 == epoch.round);
+        let database = epoch.node.get().checked_sub(1);
+        Self {
+            protocol: known.map(|(protocol, _)| protocol),
+            database: database.and_then(|number| number.try_into().ok()),
+        }
+    }
+
+    /// Fails unless the keys are of the data set that the operator has `named`, or else of `target`.
+    pub(super) fn check(self, named: Option<u16>, target: u16) -> Result<(), End> {
+        match self.database {
+            Some(saved) if saved != named.unwrap_or(target) => {
+                let why = format!(
+                    "the file holds database {saved}, and its keys would go into database {target}. \
+                     Nothing was changed: take another file, or say --from-database {saved}"
+                );
+                Err(End::new(78, why))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Content of a backup.
 pub(super) struct Backup {
     /// Number of the cluster that it founds.
     pub(super) cluster: ClusterId,
-    pub(super) protocol: Option<Protocol>,
+    pub(super) origin: Origin,
     pub(super) state: Restored<KvStore>,
 }
 
@@ -46,7 +92,7 @@ pub(super) fn check_new(path: &Path) -> Result<(), End> {
 pub(super) fn write(
     path: &Path,
     position: Position,
-    protocol: Option<Protocol>,
+    origin: Origin,
     mut next: impl FnMut() -> Result<Option<Bytes>, End>,
 ) -> Result<SnapshotMeta, End> {
     check_new(path)?;
@@ -57,12 +103,7 @@ pub(super) fn write(
     let disk = FileDisk::open(&dir).map_err(|error| End::new(error.exit_code(), error))?;
     let cluster = ClusterId(2 + RandomState::new().hash_one(position) % CLUSTERS);
     let (store, _) = SnapshotStore::open(disk, cluster, CHUNK_BYTES).map_err(broken)?;
-    let known = PROTOCOLS.into_iter().find(|(it, _)| Some(*it) == protocol);
-    let epoch = Epoch {
-        round: known.map_or(0, |(_, round)| round),
-        ..Epoch::default()
-    };
-    let mut writer = store.write(position, epoch).map_err(broken)?;
+    let mut writer = store.write(position, origin.to_epoch()).map_err(broken)?;
     while let Some(chunk) = next()? {
         writer.write(&chunk).map_err(broken)?;
     }
@@ -99,12 +140,9 @@ pub(super) fn read(path: &Path) -> Result<Backup, End> {
     if state.machine().catalog().is_some() {
         return Err(invalid(&"it has a catalog, but not the keys of the shards"));
     }
-    let known = PROTOCOLS
-        .into_iter()
-        .find(|(_, round)| *round == meta.epoch.round);
     Ok(Backup {
         cluster,
-        protocol: known.map(|(protocol, _)| protocol),
+        origin: Origin::of(meta.epoch),
         state,
     })
 }

@@ -1,5 +1,6 @@
 //! `quorate-kv load`: writes the keys of a backup into a data set of a running cluster.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 
@@ -35,6 +36,9 @@ struct Arguments {
     /// Data set that gets the keys. It has to exist
     #[arg(long, value_name = "NUMBER")]
     database: u16,
+    /// Data set that the file holds, if that is another one
+    #[arg(long, value_name = "NUMBER")]
+    from_database: Option<u16>,
     /// Load only the keys of these slots
     #[arg(long, value_name = "FIRST-LAST", default_value = "0-16383", value_parser = parse_slots)]
     slots: Slots,
@@ -52,10 +56,11 @@ struct Load<'a> {
     loaded: usize,
 }
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
     let (database, connector) = (arguments.database, arguments.login.open()?);
-    let state = file::read(&arguments.file)?.state;
+    let file::Backup { origin, state, .. } = file::read(&arguments.file)?;
+    origin.check(arguments.from_database, database)?;
     let mut cluster = Cluster::open(connector, &arguments.member, database)?;
     let view = state.machine().view();
     let keys = (view.entries()).map(|(key, value)| (slot_of(key), key, value));
@@ -90,7 +95,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     let (loaded, kept) = (load.loaded, keys.len() - load.loaded);
     let position = state.snapshot().map(|meta| meta.position);
     let position = position.unwrap_or_default();
-    println!("database={database} loaded={loaded} kept={kept} position={position}");
+    say!("database={database} loaded={loaded} kept={kept} position={position}");
     Ok(())
 }
 
@@ -137,7 +142,7 @@ impl Load<'_> {
 /// Converts the error of a host. It has the kind `InvalidInput` if another attempt cannot help.
 fn refusal(error: &str) -> io::Error {
     let kind = match error.split(' ').next() {
-        Some("ERR" | "NOPERM" | "NOAUTH") => io::ErrorKind::InvalidInput,
+        Some("ERR" | "OOM" | "NOPERM" | "NOAUTH") => io::ErrorKind::InvalidInput,
         _ => io::ErrorKind::Other,
     };
     io::Error::new(kind, printable(error))

@@ -1,5 +1,10 @@
 //! Subcommands of the binary.
 
+/// Prints a line as `println!` does, but without a panic if that fails.
+macro_rules! say {
+    ($($text:tt)*) => { $crate::tools::print(format_args!("{}\n", format_args!($($text)*))) };
+}
+
 mod arguments;
 mod backup;
 mod client;
@@ -16,6 +21,12 @@ mod status;
 mod status_shards;
 mod stopped_host;
 
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::sync::OnceLock;
+
+use clap::Parser;
+
 pub(crate) use client::Stream;
 
 use crate::End;
@@ -25,29 +36,54 @@ pub(crate) const LOGS: &str = "logs";
 
 /// Runs the subcommand on the command line. Returns `None` if there is none, so that the process becomes a member.
 pub(crate) fn run() -> Option<Result<(), End>> {
-    let name = std::env::args().nth(1)?;
-    let words = || std::env::args().skip(1);
-    Some(match name.as_str() {
+    let name = std::env::args_os().nth(1)?;
+    let words = || std::env::args_os().skip(1);
+    let done = match name.to_str()? {
         "backup" => backup::run(words()),
         "cluster" => cluster::run(words()),
         "restore" => restore::run(words()),
         "load" => load::run(words()),
-        "password" => password(),
+        "password" => password(words()),
         "recover" => recover::run(words()),
         "status" => status::run(words()),
         _ => return None,
-    })
+    };
+    let unwritten = |error| {
+        Err(End::new(
+            74,
+            format_args!("cannot write the output: {error}"),
+        ))
+    };
+    Some(done.and(OUTPUT_ERROR.get().map_or(Ok(()), unwritten)))
 }
 
-/// Reads a password from standard input and prints its hash, for the file of `--users`.
-fn password() -> Result<(), End> {
+/// First error of standard output.
+static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+/// Writes to standard output. The command completes its work in any case, and a reader that has
+/// left, such as `head`, is no error.
+fn print(text: std::fmt::Arguments<'_>) {
+    if let Err(error) = io::stdout().write_fmt(text)
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        let _ = OUTPUT_ERROR.set(error);
+    }
+}
+
+/// Read a password from standard input and print its hash, for the file of --users.
+#[derive(Parser)]
+#[command(name = "password")]
+struct PasswordArguments {}
+
+fn password(words: impl Iterator<Item = OsString>) -> Result<(), End> {
+    let PasswordArguments {} = arguments::parse(words);
     let mut line = String::new();
-    let read = std::io::stdin().read_line(&mut line);
+    let read = io::stdin().read_line(&mut line);
     read.map_err(|error| End::new(74, error))?;
     let password = line.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         return Err(End::new(78, "give the password on standard input"));
     }
-    println!("{}", quorate_kv::server::hash_password(password.as_bytes()));
+    say!("{}", quorate_kv::server::hash_password(password.as_bytes()));
     Ok(())
 }

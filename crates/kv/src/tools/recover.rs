@@ -1,6 +1,7 @@
 //! `quorate-kv recover`: saves what is left after the disks of a majority are lost.
 
 use std::cmp::Reverse;
+use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use clap::Parser;
 use quorate_core::{NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
-use quorate_kv::config::Options;
+use quorate_kv::config::{Options, ProcessOptions};
 use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
 use super::arguments::{invalid, parse, protocol, settings_of, with_log};
@@ -41,12 +42,12 @@ struct Arguments {
     #[arg(long, value_name = "NUMBER")]
     database: Option<u16>,
     #[command(flatten)]
-    member: Options,
+    member: ProcessOptions,
 }
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
-    let options = arguments.member.clone().complete().map_err(invalid)?;
+    let options = arguments.member.clone().complete().map_err(invalid)?.member;
     let mut found = Vec::new();
     for dir in &arguments.dirs {
         read(dir, &options, &mut found)?;
@@ -57,7 +58,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     }
     let policy = options.policy.as_deref().and_then(|text| text.parse().ok());
     let has_shards = arguments.dirs.iter().any(|dir| dir.join(LOGS).is_dir());
-    println!(
+    say!(
         "{}{}",
         if has_shards { "first log: " } else { "" },
         missing(&found, policy.is_some_and(is_short_of_quorum))
@@ -74,16 +75,16 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     } else if let Some(database @ 1..) = arguments.database {
         return Err(not_in_catalog(database, has_shards));
     } else if has_shards {
-        println!("ALL KEYS of shards are missing: this state is older than their catalog");
+        say!("ALL KEYS of shards are missing: this state is older than their catalog");
     }
     let Some(path) = arguments.accepted(best.position)? else {
         return Ok(());
     };
     let mut stream = best.state.into_new_cluster();
-    file::write(path, best.position, protocol, || {
+    file::write(path, best.position, file::Origin::new(protocol, 0), || {
         Ok(stream.next_chunk(256 << 10))
     })?;
-    println!("position={} file={}", best.position, path.display());
+    say!("position={} file={}", best.position, path.display());
     Ok(())
 }
 
@@ -97,7 +98,7 @@ fn save_data_set(
         return Err(not_in_catalog(database, true));
     }
     let numbers: Vec<_> = all.keys().map(u16::to_string).collect();
-    println!(
+    say!(
         "its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
         numbers.join(",")
     );
@@ -106,8 +107,8 @@ fn save_data_set(
     let Some(path) = arguments.accepted(position)? else {
         return Ok(());
     };
-    gathered.write(path, protocol)?;
-    println!("position={position} file={}", path.display());
+    gathered.write(path, file::Origin::new(protocol, database))?;
+    say!("position={position} file={}", path.display());
     tell_scope(arguments.database, all.keys().copied().collect())
 }
 
@@ -123,7 +124,7 @@ impl Arguments {
     /// Returns the file for a state that ends at `position`, or prints how to accept that.
     fn accepted(&self, position: Position) -> Result<Option<&Path>, End> {
         let (Some(accepted), Some(path)) = (self.accept, &self.to) else {
-            println!("nothing was changed. To go on with this: --accept {position} --to FILE");
+            say!("nothing was changed. To go on with this: --accept {position} --to FILE");
             return Ok(None);
         };
         if Position(accepted) != position {
@@ -165,7 +166,7 @@ fn read(dir: &Path, options: &Options, found: &mut Vec<Member>) -> Result<(), En
         .list()
         .is_ok_and(|names| names.iter().all(|name| name == "lost+found"))
     {
-        println!("{} is empty", dir.display());
+        say!("{} is empty", dir.display());
         return Ok(());
     }
     let (present, set_aside) = with_log!(settings_of(dir, options)?.log, Log, config => {
@@ -176,18 +177,18 @@ fn read(dir: &Path, options: &Options, found: &mut Vec<Member>) -> Result<(), En
         )
     });
     let present = present.map_err(|error| failed(error.exit_code(), &error))?;
-    println!("{}", describe(dir, &present));
+    say!("{}", describe(dir, &present));
     // Once the member is readmitted, it has everything that counts, and the rest may be wrong.
     let is_needed = !present.history.is_whole(std::iter::empty());
     found.push(present);
     match set_aside {
         Ok(Some(member)) if is_needed => {
-            println!("{}", describe(dir, &member));
+            say!("{}", describe(dir, &member));
             found.push(member);
         }
         Err(error) if is_needed => {
             let error = quorate_kv::config::with_flags(&error.to_string());
-            println!("  the files that were set aside are left out: {error}");
+            say!("  the files that were set aside are left out: {error}");
         }
         _ => {}
     }

@@ -37,7 +37,7 @@ impl Remains<'_> {
         for (dir, logs) in &hosts {
             for log in logs.names().filter(|log| !known.contains(*log)) {
                 let dir = dir.display();
-                println!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
+                say!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
             }
         }
         let mut gathered = Gathered::new(Slots::ALL);
@@ -49,7 +49,7 @@ impl Remains<'_> {
                 .map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
             let first = Some(self.first).filter(|_| *id == ShardId::FIRST);
             let Some(best) = first.or(found.first()) else {
-                println!("shard {id}: none of these directories has it");
+                say!("shard {id}: none of these directories has it");
                 continue;
             };
             let (store, position) = (best.state.machine(), best.position.plus(shard.index_base));
@@ -57,12 +57,12 @@ impl Remains<'_> {
             let taken = gathered.take(store, position, |slot| owned.contains(slot));
             if first.is_none() {
                 let needs_all = is_short_of_quorum(shard.policy);
-                println!("shard {id}: {}", missing(&found, needs_all));
+                say!("shard {id}: {}", missing(&found, needs_all));
             }
-            println!("shard {id} gives {taken} slots");
+            say!("shard {id} gives {taken} slots");
         }
         if let Some(slots) = gathered.missing() {
-            println!("ALL KEYS of the slots {slots} of database {database} are missing");
+            say!("ALL KEYS of the slots {slots} of database {database} are missing");
         }
         Ok(gathered)
     }
@@ -76,7 +76,7 @@ fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Mem
         let mut take = |read: Result<Option<Member>, StartError>| {
             let member = read.inspect_err(|error| left_out(&what, error)).ok()??;
             if let Some(damage) = &member.damage {
-                println!("{what} may lack entries: {}", with_flags(damage));
+                say!("{what} may lack entries: {}", with_flags(damage));
             }
             let is_whole = member.history.is_whole(std::iter::empty());
             found.push(member);
@@ -93,5 +93,5 @@ fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Mem
 }
 
 fn left_out(what: &str, error: &StartError) {
-    println!("left out: {what}: {}", with_flags(&error.to_string()));
+    say!("left out: {what}: {}", with_flags(&error.to_string()));
 }

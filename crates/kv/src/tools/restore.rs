@@ -1,12 +1,14 @@
 //! `quorate-kv restore`: makes the directory of a founder of a new cluster from a backup.
 
+use std::ffi::OsString;
+use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use quorate_core::{Position, Restored, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::ShardId;
-use quorate_kv::config::Options;
+use quorate_kv::config::{Options, ProcessOptions};
 use quorate_node::{StoppedMember, create_from_state, read_stopped_member};
 
 use super::arguments::{invalid, parse, settings, settings_of, with_log};
@@ -41,18 +43,22 @@ struct Arguments {
     /// its slots. Do so on all its hosts
     #[arg(long, value_name = "NUMBER", conflicts_with = "replay")]
     replace_shard: Option<u32>,
+    /// Data set that the file holds, if that is not database 0, or not that of the shard to replace
+    #[arg(long, value_name = "NUMBER")]
+    from_database: Option<u16>,
     #[command(flatten)]
-    member: Options,
+    member: ProcessOptions,
 }
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
-    let mut options = arguments.member.complete().map_err(invalid)?;
+    let mut options = arguments.member.complete().map_err(invalid)?.member;
     let file::Backup {
         cluster,
-        protocol,
+        origin,
         state,
     } = file::read(&arguments.backup)?;
+    let (protocol, named) = (origin.protocol, arguments.from_database);
     if options.protocol.is_none() && options.policy.is_none() {
         options.protocol = protocol.map(|protocol| protocol.to_string());
     }
@@ -62,18 +68,18 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     if let Some(id) = arguments.replace_shard.map(ShardId::new) {
         let dir = settings(&options)?.node.data_dir;
         let first = read_log(&dir, &options, None, END)?;
-        let (store, skip) = (state.machine(), arguments.skip);
-        return replace(
-            &dir,
-            &first,
-            id,
-            &Source {
-                store,
-                position,
-                skip,
-            },
-        );
+        let catalog = first.state.machine().catalog();
+        if let Some(shard) = catalog.and_then(|it| it.shards.get(&id)) {
+            origin.check(named, shard.data_set)?;
+        }
+        let source = Source {
+            store: state.machine(),
+            position,
+            skip: arguments.skip,
+        };
+        return replace(&dir, &first, id, &source);
     }
+    origin.check(named, 0)?;
     if let Some(given) = options.cluster.filter(|given| *given != cluster.get()) {
         let why = format!(
             "--cluster {given}: the restored cluster has the number {cluster}. Use that, or remove the setting"
@@ -108,7 +114,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
         create_from_state::<Log, KvStore>(&dir, (cluster, id), &config, (position, state.1))
     });
     created.map_err(|error| End::new(error.exit_code(), error))?;
-    println!(
+    say!(
         "position={position} cluster={cluster} id={id} data={}\nprotocol={}",
         dir.display(),
         settings.server.policy.protocol
@@ -120,7 +126,10 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
 fn warn_of_damage(replayed: &StoppedMember<KvStore>, upto: Position) {
     let position = replayed.position;
     if let Some(damage) = replayed.damage.as_ref().filter(|_| position < upto) {
-        eprintln!("quorate-kv: writes after position {position} may be missing: {damage}");
+        let _ = writeln!(
+            stderr(),
+            "quorate-kv: writes after position {position} may be missing: {damage}"
+        );
     }
 }
 

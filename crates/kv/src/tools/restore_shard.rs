@@ -45,7 +45,7 @@ pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) ->
             _ => End::new(74, error),
         })?;
     let hosts: Vec<_> = shard.hosts.iter().map(ToString::to_string).collect();
-    println!(
+    say!(
         "position={position} shard={id} database={} slots={slots} keys={keys} hosts={}",
         shard.data_set,
         hosts.join(",")

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_core::{
-    ApplyContext, Batch, Committed, Epoch, Position, Protocol, Restored, SnapshotSource,
-    StateMachine,
+    ApplyContext, Batch, Committed, Epoch, Position, Restored, SnapshotSource, StateMachine,
 };
 use quorate_kv::KvStore;
 use quorate_kv::store::{ShardCommand, Slots};
@@ -82,7 +81,7 @@ impl Gathered {
     }
 
     /// Writes the backup and reads it back. Returns its size in bytes.
-    pub(super) fn write(mut self, path: &Path, protocol: Option<Protocol>) -> Result<u64, End> {
+    pub(super) fn write(mut self, path: &Path, origin: file::Origin) -> Result<u64, End> {
         if self.wanted != Slots::ALL {
             // The file names its slots, so that it replaces no shard that has others.
             grant(&mut self.store, 1, self.wanted);
@@ -91,7 +90,7 @@ impl Gathered {
         let digest = state.machine().keys_digest();
         let mut stream = state.into_new_cluster();
         let next = || Ok(stream.next_chunk(256 << 10));
-        let meta = file::write(path, self.position, protocol, next)?;
+        let meta = file::write(path, self.position, origin, next)?;
         if file::read(path)?.state.machine().keys_digest() != digest {
             let _ = std::fs::remove_file(path);
             let why = "the copy is not the state of the shards: nothing was kept";
@@ -140,11 +139,11 @@ pub(super) fn tell_scope(chosen: Option<u16>, all: BTreeSet<u16>) -> Result<(), 
     let others = all.into_iter().filter(|other| *other != database);
     let others: Vec<_> = others.map(|other| other.to_string()).collect();
     if others.is_empty() {
-        println!("database={database} not_saved=none");
+        say!("database={database} not_saved=none");
         return Ok(());
     }
     let others = others.join(",");
-    println!("database={database} not_saved={others}");
+    say!("database={database} not_saved={others}");
     if chosen.is_some() {
         return Ok(());
     }

@@ -1,7 +1,8 @@
 //! `quorate-kv status`: prints one table of the whole cluster.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::ffi::OsString;
+use std::io;
 use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
@@ -59,7 +60,7 @@ struct Report {
 /// Answers of the members by their ids, or the address of one and the reason why it has given none.
 type Reports = BTreeMap<u64, Result<Report, (String, io::Error)>>;
 
-pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
+pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let Arguments { members, login } = parse(words);
     let connector = login.open()?;
     let (mut reports, mut problems) = (Reports::new(), Vec::new());
@@ -79,7 +80,7 @@ pub(super) fn run(words: impl Iterator<Item = String>) -> Result<(), End> {
     problems.extend(unwell.map(|[id, .., health, _]| format!("member {id}: {health}")));
     let shards = shard_tables(&reports, &mut problems).unwrap_or_default();
     // The output may be closed.
-    let _ = io::stdout().write_all((table(HEAD, &rows) + &shards).as_bytes());
+    super::print(format_args!("{}{shards}", table(HEAD, &rows)));
     if problems.is_empty() {
         Ok(())
     } else {

@@ -188,17 +188,29 @@ fn a_replay_of_a_damaged_log_warns_of_missing_writes() {
     assert!(warns("damaged"));
 }
 
+fn write_golden(file: &Path, digits: &str) {
+    let digits = digits.trim();
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+    let bytes: Vec<_> = (0..digits.len()).step_by(2).map(byte).collect();
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn a_backup_that_names_data_set_1_is_restored_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, file) = (dir.path().join("data"), dir.path().join("file"));
+    write_golden(&file, include_str!("../golden/v4/backup.txt"));
+    let restore = ["restore", text(&file), "--id", "1", "--data", text(&data)];
+    assert_eq!(run(&restore).status.code(), Some(78));
+    succeed(&[&restore[..], &["--from-database", "1"]].concat());
+    Member::start(1, &data, &ANY).until("GET a\n", "$1\r\n1\r\n");
+}
+
 #[test]
 fn a_backup_of_version_0_1_1_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     let (data, file) = (dir.path().join("data"), dir.path().join("file"));
-    let digits = include_str!("../golden/v2/backup.txt").trim();
-    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    fs::write(
-        &file,
-        (0..digits.len()).step_by(2).map(byte).collect::<Vec<_>>(),
-    )
-    .unwrap();
+    write_golden(&file, include_str!("../golden/v2/backup.txt"));
     let said = succeed(&["restore", text(&file), "--id", "1", "--data", text(&data)]);
     assert_eq!(field(&said, "protocol"), "raft");
     Member::start(1, &data, &ANY).until("GET a\n", "$1\r\n1\r\n");

@@ -13,6 +13,7 @@ use crate::process::{Member, field, peers, run, succeed, until};
 use crate::status::status;
 
 const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];
+const FROM_ONE: [&str; 2] = ["--from-database", "1"];
 const OK: &str = "+OK\r\n";
 
 fn path(dir: &Path, name: &str) -> String {
@@ -134,7 +135,10 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     let said = succeed(&["backup", &member.client, &one, "--database", "1"]);
     assert_eq!(field(&said, "not_saved"), "0,2");
     member.until("SELECT 2\nSET key7 newer\n", &OK.repeat(2));
-    let said = succeed(&["load", &member.client, &one, "--database", "2"]);
+    let load = ["load", &member.client, &one, "--database", "2"];
+    assert!(fail(78, &load).contains("holds database 1"));
+    fail(78, &[&load[..], &["--from-database", "0"]].concat());
+    let said = succeed(&[&load[..], &FROM_ONE].concat());
     assert_eq!([field(&said, "loaded"), field(&said, "kept")], ["100", "1"]);
     assert_eq!(
         member.ask("SELECT 2\nGET key7\nPEXPIRETIME foo\n"),
@@ -160,7 +164,8 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     assert!(said.contains("shard 2: member 1 has the most complete state"));
     let position = said.split_whitespace().nth_back(2).unwrap();
     succeed(&[&recover[..], &["--accept", position, "--to", &saved]].concat());
-    succeed(&[&["restore", &saved][..], &settings].concat());
+    fail(78, &[&["restore", &saved][..], &settings].concat());
+    succeed(&[&["restore", &saved][..], &settings, &FROM_ONE].concat());
     let restored = Member::start(1, new.as_ref(), &ANY);
     restored.until("DBSIZE\nGET foo\n", ":101\r\n$4\r\nlast\r\n");
     remove_shard(old.as_ref(), 2);
@@ -174,7 +179,13 @@ fn each_data_set_is_saved_loaded_measured_and_recovered_by_itself() {
     remove_shard(old.as_ref(), 1);
     let [empty, blank] = ["empty", "blank"].map(|name| path(dir.path(), name));
     succeed(&[&recover[..], &["--accept", "0", "--to", &empty]].concat());
-    succeed(&["restore", &empty, "--id", "1", "--data", &blank]);
+    succeed(
+        &[
+            &["restore", &empty, "--id", "1", "--data", &blank][..],
+            &FROM_ONE,
+        ]
+        .concat(),
+    );
     Member::start(1, blank.as_ref(), &ANY).until("DBSIZE\n", ":0\r\n");
 }
 
@@ -320,6 +331,8 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         ]
         .concat(),
     );
+    let other = format!("{file}.other");
+    succeed(&[&backup[..], &[&other, "--database", "0"]].concat());
     let fence = number(hosts.host(2), "SELECT 1\nSET b 1\nQUORATE INDEX\n");
 
     hosts.kill(3);
@@ -334,6 +347,8 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         let settings = ["--id", &own, "--data", dir.to_str().unwrap()];
         let partly = [&["restore", &part, "--replace-shard", "1"][..], &settings].concat();
         assert!(fail(78, &partly).contains("only 0-8191"));
+        let wrong = [&["restore", &other, "--replace-shard", "1"][..], &settings].concat();
+        assert!(fail(78, &wrong).contains("holds database 0"));
         let restore = ["restore", &file, "--replace-shard", "1", "--skip", "1000"];
         succeed(&[&restore[..], &settings].concat());
         hosts.start(id, &["--repair"]);
@@ -343,7 +358,13 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
 
     // As a new cluster, that part serves all slots. `foo` is in the upper half.
     let new = format!("{part}.restored");
-    succeed(&["restore", &part, "--id", "1", "--data", &new]);
+    succeed(
+        &[
+            &["restore", &part, "--id", "1", "--data", &new][..],
+            &FROM_ONE,
+        ]
+        .concat(),
+    );
     Member::start(1, new.as_ref(), &ANY).until("SET foo 1\n", OK);
 }
 

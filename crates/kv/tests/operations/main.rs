@@ -6,11 +6,15 @@
 mod authority;
 mod backup;
 mod data_sets;
+mod help;
 mod limits;
+#[cfg(target_os = "linux")]
+mod memory;
 mod metrics;
 #[path = "../../../transport/tests/ports.rs"]
 mod ports;
 mod process;
+mod routing;
 mod shards;
 mod status;
 mod tls;

@@ -74,7 +74,28 @@ impl Member {
             6
         }];
         let mut command = command(program, &[words, more].concat());
-        command.stdout(Stdio::piped()).stderr(log);
+        command.stderr(log);
+        Self::spawn(command)
+    }
+
+    /// Starts member 1 alone, after these commands of the shell.
+    pub(crate) fn start_after(commands: &str, dir: &Path, more: &[&str]) -> Self {
+        let script = format!("{commands}; exec \"$0\" \"$@\"");
+        let words = [
+            "-c",
+            &script,
+            NEW,
+            "--id",
+            "1",
+            "--data",
+            dir.to_str().unwrap(),
+        ];
+        let any = ["--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"];
+        Self::spawn(command("sh", &[&words[..], &any, more].concat()))
+    }
+
+    fn spawn(mut command: Command) -> Self {
+        command.stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let mut line = String::new();
         let said = child.stdout.take().unwrap();
@@ -126,6 +147,11 @@ impl Member {
     pub(crate) fn stop(mut self) {
         self.signal("-TERM");
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
+    }
+
+    /// Returns its exit code if it has ended.
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
+        self.child.try_wait().unwrap()?.code()
     }
 
     pub(crate) fn signal(&self, signal: &str) {

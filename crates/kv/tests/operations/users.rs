@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use crate::process::{Member, NEW, run};
+use crate::process::{Member, NEW, run, until};
 
 /// Returns the hash that the binary prints for a password.
 fn hash(password: &str) -> String {
@@ -61,6 +61,21 @@ fn users_have_the_rights_that_the_file_gives() {
     member.signal("-HUP");
     member.until("AUTH bob secret\n", "+OK\r\n");
     assert!(ask("EXISTS a").starts_with("-NOAUTH"));
+
+    // A file without users leaves the former ones.
+    drop(member);
+    let log = dir.path().join("log");
+    let member = Member::start_with(
+        NEW,
+        1,
+        &data,
+        &more,
+        std::fs::File::create(&log).unwrap().into(),
+    );
+    std::fs::write(&file, "# nobody\n").unwrap();
+    member.signal("-HUP");
+    until(|| std::fs::read_to_string(&log).unwrap().contains("SIGHUP"));
+    assert_eq!(member.ask("AUTH bob secret\n"), "+OK\r\n");
 
     let refused = run(&["--id", "1", "--durability", "memory", "--users", "/nowhere"]);
     assert_eq!(refused.status.code(), Some(78));

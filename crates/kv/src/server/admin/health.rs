@@ -17,6 +17,8 @@ const LOG_EVERY: u32 = 5;
 const TOO_SLOW: &str = "the leader drops its log before a snapshot has arrived: raise \
     --snapshot-bytes-per-second or --budget-bytes on the other members, or write less";
 
+const VOTER_FULL: &str = "delete keys, or raise --max-memory on the members whose memory is full";
+
 /// Most urgent problem of a member.
 pub(crate) struct Health {
     /// `ok` if there is none.
@@ -52,6 +54,8 @@ impl Health {
             )
         } else if space.is_full {
             ("disk full", "add space, or delete keys")
+        } else if space.is_memory_full {
+            ("memory full", "delete keys, or raise --max-memory")
         } else if !status.files.damaged.is_empty() {
             ("files damaged", "it replaces them: check its disk")
         } else if let Some(what) = &status.history.waits_for {
@@ -74,6 +78,8 @@ impl Health {
                 "deletes only",
                 "add space on the members with a full disk, or delete keys",
             )
+        } else if space.is_voter_memory_full {
+            ("deletes only", VOTER_FULL)
         } else {
             ("ok", "none")
         };

@@ -8,6 +8,8 @@ use quorate_core::{Policy, RoleKind, WriteAck};
 
 use super::status::{Status, StoreStatus};
 use crate::server::commands::answer::Answer;
+use crate::server::memory::resident;
+use crate::server::shared::Shared;
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
@@ -34,7 +36,8 @@ pub(super) fn info(
     sections: &[Bytes],
     status: &Status,
     keyspace: &Keyspace,
-    (clients, is_cluster): (usize, bool),
+    shared: &Shared,
+    is_cluster: bool,
 ) -> Answer {
     let role = if status.node.log.role == RoleKind::Leader {
         "master"
@@ -66,8 +69,18 @@ pub(super) fn info(
                 std::process::id()
             ),
         ),
-        ("Clients", format!("connected_clients:{clients}\r\n")),
-        ("Memory", format!("used_memory:{}\r\n", used_memory())),
+        (
+            "Clients",
+            format!("connected_clients:{}\r\n", shared.clients.count()),
+        ),
+        (
+            "Memory",
+            format!(
+                "used_memory:{}\r\nmaxmemory:{}\r\n",
+                resident().unwrap_or(0),
+                shared.memory_max.unwrap_or(0)
+            ),
+        ),
         ("Persistence", "loading:0\r\n".to_owned()),
         (
             "Replication",
@@ -82,14 +95,6 @@ pub(super) fn info(
     let shown = all.iter().filter(|(name, _)| is_wanted(sections, name));
     let shown = shown.map(|(name, lines)| format!("# {name}\r\n{lines}"));
     Answer::text(shown.collect::<Vec<_>>().join("\r\n"))
-}
-
-/// Returns the memory of this process in bytes; 0 where the system does not say.
-pub(super) fn used_memory() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kibibytes = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
-    kibibytes.unwrap_or(0) * 1024
 }
 
 /// Answers `ROLE`. The leader is the master, although every member takes writes.

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_node::Node;
 
-use super::info::used_memory;
 use super::status::StoreStatus;
 use crate::KvStore;
 use crate::server::commands::table::COMMANDS;
+use crate::server::memory::resident;
 
 /// First words of errors that are counted separately. A script can make up any other.
-const ERRORS: [&str; 15] = [
+const ERRORS: [&str; 16] = [
     "BUSY",
     "CLUSTERDOWN",
     "ERR",
@@ -22,6 +22,7 @@ const ERRORS: [&str; 15] = [
     "NOPERM",
     "NOSCRIPT",
     "NOTLEADER",
+    "OOM",
     "OVERLOADED",
     "STALE",
     "TRYAGAIN",
@@ -133,7 +134,7 @@ impl ServerMetrics {
             (
                 "memory_bytes",
                 "Resident memory of the process; 0 if unknown",
-                Some(used_memory()),
+                Some(resident().unwrap_or(0)),
             ),
         ];
         for (name, help, value) in single {

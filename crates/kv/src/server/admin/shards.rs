@@ -41,8 +41,13 @@ impl<M: Member> Connection<M> {
         if info::is_wanted(sections, "keyspace") {
             keyspace = self.keyspace(&status).await;
         }
-        let server = (self.shared.clients.count(), self.is_cluster());
-        info::info(sections, &status, &keyspace, server)
+        info::info(
+            sections,
+            &status,
+            &keyspace,
+            &self.shared,
+            self.is_cluster(),
+        )
     }
 
     /// Counts the keys in the shards that this host serves.

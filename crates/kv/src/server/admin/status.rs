@@ -240,6 +240,7 @@ impl Status {
             ),
             ("disk_full", yes_no(self.space.is_full)),
             ("room", yes_no(!self.space.is_full)),
+            ("memory_full", yes_no(self.space.is_memory_full)),
             ("commands_open", load.commands_open.to_string()),
             ("command_bytes_open", load.command_bytes_open.to_string()),
             ("reads_open", load.reads_open.to_string()),

@@ -62,13 +62,14 @@ impl fmt::Display for InvalidUsers {
 impl std::error::Error for InvalidUsers {}
 
 impl Users {
-    /// Reads a list of users. Empty lines and those that begin with `#` are skipped.
+    /// Reads a list of users. Lines end in LF, CR or both. Empty lines and those that begin with `#` are skipped.
     ///
     /// # Errors
     /// [`InvalidUsers`] with the first invalid line.
     pub fn parse(text: &str) -> Result<Self, InvalidUsers> {
         let mut users = BTreeMap::new();
-        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        for (index, line) in text.split(['\n', '\r']).enumerate() {
             let invalid = |why| InvalidUsers {
                 line: index + 1,
                 why,
@@ -110,6 +111,11 @@ impl Users {
     pub fn replace(&self, new: &Self) {
         let new = lock(&new.by_name).clone();
         *lock(&self.by_name) = new;
+    }
+
+    /// Returns `true` if there is no user, so that nobody can log in.
+    pub fn is_empty(&self) -> bool {
+        lock(&self.by_name).is_empty()
     }
 
     /// Returns the right of a user, or `None` if there is no such user.
@@ -186,7 +192,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_right_passwords_are_accepted() {
         let (hash, second) = (quick_hash("secret"), quick_hash("second"));
-        let text = format!("\u{feff}ana read {hash}\r\n# people\n\nbob admin {hash} {second}\n");
+        let text = format!("\u{feff}ana read {hash}\r\n\n# people\rbob admin {hash} {second}\n");
         let users = Users::parse(&text).unwrap();
         assert_eq!(
             ["ana", "bob", "eve"].map(|name| users.right(name)),
@@ -209,7 +215,7 @@ mod tests {
         }
         let refused = |text: &str| Users::parse(text).unwrap_err().to_string();
         assert!(refused("ana").contains("line 1"));
-        assert!(refused(&format!("\nana all {hash}")).contains("line 2"));
+        assert!(refused(&format!("\r\nana all {hash}")).contains("line 2"));
         assert!(refused("ana read secret").contains("hash"));
         assert!(refused(&format!("a read {hash}\na read {hash}")).contains("twice"));
     }

@@ -252,6 +252,11 @@ pub(crate) fn failure(failure: RequestError) -> Answer {
         RequestError::NoRoom => {
             "ERR no room on disk: nothing was written. Add space, or delete keys if deletes are still taken".into()
         }
+        RequestError::NO_MEMORY => {
+            "OOM command not allowed when used memory > 'maxmemory' on a member: nothing was written. \
+             Delete keys, or raise --max-memory"
+                .into()
+        }
         RequestError::TooLarge { .. } | RequestError::Session(SessionError::TooMany) => {
             format!("ERR {failure}")
         }
@@ -322,6 +327,7 @@ mod tests {
                 "OVERLOADED retry after 50 ms",
             ),
             (RequestError::NoRoom, "ERR no room on disk"),
+            (RequestError::NO_MEMORY, "OOM "),
             (
                 RequestError::TooLarge { bytes: 9, limit: 8 },
                 "ERR request of 9 bytes",

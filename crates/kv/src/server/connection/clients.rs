@@ -58,6 +58,13 @@ impl Clients {
         self.kill_if(|_, _| true);
     }
 
+    /// Ends the newest connections beyond this `count`, once their requests are answered.
+    pub(crate) fn keep_oldest(&self, count: usize) {
+        for entry in self.entries().values_mut().skip(count) {
+            entry.alive = None;
+        }
+    }
+
     /// Removes a client after the end of its connection.
     pub(crate) fn leave(&self, id: u64) {
         self.entries().remove(&id);

@@ -41,8 +41,8 @@ fn raise() {
     }
 }
 
-/// Returns how many of `wanted` clients fit beside what the member needs.
-pub(crate) fn clients_max(wanted: usize) -> usize {
+/// Returns how many of `wanted` clients fit beside what the member needs, and the `ports` of data sets.
+pub(crate) fn clients_max(wanted: usize, ports: usize) -> usize {
     #[cfg(unix)]
     let limit = getrlimit(Resource::Nofile).current;
     #[cfg(not(unix))]
@@ -50,7 +50,7 @@ pub(crate) fn clients_max(wanted: usize) -> usize {
     let Some(limit) = limit else {
         return wanted;
     };
-    let fitting = fitting(limit, wanted);
+    let fitting = fitting(limit, wanted, ports);
     if fitting < wanted {
         tracing::warn!(
             clients = fitting,
@@ -62,9 +62,10 @@ pub(crate) fn clients_max(wanted: usize) -> usize {
     fitting
 }
 
-fn fitting(limit: u64, wanted: usize) -> usize {
-    let reserved = RESERVED.min(limit / 2);
-    usize::try_from(limit - reserved).map_or(wanted, |left| left.min(wanted))
+fn fitting(limit: u64, wanted: usize, ports: usize) -> usize {
+    let left = (limit - RESERVED.min(limit / 2)).saturating_sub(ports as u64);
+    // An operator has to get in.
+    usize::try_from(left.max(1)).map_or(wanted, |left| left.min(wanted))
 }
 
 #[cfg(test)]
@@ -73,9 +74,10 @@ mod tests {
 
     #[test]
     fn clients_leave_descriptors_to_the_member() {
-        assert_eq!(fitting(1024, 10_000), 768);
-        assert_eq!(fitting(100, 10_000), 50);
-        assert_eq!(fitting(20_000, 10_000), 10_000);
-        assert_eq!(fitting(u64::MAX, 5), 5);
+        assert_eq!(fitting(1024, 10_000, 0), 768);
+        assert_eq!(fitting(1024, 10_000, 255), 513);
+        assert_eq!(fitting(100, 10_000, 0), 50);
+        assert_eq!(fitting(20_000, 10_000, 255), 10_000);
+        assert_eq!(fitting(u64::MAX, 5, 0), 5);
     }
 }

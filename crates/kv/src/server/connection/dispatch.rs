@@ -27,11 +27,7 @@ impl<M: Member> Connection<M> {
             self.switch(ShardId::FIRST);
         }
         let answer = match alone {
-            Alone::Select(database) => {
-                let answer = self.select(database).await;
-                self.describe();
-                answer
-            }
+            Alone::Select(database) => return self.select(database).await,
             Alone::Cluster(words) => self.cluster(&words).await,
             Alone::Hello(words) => {
                 let answer = self.hello(words).await;
@@ -185,6 +181,9 @@ impl<M: Member> Connection<M> {
     async fn session(&mut self, order: SessionOrder, chosen: bool) -> Result<Answer, Answer> {
         match order {
             SessionOrder::Open(ttl) => {
+                if !chosen {
+                    self.await_first_map().await?;
+                }
                 let shards = self
                     .map
                     .as_ref()
@@ -200,7 +199,7 @@ impl<M: Member> Connection<M> {
                 Ok(session::name(self.route.id, id))
             }
             SessionOrder::Close(shard, id) => {
-                self.enter_session(shard)?;
+                self.enter_session(shard, None).await?;
                 self.route.member.close_session(id).await.map_err(failure)?;
                 Ok(Answer::OK)
             }

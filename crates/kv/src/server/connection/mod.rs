@@ -106,6 +106,8 @@ pub(crate) enum End {
     Asked,
     /// This member has no leader, and others may have one.
     Leaderless,
+    /// A `SELECT` has failed for a passing reason.
+    Unselected,
     Protocol(ProtocolError),
     /// Too many answers wait, and the client reads none.
     Unread,
@@ -208,7 +210,7 @@ impl<M: Member> Connection<M> {
                     self.finish().await?;
                     return self.discard().await;
                 }
-                Some(End::Protocol(_) | End::Leaderless) => {
+                Some(End::Protocol(_) | End::Leaderless | End::Unselected) => {
                     self.finish().await?;
                     return self.linger().await;
                 }

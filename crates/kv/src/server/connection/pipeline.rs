@@ -80,6 +80,10 @@ impl<F> Open<F> {
 }
 
 impl Step {
+    const fn is_in_session(&self) -> bool {
+        matches!(self, Self::Write(Write { place: Some(_), .. }))
+    }
+
     /// Returns `true` if one shard has to carry it out.
     const fn needs_shard(&self) -> bool {
         !matches!(
@@ -126,7 +130,9 @@ impl<M: Member> Connection<M> {
             }
             mode.joins = !open.items.is_empty() && self.route.state.version.has_updates();
             let (mut step, aim) = self.prepare(request, mode);
-            let slot = (self.map.is_some() && step.needs_shard()).then(|| self.slot_for(aim));
+            // The session of a shard may come before the first map.
+            let is_routed = self.map.is_some() || step.is_in_session();
+            let slot = (is_routed && step.needs_shard()).then(|| self.slot_for(aim));
             if open.blocks(&step) || (open.has_unsent() && slot.is_some_and(|it| !self.is_at(it))) {
                 if !self.settle(&mut open).await? {
                     return Ok(Some(End::Unread));
@@ -200,9 +206,8 @@ impl<M: Member> Connection<M> {
         let entered = match &step {
             Step::Write(write) if write.place.is_some() => {
                 self.slot = slot;
-                return self
-                    .enter_session(write.session_shard)
-                    .map_or_else(Step::Answer, |()| step);
+                let entered = self.enter_session(write.session_shard, Some(slot)).await;
+                return entered.map_or_else(Step::Answer, |()| step);
             }
             _ => self.enter(slot).await,
         };

@@ -3,13 +3,14 @@
 //! A shard refuses keys that it does not serve, without effect. The connection then waits until a shard serves
 //! them again, and repeats the request there, or answers `MOVED` if that shard is on other hosts.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{Position, ReadLevel};
 use tokio::time::{Instant, timeout_at};
 
-use super::Connection;
+use super::{Connection, End};
 use crate::catalog::ShardId;
 use crate::server::commands::answer::{Answer, MOVING, NO_ANSWER, NO_DATABASE, refused};
 use crate::server::commands::keys::Aim;
@@ -22,6 +23,8 @@ use crate::store::KvStore;
 pub(super) const HOPS_MAX: usize = 4;
 /// Longest time between two looks at a slot that no shard serves.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+const OTHER_DATABASE: &str = "the session belongs to another database";
 
 /// Port at which a client has connected.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,13 +74,7 @@ impl<M: Member> Connection<M> {
     /// Returns the slot that a request needs, and refuses it if it is for another host.
     pub(super) fn aim(&mut self, request: Request) -> (Request, Aim) {
         let Some(map) = &self.map else {
-            return match &request {
-                // After a start, the catalog may not have been read yet.
-                Request::Write(write) if write.session_shard != ShardId::FIRST => {
-                    (Request::Unfit(Answer::Error(MOVING.into())), Aim::Nothing)
-                }
-                _ => (request, Aim::Nothing),
-            };
+            return (request, Aim::Nothing);
         };
         let is_exec = matches!(request, Request::Alone(Alone::Exec)) && self.multi.is_open();
         let is_watch = matches!(request, Request::Alone(Alone::Watch(_)));
@@ -88,11 +85,7 @@ impl<M: Member> Connection<M> {
         };
         let checked = aim.and_then(|aim| match (aim, &request) {
             // The shard of the session may have a stored reply, wherever the key is now.
-            (_, Request::Write(write))
-                if write.place.is_some() && map.routes.contains_key(&write.session_shard) =>
-            {
-                Ok(aim)
-            }
+            (_, Request::Write(write)) if write.place.is_some() => Ok(aim),
             (Aim::Slot(slot), _) => self.locate(map, slot).map(|_| aim),
             _ => Ok(aim),
         });
@@ -115,19 +108,24 @@ impl<M: Member> Connection<M> {
     }
 
     /// Returns the shard of a slot if this host serves it, and otherwise the answer that says where it is.
-    fn locate(&self, map: &Map<M>, slot: u16) -> Result<ShardId, Answer> {
+    pub(super) fn locate(&self, map: &Map<M>, slot: u16) -> Result<ShardId, Answer> {
         let owner = map.owner(self.database, slot);
         let (id, shard) = owner.ok_or_else(|| Answer::err(NO_DATABASE))?;
         if map.holds(shard) {
             return Ok(id);
         }
-        Err(Answer::Error(match map.servers(shard).first() {
+        Err(self.moved(map, id, slot))
+    }
+
+    /// Returns the answer that sends a request for `slot` to a host of shard `id`.
+    fn moved(&self, map: &Map<M>, id: ShardId, slot: u16) -> Answer {
+        Answer::Error(match map.servers(&map.catalog.shards[&id]).first() {
             Some((_, address)) => {
                 let address = address.with_offset(self.entrance.offset);
                 format!("MOVED {slot} {}:{}", address.host, address.port)
             }
             None => format!("CLUSTERDOWN no host of shard {id} is known: nothing was done"),
-        }))
+        })
     }
 
     /// Returns the slot of a request. A script or a transaction without keys gets one of this host.
@@ -227,18 +225,74 @@ impl<M: Member> Connection<M> {
         Box::pin(self.follow(slot.unwrap_or(self.slot))).await
     }
 
-    /// Uses the shard of a session from now on.
-    pub(super) fn enter_session(&mut self, id: ShardId) -> Result<(), Answer> {
+    /// Uses the shard of a session from now on, for a request with keys in `slot`.
+    ///
+    /// # Errors
+    /// The answer to the request. It is `NOSESSION` only if no host has the shard.
+    pub(super) async fn enter_session(
+        &mut self,
+        id: ShardId,
+        slot: Option<u16>,
+    ) -> Result<(), Answer> {
+        if self.open_route(id).is_none() {
+            Box::pin(self.await_session_shard(id, slot)).await?;
+        }
         let shard = self
             .map
             .as_ref()
             .and_then(|map| map.catalog.shards.get(&id));
         if shard.is_some_and(|shard| shard.data_set != self.database) {
-            return Err(Answer::err("the session belongs to another database"));
-        } else if !self.switch(id) {
-            return Err(Answer::Error(format!(
-                "NOSESSION this host does not have shard {id} of the session"
-            )));
+            return Err(Answer::err(OTHER_DATABASE));
+        }
+        self.switch(id);
+        Ok(())
+    }
+
+    /// Waits until the log of a session is open on this host, unless it is elsewhere or gone.
+    async fn await_session_shard(&mut self, id: ShardId, slot: Option<u16>) -> Result<(), Answer> {
+        let mut news = self.router.news().subscribe();
+        let latest = self.deadline - self.shared.answer_max / 4;
+        let mut is_current = false;
+        loop {
+            self.refresh_map();
+            if self.open_route(id).is_some() {
+                return Ok(());
+            }
+            let known =
+                (self.map.as_deref()).and_then(|map| Some((map, map.catalog.shards.get(&id)?)));
+            match known {
+                Some((_, shard)) if shard.data_set != self.database => {
+                    return Err(Answer::err(OTHER_DATABASE));
+                }
+                Some((map, shard)) if !map.holds(shard) && !shard.slots.is_empty() => {
+                    // Clients update their map by the slot, so it has to be one of that shard.
+                    let slot = slot.filter(|slot| shard.slots.contains(*slot));
+                    return Err(self.moved(map, id, slot.unwrap_or(shard.slots.start())));
+                }
+                // The catalog of this host may be older than the session.
+                None if !is_current => {
+                    self.update_map().await?;
+                    is_current = true;
+                }
+                None => {
+                    return Err(Answer::Error(format!(
+                        "NOSESSION no such session: there is no shard {id}"
+                    )));
+                }
+                Some(_) if Instant::now() >= latest => {
+                    return Err(Answer::Error(format!(
+                        "TRYAGAIN shard {id} of the session does not run on this host now: nothing was done"
+                    )));
+                }
+                Some(_) => drop(timeout_at(latest, news.changed()).await),
+            }
+        }
+    }
+
+    /// Makes sure that there is no catalog if there is no map. After a start, it may not have been read yet.
+    pub(super) async fn await_first_map(&mut self) -> Result<(), Answer> {
+        if self.map.is_none() && self.can_shard().is_ok() {
+            self.update_map().await?;
         }
         Ok(())
     }
@@ -270,27 +324,36 @@ impl<M: Member> Connection<M> {
         updated.await.unwrap_or(Err(NO_ANSWER)).map_err(refused)
     }
 
-    /// `SELECT`
-    pub(super) async fn select(&mut self, database: u16) -> Answer {
+    /// Answers `SELECT`.
+    ///
+    /// Redis refuses it only for a database that does not exist, so clients such as ioredis go on
+    /// after an error. If this host cannot tell now, the connection ends before their commands run
+    /// in the former data set.
+    pub(super) async fn select(&mut self, database: u16) -> io::Result<Option<End>> {
         let exists = |this: &Self| {
             let catalog = this.map.as_ref().map(|map| &map.catalog);
             database == 0 || catalog.is_some_and(|it| it.data_sets.contains_key(&database))
         };
-        if self.subscriber.is_some() {
-            return Answer::err("events are those of one database: unsubscribe first");
+        let answer = if self.subscriber.is_some() {
+            Answer::err("events are those of one database: unsubscribe first")
         } else if !exists(self)
             && self.can_shard().is_ok()
             && let Err(refusal) = self.update_map().await
         {
-            return refusal;
-        } else if !exists(self) {
-            return Answer::err(NO_DATABASE);
-        }
-        // A token means nothing in another log.
-        if self.multi.watches() {
-            self.multi.break_watch();
-        }
-        self.database = database;
-        Answer::OK
+            self.say(refusal)?;
+            return Ok(Some(End::Unselected));
+        } else if exists(self) {
+            // A token means nothing in another log.
+            if self.multi.watches() {
+                self.multi.break_watch();
+            }
+            self.database = database;
+            self.describe();
+            Answer::OK
+        } else {
+            Answer::err(NO_DATABASE)
+        };
+        self.reply(answer).await?;
+        Ok(None)
     }
 }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use tokio::task::yield_now;
 
 use super::Connection;
+use crate::catalog::ShardId;
 use crate::server::commands::answer::{Answer, Protocol, refused};
 use crate::server::commands::subscription::Subscription;
 use crate::server::commands::{Alone, Request};
-use crate::server::events::{Subscriber, Topic, database_of};
+use crate::server::events::{Subscriber, Topic, database_of, slot_of_events};
 use crate::server::shard::{Member, ShardState};
 
 /// Number of events that are written before other tasks run.
@@ -35,11 +36,12 @@ impl<M: Member> Connection<M> {
                 "SELECT {other} first to get its events"
             )));
         }
-        if !order.ends
-            && about_keys
-            && let Err(refusal) = self.catch_up().await
-        {
-            return self.say(refusal);
+        let mut held = Vec::new();
+        if !order.ends && about_keys {
+            match self.catch_up(&order).await {
+                Ok(shards) => held = shards,
+                Err(refusal) => return self.say(refusal),
+            }
         }
         let shard = self.events_state();
         let events = &shard.events;
@@ -62,34 +64,61 @@ impl<M: Member> Connection<M> {
             answers.push(order.confirm(None, client.count()));
         }
         self.subscriber.take_if(|client| client.count() == 0);
+        // A shard that has left this host meanwhile has ended only the earlier subscriptions.
+        self.refresh_map();
+        if let Some(client) = &self.subscriber
+            && !held.iter().all(|id| self.is_held(*id))
+        {
+            client.on_gap();
+        }
         for answer in answers {
             self.reply(answer).await?;
         }
         Ok(())
     }
 
-    /// Waits until this host has applied all acknowledged writes to the data set, so that they do not look like news.
-    async fn catch_up(&mut self) -> Result<(), Answer> {
-        let slots: Vec<_> = match &self.map {
-            None => vec![0],
-            Some(map) => (map
-                .shards(self.database)
-                .filter(|(_, shard)| map.holds(shard)))
-            .map(|(_, shard)| shard.slots.start())
-            .collect(),
-        };
-        if slots.is_empty() {
+    /// Waits until this host has applied all acknowledged writes to the data set, so that they do
+    /// not look like news. Returns its shards of the data set.
+    ///
+    /// # Errors
+    /// The answer to `order`, also if this host would never have an event for one of its names.
+    async fn catch_up(&mut self, order: &Subscription) -> Result<Vec<ShardId>, Answer> {
+        self.await_first_map().await?;
+        let mut held = vec![(ShardId::FIRST, 0)];
+        if let Some(map) = &self.map {
+            for name in &order.channels {
+                let slot = slot_of_events(order.topic, name);
+                slot.map(|slot| self.locate(map, slot)).transpose()?;
+            }
+            let shards = map.shards(self.database).filter(|it| map.holds(it.1));
+            held = shards.map(|(id, it)| (id, it.slots.start())).collect();
+        }
+        if held.is_empty() {
             return Err(Answer::err(
                 "this host has no shard of this database, and so no events",
             ));
         }
-        for slot in slots {
-            self.enter(slot).await?;
+        for (_, slot) in &held {
+            self.enter(*slot).await?;
             let level = self.route.policy.read_level;
             self.read(level.into(), |_, _| ()).await.map_err(refused)?;
         }
+        if self.events_state().events.database != self.database {
+            return Err(Answer::err(
+                "this host has got its shard of this database after the first subscription: unsubscribe first",
+            ));
+        }
         let first = &self.router.first;
-        first.state.attach(&first.member).await.map_err(refused)
+        first.state.attach(&first.member).await.map_err(refused)?;
+        Ok(held.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// Returns `true` if this host serves a shard.
+    fn is_held(&self, id: ShardId) -> bool {
+        self.map.as_ref().is_none_or(|map| {
+            let mut shards = map.shards(self.database);
+            map.routes.contains_key(&id) && shards.any(|it| it.0 == id && map.holds(it.1))
+        })
     }
 
     /// Returns the state that has the client's subscriptions, or is to get them.

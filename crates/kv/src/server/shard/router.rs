@@ -66,6 +66,12 @@ impl<M> Map<M> {
         data_set.is_some_and(|it| it.is_cluster)
     }
 
+    /// Returns the number of data sets that have a port of their own.
+    pub(crate) fn ports(&self) -> usize {
+        let data_sets = self.catalog.data_sets.values();
+        data_sets.filter(|it| it.port_offset != 0).count()
+    }
+
     /// Returns the shards of a data set, in the order of their slots.
     pub(crate) fn shards(&self, database: u16) -> impl Iterator<Item = (ShardId, &Shard)> {
         let ids = self.starts.range((database, 0)..=(database, u16::MAX));

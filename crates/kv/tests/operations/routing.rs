@@ -1,0 +1,180 @@
+//! Answers of a host that lacks a shard, is behind, or has no leader.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use crate::metrics::get;
+use crate::process::{Member, peers, set, start_three, until};
+
+const OK: &str = "+OK\r\n";
+
+fn create(member: &Member, how: &str) {
+    until(|| {
+        let said = member.ask(&format!("QUORATE DATABASE {how}\n"));
+        said == OK || said.contains("exists")
+    });
+}
+
+fn await_change(member: &Member, order: &str) {
+    until(|| member.ask(&format!("QUORATE {order}\n")).starts_with('*'));
+    until(|| {
+        let changes = member.ask("QUORATE CHANGES\n");
+        changes.contains("done") && !changes.contains("waiting") && !changes.contains("running")
+    });
+}
+
+#[test]
+fn no_command_runs_behind_a_select_that_could_not_be_decided() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let more = ["--peers", &list, "--peer-addr", &addresses[0]];
+    let alone = Member::start(1, dir.path(), &more);
+    let mut client = TcpStream::connect(&alone.client).unwrap();
+    client.write_all(b"SELECT 1\nPING\nQUIT\n").unwrap();
+    let lines: Vec<_> = BufReader::new(client).lines().map(Result::unwrap).collect();
+    assert!(
+        matches!(&lines[..], [one] if one.starts_with("-CLUSTERDOWN ")),
+        "{lines:?}"
+    );
+    let said = alone.ask("QUORATE SESSION CLOSE 1-5\n");
+    assert!(said.starts_with("-CLUSTERDOWN "), "{said}");
+}
+
+#[test]
+fn sessions_and_subscribers_are_sent_to_the_hosts_of_their_shard() {
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = start_three(dir.path(), &[]);
+    until(|| {
+        hosts[0]
+            .ask("QUORATE SESSION 9-5 1 INCR a\n")
+            .starts_with("-NOSESSION ")
+    });
+    create(&hosts[0], "1 CREATE raft SHARDS 2 HOSTS 1");
+    hosts[0].until("SELECT 1\nSET foo 1\nSET bar 1\n", &OK.repeat(3));
+    await_change(&hosts[0], "SHARD 2 HOSTS 2");
+    let mut session = String::new();
+    until(|| {
+        session = hosts[0].ask("QUORATE SHARD 1 SESSION OPEN\n");
+        session.starts_with('$')
+    });
+    let session = session.lines().nth(1).unwrap();
+    let moved = |slot: u16, to: usize| format!("+OK\r\n-MOVED {slot} {}\r\n", hosts[to].client);
+    // `bar` is in shard 1, and `foo` in shard 2.
+    for (request, slot) in [
+        (format!("QUORATE SESSION {session} 1 INCR bar"), 5061),
+        (format!("QUORATE SESSION {session} 1 INCR foo"), 0),
+        (format!("QUORATE SESSION CLOSE {session}"), 0),
+    ] {
+        until(|| {
+            let said = hosts[1].ask(&format!("SELECT 1\n{request}\n"));
+            assert!(!said.contains("NOSESSION"), "{request}: {said}");
+            said == moved(slot, 0)
+        });
+    }
+    for request in [
+        "SUBSCRIBE __keyspace@1__:foo",
+        "PSUBSCRIBE __keyspace@1__:{foo}*",
+    ] {
+        hosts[0].until(&format!("SELECT 1\n{request}\n"), &moved(12182, 1));
+    }
+    until(|| {
+        hosts[1]
+            .ask("SELECT 1\nSUBSCRIBE __keyspace@1__:foo\n")
+            .ends_with(":1\r\n")
+    });
+}
+
+#[test]
+fn a_wiped_host_is_ready_only_once_its_shard_is_back() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let metrics = peers().1;
+    let start = |id: usize| {
+        let own = [
+            "--peer-addr",
+            &addresses[id - 1],
+            "--metrics-addr",
+            &metrics[id - 1],
+        ];
+        let more = [&own[..], &["--peers", &list, "--repair"]].concat();
+        Member::start(id as u64, &dir.path().join(id.to_string()), &more)
+    };
+    let readiness = |id: usize| get(&metrics[id - 1], "/readyz");
+    let (one, _two, three) = (start(1), start(2), start(3));
+    create(&one, "1 CREATE raft HOSTS 1 2 3");
+    create(&one, "2 CREATE raft HOSTS 2 3");
+    until(|| three.ask("SELECT 1\nSET a 1\nSELECT 2\nSET a 1\n") == OK.repeat(4));
+    until(|| {
+        !one.ask("QUORATE SHARDS\n")
+            .contains("leader\r\n$4\r\nnone\r\n$")
+    });
+    until(|| (1..=3).all(|id| readiness(id).0 == 200));
+
+    // Shard 2 has no quorum without host 3, so it never readmits it.
+    drop(three);
+    std::fs::remove_dir_all(dir.path().join("3")).unwrap();
+    let _three = start(3);
+    until(|| {
+        let (code, why) = readiness(3);
+        assert_eq!(code, 503);
+        why == "shard 2 is empty or under repair\n"
+    });
+    until(|| readiness(2).0 == 200);
+}
+
+#[test]
+fn a_slow_disk_delays_the_writes_of_shards() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::start_after(":", dir.path(), &["--allow-faults"]);
+    create(&member, "1 CREATE raft");
+    member.until(
+        "SELECT 1\nSET a 1\nQUORATE FAULT disk delay 300\n",
+        &OK.repeat(3),
+    );
+    let begun = Instant::now();
+    member.until("SELECT 1\nSET a 2\n", &OK.repeat(2));
+    assert!(begun.elapsed() >= Duration::from_millis(300));
+}
+
+#[test]
+fn a_host_ends_when_the_journal_of_its_shards_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    // The first journal files fit into this limit, and later ones are larger.
+    let mut member = Member::start_after("ulimit -f 12000", dir.path(), &[]);
+    create(&member, "1 CREATE raft");
+    let request = format!("SELECT 1\n{}", set('a', 500_000));
+    until(|| {
+        if let Ok(mut client) = TcpStream::connect(&member.client) {
+            let _ = client.write_all(request.as_bytes());
+            BufReader::new(client).lines().take(2).for_each(drop);
+        }
+        member.exit_code().is_some()
+    });
+    assert_eq!(member.exit_code(), Some(74));
+}
+
+#[test]
+fn the_port_of_a_data_set_takes_the_place_of_a_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::start_after("ulimit -n 128", dir.path(), &[]);
+    let connect = || BufReader::new(TcpStream::connect(&member.client).unwrap());
+    let ask = |client: &mut BufReader<TcpStream>, request: &str| {
+        let _ = writeln!(client.get_mut(), "{request}");
+        client
+            .lines()
+            .next()
+            .and_then(Result::ok)
+            .unwrap_or_default()
+    };
+    let mut clients: Vec<_> = (0..64).map(|_| connect()).collect();
+    assert!(clients.iter_mut().all(|it| ask(it, "PING") == "+PONG"));
+    until(|| {
+        let said = ask(
+            &mut clients[0],
+            "QUORATE DATABASE 1 CREATE raft PORT-OFFSET 1",
+        );
+        said == "+OK" || said.contains("exists")
+    });
+    until(|| ask(&mut clients[63], "PING").is_empty());
+    assert_eq!(ask(&mut clients[62], "PING"), "+PONG");
+    assert_ne!(ask(&mut connect(), "PING"), "+PONG");
+}
