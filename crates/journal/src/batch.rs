@@ -134,6 +134,7 @@ mod tests {
                 durable: Mark(0),
                 link: 0,
                 payload: entry.checksum(),
+                skips: 0,
             };
             batch.push(&header, entry);
         }

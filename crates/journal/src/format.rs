@@ -6,9 +6,12 @@ use quorate_core::{ClusterId, Incarnation, Mark, NodeId};
 
 use crate::JournalError;
 use crate::config::SEGMENT_BYTES_MAX;
+use crate::scan::Cursor;
 
 /// Version of the format.
 pub(crate) const VERSION: u32 = 1;
+/// Version of a segment that may hold [gaps](encode_gap).
+pub(crate) const COMPACTED: u32 = 2;
 /// Offset of the first record in a segment.
 pub(crate) const PAGE: u64 = 4096;
 /// Size of a record's header, in bytes.
@@ -118,10 +121,10 @@ pub(crate) fn segment_generation(name: &str) -> Option<u64> {
 }
 
 /// Encodes the header of a segment.
-pub(crate) fn encode_segment(owner: &Owner, generation: u64, bytes: u64) -> Vec<u8> {
+pub(crate) fn encode_segment(version: u32, owner: &Owner, generation: u64, bytes: u64) -> Vec<u8> {
     Writer::default()
         .bytes(&SEGMENT_MAGIC)
-        .u32(VERSION)
+        .u32(version)
         .u64(owner.cluster.0)
         .u64(owner.member.0)
         .u64(owner.incarnation.0)
@@ -147,11 +150,11 @@ pub(crate) fn decode_segment(
         return corrupt("this is not a segment");
     }
     let found = body.u32();
-    if found != VERSION {
+    if !(VERSION..=COMPACTED).contains(&found) {
         return Err(JournalError::Version {
             file: file.to_owned(),
             found,
-            known: VERSION,
+            known: COMPACTED,
         });
     }
     if [body.u64(), body.u64(), body.u64()]
@@ -183,9 +186,40 @@ pub(crate) struct RecordHeader {
     pub(crate) link: u32,
     /// Checksum of the payload.
     pub(crate) payload: u32,
+    /// Number of records for which a [gap](encode_gap) stands. Zero for a record.
+    pub(crate) skips: u32,
+}
+
+/// Encodes a header that stands for the removed records between two places of a segment.
+///
+/// It has no payload. In the place of that checksum, it holds the value to which the next record links.
+pub(crate) fn encode_gap(tag: u64, from: Cursor, to: Cursor) -> [u8; RECORD_HEADER] {
+    let gap = RecordHeader {
+        length: 0,
+        mark: from.next,
+        tag,
+        durable: Mark::ZERO,
+        link: from.link,
+        payload: to.link,
+        // A segment has at most 1 GiB.
+        skips: (to.next.0 - from.next.0) as u32,
+    };
+    gap.encode().0
 }
 
 impl RecordHeader {
+    pub(crate) const fn is_gap(&self) -> bool {
+        self.skips > 0
+    }
+
+    /// Returns the place behind this header. `check` is the second result of [`Self::decode`].
+    pub(crate) fn after(&self, check: u32) -> Cursor {
+        Cursor {
+            next: self.mark.plus(self.skips.max(1).into()),
+            link: check,
+        }
+    }
+
     /// Returns the encoded header and its checksum, to which the next record links.
     pub(crate) fn encode(&self) -> ([u8; RECORD_HEADER], u32) {
         let mut bytes = [0; RECORD_HEADER];
@@ -196,30 +230,34 @@ impl RecordHeader {
         bytes[24..32].copy_from_slice(&self.durable.0.to_le_bytes());
         bytes[32..36].copy_from_slice(&self.link.to_le_bytes());
         bytes[36..40].copy_from_slice(&self.payload.to_le_bytes());
+        bytes[40..44].copy_from_slice(&self.skips.to_le_bytes());
         let check = crc32c::crc32c(&bytes[..RECORD_HEADER - 4]);
         bytes[RECORD_HEADER - 4..].copy_from_slice(&check.to_le_bytes());
         (bytes, check)
     }
 
-    /// Decodes the header at the start of `bytes`. Returns it with its checksum, or `None` if it is invalid or has
-    /// another tag.
+    /// Decodes the header at the start of `bytes`. Returns it with the value to which the next record
+    /// links, or `None` if it is invalid or has another tag.
     pub(crate) fn decode(bytes: &[u8], tag: u64) -> Option<(Self, u32)> {
         if bytes.get(..4)? != RECORD_MAGIC || bytes.get(16..24)? != tag.to_le_bytes() {
             return None;
         }
         let body = unseal(bytes, RECORD_HEADER)?;
-        if body[40..44] != [0; 4] {
-            return None;
-        }
         let mut fields = Reader(&body[4..]);
-        let header = Self {
+        let mut header = Self {
             length: fields.u32(),
             mark: Mark(fields.u64()),
             tag: fields.u64(),
             durable: Mark(fields.u64()),
             link: fields.u32(),
             payload: fields.u32(),
+            skips: fields.u32(),
         };
+        if header.is_gap() {
+            // Zero is the checksum of an empty payload.
+            let link = std::mem::take(&mut header.payload);
+            return (header.length == 0).then_some((header, link));
+        }
         let mut check = Reader(&bytes[RECORD_HEADER - 4..]);
         Some((header, check.u32()))
     }
@@ -249,6 +287,7 @@ mod tests {
             durable: Mark(4),
             link: 8,
             payload: 9,
+            skips: 0,
         };
         let (bytes, check) = header.encode();
         assert_eq!(
@@ -270,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_segment_header_is_refused_under_any_other_name_or_owner() {
-        let bytes = encode_segment(&OWNER, 7, 65536);
+        let bytes = encode_segment(VERSION, &OWNER, 7, 65536);
         assert_eq!(bytes.len(), SEGMENT_HEADER);
         let other = Owner {
             incarnation: Incarnation(4),
@@ -283,6 +322,24 @@ mod tests {
         assert!(decode_segment("x", &bytes, &OWNER, 8).is_err());
         assert!(decode_segment("x", &bytes, &other, 7).is_err());
         assert!(decode_segment("x", &bytes[..60], &OWNER, 7).is_err());
+    }
+
+    /// All later versions must read these bytes.
+    #[test]
+    fn a_compacted_segment_has_these_bytes() {
+        let header = encode_segment(COMPACTED, &OWNER, 7, 8192);
+        assert_eq!(header[..12], *b"QRTSEGMT\x02\0\0\0");
+        assert_eq!(decode_segment("x", &header, &OWNER, 7).ok(), Some(8192));
+        let place = |next, link| Cursor {
+            next: Mark(next),
+            link,
+        };
+        let gap = encode_gap(5, place(6, 8), place(9, 10));
+        let golden = b"QREC\0\0\0\0\x06\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\
+            \0\0\0\0\0\0\0\0\x08\0\0\0\x0a\0\0\0\x03\0\0\0";
+        assert_eq!(unseal(&gap, RECORD_HEADER), Some(&golden[..]));
+        let (header, check) = RecordHeader::decode(&gap, 5).expect("it is valid");
+        assert_eq!(header.after(check), place(9, 10));
     }
 
     #[test]

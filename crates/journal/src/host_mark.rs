@@ -1,8 +1,8 @@
-//! Mark of a directory that holds further logs.
+//! Marks in the directory of a host.
 
 use quorate_core::Life;
 
-use crate::error::At;
+use crate::error::{At, is_exhausted};
 use crate::format::Owner;
 use crate::head::{HEAD, Head, HeadFile};
 use crate::recover::refuse_orphans;
@@ -30,4 +30,16 @@ pub fn mark_beside_logs<D: Disk>(disk: &D, identity: Identity) -> Result<(), Jou
         refuse_orphans(&names).and_then(|()| HeadFile::create(disk, Head::new(owner, Life::ZERO)))
     };
     unless_damaged(file)?.map_or(Ok(()), |mut file| file.mark_beside_logs())
+}
+
+/// Creates an empty file durably.
+///
+/// # Errors
+/// [`JournalError::NoRoom`] if the disk is full or no file can be opened, or another error if the disk failed.
+pub fn create_marker<D: Disk>(disk: &D, name: &str) -> Result<(), JournalError> {
+    match disk.create(name, 0) {
+        Err(error) if is_exhausted(&error) => return Err(JournalError::NoRoom { bytes: 0 }),
+        created => created.at("create", name)?,
+    };
+    disk.sync_dir().at("sync directory of", name)
 }

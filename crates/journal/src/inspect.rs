@@ -70,7 +70,7 @@ pub enum SegmentItem {
         /// Kind of damage.
         why: String,
     },
-    /// Space that was never written.
+    /// Space that was never written, or the place of records that a [compaction](crate::Journal::compact) has removed.
     Blank,
 }
 
@@ -213,6 +213,10 @@ impl<D: Disk> Inspection<D> {
         let mut offset = PAGE;
         loop {
             let (end, what) = match image.record(offset, self.cursor) {
+                Ok(found) if found.header.is_gap() => {
+                    self.cursor = found.cursor;
+                    (found.end, SegmentItem::Blank)
+                }
                 Ok(found) => {
                     self.cursor = found.cursor;
                     let record = SegmentItem::Record {
@@ -241,8 +245,7 @@ impl<D: Disk> Inspection<D> {
     fn resume(&mut self, image: &Image, offset: u64, written: u64) -> u64 {
         if let Ok((header, check)) = image.header(offset) {
             // The header is valid, so the payload or the place is wrong.
-            self.cursor.next = header.mark.next();
-            self.cursor.link = check;
+            self.cursor = header.after(check);
             return (offset + record_bytes(u64::from(header.length))).min(image.bytes.len() as u64);
         }
         let next = (offset + ALIGN..written)

@@ -3,6 +3,7 @@
 use quorate_core::{Incarnation, Life, Mark};
 
 use crate::batch::{Batch, JournalRecord};
+use crate::compaction::Reserve;
 use crate::config::{SEGMENT_BYTES_MAX, SMALL_RECORD_BYTES};
 use crate::error::{At, is_full};
 use crate::format::{RecordHeader, record_bytes, segment_name};
@@ -31,6 +32,7 @@ pub struct Journal<D: Disk> {
     pub(crate) acknowledged: Mark,
     /// Set if the last write failed because the disk was full.
     pub(crate) blocked: bool,
+    pub(crate) reserve: Reserve,
     pub(crate) failed: Option<JournalError>,
 }
 
@@ -124,7 +126,10 @@ impl<D: Disk> Journal<D> {
             return Ok(SpareSegment::Ready);
         };
         let room = store.segments.make_room(&self.disk);
-        self.note(room)?;
+        if self.note(room)? == SpareSegment::Ready {
+            let held = self.hold_reserve();
+            self.note(held)?;
+        }
         Ok(self.room())
     }
 
@@ -242,12 +247,12 @@ impl<D: Disk> Journal<D> {
         self.config.durability
     }
 
-    fn alive(&self) -> Result<(), JournalError> {
+    pub(crate) fn alive(&self) -> Result<(), JournalError> {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
     /// Stores a fatal error, which every later call returns.
-    fn note<T>(&mut self, result: Result<T, JournalError>) -> Result<T, JournalError> {
+    pub(crate) fn note<T>(&mut self, result: Result<T, JournalError>) -> Result<T, JournalError> {
         if let Err(error) = &result
             && error.is_fatal()
         {
@@ -305,6 +310,7 @@ impl<D: Disk> Journal<D> {
             durable: self.synced,
             link: self.cursor.link,
             payload: entry.checksum(),
+            skips: 0,
         };
         self.cursor.link = self.batch.push(&header, entry);
     }

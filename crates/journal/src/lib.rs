@@ -41,6 +41,7 @@
 
 mod batch;
 mod checksummed_file;
+mod compaction;
 mod config;
 mod disk;
 mod error;
@@ -84,6 +85,7 @@ pub use self::{
     segments::SpareSegment as Room, thread::JournalEvent as Event,
 };
 pub use batch::JournalRecord;
+pub use compaction::NeededRecords;
 pub use config::{Identity, JournalConfig, SMALL_RECORD_BYTES};
 pub use disk::{Disk, DiskFile};
 pub use error::JournalError;
@@ -91,15 +93,15 @@ pub use file_disk::FileDisk;
 pub use former_disks::FormerDisks;
 pub use founders::{FoundersFile, recorded_founders};
 pub use history_file::HistoryFile;
-pub use host_mark::mark_beside_logs;
+pub use host_mark::{create_marker, mark_beside_logs};
 pub use inspect::{Inspection, Row, SegmentItem, inspect, inspect_remains, read_payload};
 pub use journal::Journal;
 pub use mem::{DiskFault, MemDisk, MemFile};
 pub use peer_disks::{PeerDiskCheck, PeerDisks};
 pub use quorate_core::{Durability, UnknownDurability};
-pub use records::Records;
+pub use records::{RecordLocation, Records};
 pub use recover::Recovery;
-pub use repair::{Keep, has_run_alone, repair};
+pub use repair::{Keep, has_run_alone, is_being_repaired, repair};
 pub use rereading::Rereading;
 pub use run_record::RunRecord;
 pub use scrub::{DamagedFile, scrub};
@@ -112,5 +114,5 @@ pub use snapshot::{
     SnapshotsFound,
 };
 pub use survey::DiscardedTail;
-pub use surviving::surviving_records;
+pub use surviving::{DamagedJournal, surviving_records};
 pub use thread::{JournalEvent, JournalThread};

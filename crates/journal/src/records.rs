@@ -20,8 +20,20 @@ pub struct Records<D: Disk> {
     current: Option<Current>,
 }
 
+/// Position of a record in the files of a journal, for [`Rereading::read_at`](crate::Rereading::read_at).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordLocation {
+    pub(crate) generation: u64,
+    pub(crate) offset: u32,
+    /// Size of the payload, in bytes.
+    pub(crate) length: u32,
+}
+
+type Located = (Mark, RecordLocation, Bytes);
+
 #[derive(Clone)]
 struct Current {
+    generation: u64,
     image: std::sync::Arc<Image>,
     offset: u64,
     end: u64,
@@ -39,8 +51,28 @@ impl<D: Disk> Records<D> {
         }
     }
 
-    /// Reads the next record.
-    fn advance(&mut self) -> Result<Option<(Mark, Bytes)>, JournalError> {
+    /// Returns the same records, each with its location.
+    pub fn located(mut self) -> impl Iterator<Item = Result<Located, JournalError>> {
+        std::iter::from_fn(move || self.next_located())
+    }
+
+    fn next_located(&mut self) -> Option<Result<Located, JournalError>> {
+        while self.current.is_some() || !self.segments.is_empty() {
+            match self.advance() {
+                Ok(None) => {}
+                Ok(Some(record)) => return Some(Ok(record)),
+                Err(error) => {
+                    self.segments.clear();
+                    self.current = None;
+                    return Some(Err(error));
+                }
+            }
+        }
+        None
+    }
+
+    /// Reads the next record. Returns `None` for a gap, and at the end.
+    fn advance(&mut self) -> Result<Option<Located>, JournalError> {
         if self
             .current
             .as_ref()
@@ -57,6 +89,7 @@ impl<D: Disk> Records<D> {
             let buffer = last.map(|image| image.bytes).unwrap_or_default();
             let image = Image::read::<D>(&file, &self.owner, segment.generation, buffer)?;
             self.current = Some(Current {
+                generation: segment.generation,
                 image: image.into(),
                 offset: PAGE,
                 end: segment.end,
@@ -65,6 +98,7 @@ impl<D: Disk> Records<D> {
         }
         let current = self.current.as_mut().expect("a segment was just read");
         let Current {
+            generation,
             image,
             offset,
             cursor,
@@ -74,10 +108,20 @@ impl<D: Disk> Records<D> {
             let why = format!("{flaw}, although it was valid when the journal was opened");
             JournalError::corrupt(&image.name, *offset, Some(cursor.next), why)
         })?;
-        let record = (found.header.mark, Bytes::copy_from_slice(found.payload));
+        let location = RecordLocation {
+            generation: *generation,
+            // A segment has at most 1 GiB.
+            offset: *offset as u32,
+            length: found.header.length,
+        };
+        let record = (
+            found.header.mark,
+            location,
+            Bytes::copy_from_slice(found.payload),
+        );
         *offset = found.end;
         *cursor = found.cursor;
-        Ok(Some(record))
+        Ok((!found.header.is_gap()).then_some(record))
     }
 }
 
@@ -85,11 +129,9 @@ impl<D: Disk> Iterator for Records<D> {
     type Item = Result<(Mark, Bytes), JournalError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.advance().transpose();
-        if matches!(next, Some(Err(_))) {
-            self.segments.clear();
-            self.current = None;
-        }
-        next
+        Some(
+            self.next_located()?
+                .map(|(mark, _, payload)| (mark, payload)),
+        )
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use quorate_core::{Incarnation, Life, Mark};
 
 use crate::batch::Batch;
+use crate::compaction::Reserve;
 use crate::error::At;
 use crate::format::{Owner, PAGE, segment_generation, segment_name};
 use crate::former_disks::FORMER;
@@ -276,6 +277,7 @@ fn repair<D: Disk>(
 fn closed(segment: &Segment) -> Closed {
     Closed {
         generation: segment.generation,
+        capacity: segment.capacity,
         after: segment.after,
     }
 }
@@ -330,6 +332,7 @@ fn assemble<D: Disk>(
         synced: cursor.next.prev(),
         acknowledged: cursor.next.prev(),
         blocked: false,
+        reserve: Reserve::Unwanted,
         failed: None,
     };
     journal.make_room()?;

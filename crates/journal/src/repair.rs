@@ -7,6 +7,7 @@
 use quorate_core::{ClusterId, Incarnation, Life};
 
 use crate::checksummed_file::{ChecksummedFile, Format};
+use crate::compaction::COMPACTED_TEMP;
 use crate::disk::read_full;
 use crate::error::At;
 use crate::format::{Owner, Writer, segment_generation};
@@ -75,6 +76,14 @@ pub(crate) fn repair_with<D: Disk>(
         }
     }
     start_over(disk, identity, keep)
+}
+
+/// Returns `true` if a [`repair`] has begun, and the member was not readmitted since. This works on a damaged directory, too.
+///
+/// # Errors
+/// [`JournalError`] if the disk failed.
+pub fn is_being_repaired<D: Disk>(disk: &D) -> Result<bool, JournalError> {
+    Ok(fields_of(disk, &RUN)?.is_some_and(|run| run_record::is_repaired(&run)))
 }
 
 /// Returns `true` if the directory holds the log of a member that founded its cluster alone, and has
@@ -240,7 +249,8 @@ fn set_aside<D: Disk>(disk: &D, kept: &[String]) -> Result<usize, JournalError> 
 }
 
 /// Names of files that were not finished.
-pub(crate) const TEMPS: [&str; 7] = [
+pub(crate) const TEMPS: [&str; 8] = [
+    COMPACTED_TEMP,
     HEAD_TEMP,
     HISTORY_TEMP,
     SEGMENT_TEMP,

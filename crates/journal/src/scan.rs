@@ -17,7 +17,7 @@ pub(crate) struct Image {
     pub(crate) bytes: Vec<u8>,
     /// Length of the file, which is less than that of `bytes` if it was truncated.
     pub(crate) present: u64,
-    tag: u64,
+    pub(crate) tag: u64,
 }
 
 impl Image {
@@ -68,10 +68,7 @@ impl Image {
             header,
             payload,
             end: offset + record_bytes(u64::from(header.length)),
-            cursor: Cursor {
-                next: header.mark.next(),
-                link: check,
-            },
+            cursor: header.after(check),
         })
     }
 

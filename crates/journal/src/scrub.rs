@@ -275,10 +275,7 @@ impl<D: Disk> Segment<D> {
             return Err(Flaw::Payload);
         }
         self.offset += record_bytes(u64::from(header.length));
-        self.cursor = Cursor {
-            next: header.mark.next(),
-            link: check,
-        };
+        self.cursor = header.after(check);
         Ok(())
     }
 }

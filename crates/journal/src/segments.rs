@@ -9,7 +9,7 @@ use quorate_core::Mark;
 
 use crate::batch::Batch;
 use crate::error::{At, is_exhausted};
-use crate::format::{Owner, PAGE, encode_segment, segment_name};
+use crate::format::{Owner, PAGE, VERSION, encode_segment, segment_name};
 use crate::pages::{Aligned, PageWriter};
 use crate::scan::Cursor;
 use crate::{Disk, DiskFile, JournalConfig, JournalError};
@@ -57,6 +57,7 @@ impl<F: DiskFile> Open<F> {
 #[derive(Clone, Copy)]
 pub(crate) struct Closed {
     pub(crate) generation: u64,
+    pub(crate) capacity: u64,
     /// Place in the log after its last record.
     pub(crate) after: Cursor,
 }
@@ -97,6 +98,8 @@ pub(crate) struct Segments<D: Disk> {
     bytes: u64,
     /// Smallest size of the next segment, for a large record. Zero if any size will do.
     least: u64,
+    /// Size of the next segment if the usual one did not fit on the disk.
+    pub(crate) reduced: Option<u64>,
     /// `None` if segments are written through the cache.
     pages: Option<PageWriter>,
 }
@@ -112,6 +115,7 @@ impl<D: Disk> Segments<D> {
             owner,
             bytes,
             least: 0,
+            reduced: None,
             pages: None,
         }
     }
@@ -175,6 +179,7 @@ impl<D: Disk> Segments<D> {
     /// Returns the size of the next spare segment.
     fn next_bytes(&self) -> u64 {
         let grown = bytes_after(self.tail.capacity, self.bytes);
+        let grown = self.reduced.unwrap_or(grown);
         let usual = grown.max(self.least.next_power_of_two()).min(self.bytes);
         usual.max(self.least.next_multiple_of(PAGE))
     }
@@ -277,10 +282,11 @@ impl<D: Disk> Segments<D> {
             .pop_front()
             .expect("the caller saw a spare segment");
         self.tag = self.owner.tag(next.generation);
-        self.least = 0;
+        (self.least, self.reduced) = (0, None);
         let full = std::mem::replace(&mut self.tail, next);
         self.closed.push_back(Closed {
             generation: full.generation,
+            capacity: full.capacity,
             after,
         });
         if self.pages.is_some() {
@@ -315,7 +321,7 @@ fn begin<D: Disk>(
     bytes: u64,
 ) -> std::io::Result<D::File> {
     let file = disk.create(SEGMENT_TEMP, bytes)?;
-    let header = encode_segment(owner, generation, bytes);
+    let header = encode_segment(VERSION, owner, generation, bytes);
     let padding = &ZEROS[..PAGE as usize - header.len()];
     file.write_at(0, &[IoSlice::new(&header), IoSlice::new(padding)])?;
     Ok(file)

@@ -133,6 +133,16 @@ impl SharedHead {
         Ok(stream_in(&HeadFile::open(disk)?.head, journal))
     }
 
+    /// Records that the stream of the directory is in `journal` now. Its records must be durable there.
+    ///
+    /// # Errors
+    /// [`JournalError`] if the head is damaged, or the disk failed or is full.
+    pub fn move_to<D: Disk>(disk: &D, journal: Incarnation) -> Result<(), JournalError> {
+        let mut file = HeadFile::open_durable(disk)?;
+        let stream = StreamId(file.head.first_generation);
+        file.store(with_stream(file.head, journal, stream))
+    }
+
     /// Returns the stream that the directory had before its last repair, if that is in `journal`.
     ///
     /// # Errors

@@ -3,15 +3,16 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_core::Mark;
+use quorate_core::{Incarnation, Mark};
 
 use crate::error::At;
-use crate::format::{ALIGN, PAGE, RECORD_HEADER, RecordHeader, record_bytes, segment_generation};
+use crate::format::{
+    ALIGN, Owner, PAGE, RECORD_HEADER, RecordHeader, record_bytes, segment_generation, segment_name,
+};
 use crate::head::{HEAD, HeadFile};
-use crate::repair::ASIDE;
-use crate::scan::Image;
+use crate::scan::{Cursor, Image};
 use crate::watermark::{WATERMARK, WatermarkFile};
-use crate::{Disk, JournalError};
+use crate::{Disk, JournalError, SetAside};
 
 /// Returns the undamaged records of the journal that the last [`repair`](crate::repair) has set aside, in order. Marks are missing
 /// where it was damaged.
@@ -22,109 +23,188 @@ use crate::{Disk, JournalError};
 /// # Errors
 /// [`JournalError`] if a file cannot be read.
 pub fn surviving_records<D: Disk>(disk: &D) -> Result<Option<Vec<(Mark, Bytes)>>, JournalError> {
-    let names = disk.list().at("list", "the directory")?;
-    let aside = |name: &str| format!("{name}{ASIDE}");
-    if [HEAD, WATERMARK]
-        .iter()
-        .any(|name| !names.contains(&aside(name)))
-    {
-        return Ok(None);
-    }
-    let Some(head) = unless_damaged(HeadFile::open_as(disk, &aside(HEAD)))? else {
-        return Ok(None);
-    };
-    let owner = head.head.owner;
-    let watermark = WatermarkFile::open_as(disk, &aside(WATERMARK), &owner);
-    let Some(watermark) = unless_damaged(watermark)? else {
-        return Ok(None);
-    };
-    let mut durable = watermark.durable;
-    let mut records: Vec<Survivor> = Vec::new();
-    // The watermark is not synced, so it may miss a whole segment. Only later records show that
-    // a lost segment was not the last one.
-    let (mut expected, mut is_end_lost) = (head.head.first_generation, false);
-    for name in &names {
-        let generation = name.strip_suffix(ASIDE).and_then(segment_generation);
-        let Some(generation) = generation.filter(|found| *found >= head.head.first_generation)
-        else {
-            continue;
-        };
-        is_end_lost |= generation != std::mem::replace(&mut expected, generation + 1);
-        let file = disk.open(name).at("open", name)?;
-        let image = Image::read::<D>(&file, &owner, generation, Vec::new());
-        // Without its header, nothing in a segment can be told from old data.
-        let Some(image) = unless_damaged(image)? else {
-            is_end_lost = true;
-            continue;
-        };
-        let last = records.last().map_or(Mark::ZERO, |last| last.header.mark);
-        let found = undamaged(image, last);
-        is_end_lost &= found.is_empty();
-        records.extend(found);
-    }
-    for record in &records {
-        durable = durable.max(record.header.durable);
-    }
-    // Records behind the last durable one may be incomplete. They were never confirmed.
-    let ends = |pair: &[Survivor]| pair[0].header.mark >= durable && !pair[1].follows(&pair[0]);
-    if let Some(end) = records.windows(2).position(ends) {
-        records.truncate(end + 1);
-    }
-    // Old data has come back in the place of a record.
-    let is_other =
-        |pair: &[Survivor]| pair[1].follows(&pair[0]) && pair[1].header.link != pair[0].check;
-    let last = records.last().map_or(Mark::ZERO, |last| last.header.mark);
-    if is_end_lost || last < durable || records.windows(2).any(is_other) {
-        return Ok(None);
-    }
-    let records = records.into_iter();
-    Ok(Some(
-        records.map(|one| (one.header.mark, one.payload)).collect(),
-    ))
+    let aside = SetAside::open(disk.clone()).at("list", "the directory")?;
+    let journal = aside.map(DamagedJournal::open).transpose()?.flatten();
+    journal.map(|it| it.records().collect()).transpose()
 }
 
-/// Valid record, although others around it may be damaged.
+/// Journal that lacks records, but whose last durable record is intact. Reading it changes nothing, and holds one
+/// segment in memory at a time.
+#[derive(Debug)]
+pub struct DamagedJournal<D> {
+    disk: D,
+    owner: Owner,
+    generations: Vec<u64>,
+    last_missing: Mark,
+    last: Mark,
+}
+
+impl<D: Disk> DamagedJournal<D> {
+    /// Finds the damage. Returns `None` if the last durable record is damaged, or it is unknown which one that was.
+    ///
+    /// # Errors
+    /// [`JournalError`] if a file cannot be read.
+    pub fn open(disk: D) -> Result<Option<Self>, JournalError> {
+        let names = disk.list().at("list", "the directory")?;
+        let has = |wanted| names.iter().any(|name| name == wanted);
+        if !has(HEAD) || !has(WATERMARK) {
+            return Ok(None);
+        }
+        let Some(HeadFile { head, .. }) = unless_damaged(HeadFile::open(&disk))? else {
+            return Ok(None);
+        };
+        let Some(watermark) = unless_damaged(WatermarkFile::open(&disk, &head.owner))? else {
+            return Ok(None);
+        };
+        let generations = names.iter().filter_map(|name| segment_generation(name));
+        let generations = generations.filter(|found| *found >= head.first_generation);
+        let this = Self {
+            disk,
+            owner: head.owner,
+            generations: generations.collect(),
+            last_missing: Mark::ZERO,
+            last: Mark::ZERO,
+        };
+        let first = Cursor {
+            next: head.first_mark,
+            link: head.first_link,
+        };
+        this.find_damage(head.first_generation, first, watermark.durable)
+    }
+
+    /// Returns the disk id of the journal.
+    pub const fn incarnation(&self) -> Incarnation {
+        self.owner.incarnation
+    }
+
+    /// Returns the last record that is damaged or lost. All behind it are intact.
+    pub const fn last_missing(&self) -> Mark {
+        self.last_missing
+    }
+
+    /// Returns the intact records in order. Each keeps its whole segment in memory.
+    pub fn records(&self) -> impl Iterator<Item = Result<(Mark, Bytes), JournalError>> {
+        let (mut generations, mut last) = (self.generations.iter(), Mark::ZERO);
+        let mut segment = Vec::<Survivor>::new().into_iter();
+        std::iter::from_fn(move || {
+            while last < self.last {
+                if let Some(one) = segment.next() {
+                    last = one.after.next.prev();
+                    if one.header.is_gap() {
+                        continue;
+                    }
+                    return Some(Ok((one.header.mark, one.payload)));
+                }
+                let Some(generation) = generations.next() else {
+                    last = self.last;
+                    let why = "the last record was intact a moment ago";
+                    return Some(Err(JournalError::corrupt(
+                        "the journal",
+                        0,
+                        Some(last),
+                        why,
+                    )));
+                };
+                match self.read(*generation, last) {
+                    Ok(found) => segment = found.unwrap_or_default().0.into_iter(),
+                    Err(error) => return Some(Err(error)),
+                }
+            }
+            None
+        })
+    }
+
+    /// Returns what [`undamaged`] does. `None` if the header of the segment is damaged: nothing in it can be told
+    /// from old data then.
+    fn read(&self, generation: u64, last: Mark) -> Result<Option<Undamaged>, JournalError> {
+        let name = segment_name(generation);
+        let file = self.disk.open(&name).at("open", &name)?;
+        let image = Image::read::<D>(&file, &self.owner, generation, Vec::new());
+        Ok(unless_damaged(image)?.map(|image| undamaged(image, last)))
+    }
+
+    fn find_damage(
+        mut self,
+        mut expected: u64,
+        mut cursor: Cursor,
+        mut durable: Mark,
+    ) -> Result<Option<Self>, JournalError> {
+        // The watermark is not synced, so it may miss a whole segment. Only later records show that
+        // a lost segment was not the last one.
+        let mut is_end_lost = false;
+        // Intact record before each run of missing ones, and the last of that run.
+        let mut holes = Vec::new();
+        // First place at which old data has come back in the place of a record.
+        let mut foreign = None;
+        for &generation in &self.generations {
+            is_end_lost |= generation != std::mem::replace(&mut expected, generation + 1);
+            let Some((found, attested)) = self.read(generation, self.last)? else {
+                is_end_lost = true;
+                continue;
+            };
+            is_end_lost &= found.is_empty();
+            durable = durable.max(attested);
+            for Survivor { header, after, .. } in found {
+                if header.mark != cursor.next {
+                    holes.push((self.last, header.mark.prev()));
+                } else if header.link != cursor.link {
+                    foreign.get_or_insert(header.mark);
+                }
+                (cursor, self.last) = (after, after.next.prev());
+            }
+        }
+        for (before, missing) in holes {
+            if before >= durable {
+                // Records behind the last durable one may be incomplete. They were never confirmed.
+                self.last = before;
+                break;
+            }
+            self.last_missing = missing;
+        }
+        let is_known = !is_end_lost && self.last >= durable;
+        Ok((is_known && foreign.is_none_or(|mark| mark > self.last)).then_some(self))
+    }
+}
+
+/// Valid record or gap, although others around it may be damaged.
 pub(crate) struct Survivor {
     pub(crate) header: RecordHeader,
-    /// Checksum of the header, to which the next record links.
-    check: u32,
+    after: Cursor,
     pub(crate) payload: Bytes,
 }
 
-impl Survivor {
-    fn follows(&self, before: &Self) -> bool {
-        self.header.mark == before.header.mark.next()
-    }
-}
+type Undamaged = (Vec<Survivor>, Mark);
 
-/// Returns all valid records of a segment whose marks are above `last`.
-pub(crate) fn undamaged(image: Image, mut last: Mark) -> Vec<Survivor> {
-    let mut found: Vec<(RecordHeader, u32, Range<usize>)> = Vec::new();
+/// Returns all valid records of a segment whose marks are above `last`, and the last record that any valid header
+/// proves to be durable.
+pub(crate) fn undamaged(image: Image, mut last: Mark) -> Undamaged {
+    let mut found: Vec<(RecordHeader, Cursor, Range<usize>)> = Vec::new();
     let end = image.written_end(PAGE);
-    let mut at = PAGE;
+    let (mut at, mut durable) = (PAGE, Mark::ZERO);
     while at < end {
         let valid = image.header(at).ok().and_then(|(header, check)| {
+            durable = durable.max(header.durable);
             let start = at as usize + RECORD_HEADER;
             let range = start..start + header.length as usize;
             let payload = image.bytes.get(range.clone())?;
             let valid = header.mark > last && crc32c::crc32c(payload) == header.payload;
-            valid.then_some((header, check, range))
+            valid.then_some((header, header.after(check), range))
         });
-        let Some((header, ..)) = valid else {
+        let Some((header, after, _)) = valid else {
             at += ALIGN;
             continue;
         };
-        last = header.mark;
+        last = after.next.prev();
         at += record_bytes(u64::from(header.length));
         found.extend(valid);
     }
     let bytes = Bytes::from(image.bytes);
-    let found = found.into_iter().map(|(header, check, range)| Survivor {
+    let found = found.into_iter().map(|(header, after, range)| Survivor {
         header,
-        check,
+        after,
         payload: bytes.slice(range),
     });
-    found.collect()
+    (found.collect(), durable)
 }
 
 pub(crate) fn unless_damaged<T>(read: Result<T, JournalError>) -> Result<Option<T>, JournalError> {
@@ -137,7 +217,7 @@ pub(crate) fn unless_damaged<T>(read: Result<T, JournalError>) -> Result<Option<
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::{ClusterId, Incarnation, NodeId};
+    use quorate_core::{ClusterId, NodeId};
 
     use super::*;
     use crate::{Identity, Journal, JournalConfig, JournalRecord, Keep, MemDisk, repair};

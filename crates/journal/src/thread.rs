@@ -15,7 +15,7 @@ use quorate_core::Mark;
 
 use self::worker::{InlineCommit, SharedJournal, Worker};
 use crate::error::At;
-use crate::{Disk, Journal, JournalError, JournalRecord, SpareSegment};
+use crate::{Disk, Journal, JournalError, JournalRecord, NeededRecords, SpareSegment};
 
 /// Event from the journal thread.
 #[derive(Clone, Debug)]
@@ -246,6 +246,20 @@ impl JournalThread {
         journal
             .unwrap_or_else(PoisonError::into_inner)
             .mark_beside_logs()
+    }
+
+    /// Calls [`Journal::compact`]. Blocks on the disk, and the next commit waits for it.
+    ///
+    /// # Errors
+    /// As there. [`JournalEvent::Failed`] reports the error, too.
+    pub fn compact(&self, needed: &NeededRecords) -> Result<bool, JournalError> {
+        let journal = self.shared_journal.lock();
+        let compacted = journal
+            .unwrap_or_else(PoisonError::into_inner)
+            .compact(needed);
+        // The thread has to use the space, or to report the failure.
+        self.flush();
+        compacted
     }
 
     /// Returns the number of payload bytes that are queued and not durable yet.

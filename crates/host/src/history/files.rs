@@ -8,6 +8,7 @@ use quorate_journal::{
 
 use super::joining::first_list;
 use super::record::{Record, Retirement, Standing};
+use crate::logs::note_changed_members;
 use crate::{Environment, Settings};
 
 pub(crate) struct Files<D: Disk> {
@@ -17,6 +18,8 @@ pub(crate) struct Files<D: Disk> {
     /// These two repeat parts of `history` for programs that do not know that file.
     pub(crate) peers: PeerDisks<D>,
     former: FormerDisks<D>,
+    /// Directory of a log of a host, until it records that its members have changed.
+    pub(crate) unchanged: Option<D>,
 }
 
 impl<D: Disk> Files<D> {
@@ -32,6 +35,7 @@ impl<D: Disk> Files<D> {
         let (durability, boot) = (settings.journal.durability, environment.boot);
         Ok(Self {
             history,
+            unchanged: None,
             founders: FoundersFile::open(disk.clone(), cluster, id, own)?,
             peers: PeerDisks::open(disk.clone(), cluster, id, own)?,
             former: FormerDisks::open(disk.clone(), cluster, id, own)?,
@@ -107,6 +111,13 @@ impl<D: Disk> Files<D> {
         if let Some(retired) = record.retired {
             unless_full(self.run.disprove(retired.by))?;
         }
+        Ok(())
+    }
+
+    /// Records that the members have changed, if this is a log of a host.
+    pub(super) fn on_changed_members(&mut self) -> Result<(), JournalError> {
+        self.unchanged.iter().try_for_each(note_changed_members)?;
+        self.unchanged = None;
         Ok(())
     }
 

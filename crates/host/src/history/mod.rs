@@ -26,7 +26,7 @@ mod stored;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::{ClusterId, Founders, Instant, Life, NodeId, Retention, Rng};
+use quorate_core::{ClusterId, Founders, Instant, Life, NodeId, Position, Retention, Rng};
 use quorate_journal::{Disk, FoundersFile, JournalError};
 
 use self::credentials::Founds;
@@ -271,6 +271,11 @@ impl<D: Disk> Admission<D> {
             && self.ending.is_none()
         {
             unless_full(files.run.readmit())?;
+        }
+        if let Some(files) = &mut self.files
+            && self.own.view.configured > Position::ZERO
+        {
+            unless_full(files.on_changed_members())?;
         }
         if !self.own.is_settled && now.since(self.start.at) >= LISTENING && self.ending.is_none() {
             self.own.is_settled = true;

@@ -185,6 +185,15 @@ impl Record {
         }
     }
 
+    /// Returns `true` if this member, or one that it knows of, is no founder of its history.
+    pub(crate) fn has_outgrown_founders(&self) -> bool {
+        self.history.as_ref().is_some_and(|history| {
+            let founders = history.founders.as_ref().map(Founders::members);
+            let mut known = self.peers.keys().chain([&self.member]);
+            founders.is_none_or(|founders| known.any(|id| !founders.contains(id)))
+        })
+    }
+
     /// Returns `true` if nothing ties this directory to a history.
     pub(super) fn is_blank(&self) -> bool {
         self.standing != Standing::Admitted && self.history.is_none() && self.peers.is_empty()

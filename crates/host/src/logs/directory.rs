@@ -14,9 +14,8 @@ use quorate_journal::{
 use super::disk::Listing;
 use super::envelope::Envelope;
 use super::journal::Needed;
-use super::{LogDisk, LogName, SharedJournal};
-use crate::history::Record;
-use crate::repair::{Records, is_sole_voter, repair_with};
+use super::{LogDisk, LogName, SharedJournal, salvage};
+use crate::repair::{Records, repair_with};
 use crate::store::SharedRecords;
 use crate::{Environment, RecoveryError, Settings, Store};
 
@@ -24,6 +23,8 @@ use crate::{Environment, RecoveryError, Settings, Store};
 pub(super) const SHARED: &str = "_shared";
 /// File of a log that is being removed or imported. While it exists, the others count for nothing.
 pub(super) const GONE: &str = "gone";
+/// First file of a log.
+pub(super) const HEAD: &str = "head";
 /// Largest segment of the shared journal, in bytes. A whole one is read to copy the records in it.
 const SEGMENT_BYTES_MAX: u64 = 16 << 20;
 
@@ -33,7 +34,7 @@ const SEGMENT_BYTES_MAX: u64 = 16 << 20;
 /// concerns a log while that runs or has records that are not [durable](SharedJournal::is_durable).
 #[derive(Clone, Debug)]
 pub struct LogDirectory<D> {
-    files: Listing<D>,
+    pub(super) files: Listing<D>,
     /// Disk id of the shared journal.
     pub(super) journal_id: Incarnation,
     table: Arc<Mutex<SharedJournal>>,
@@ -51,8 +52,8 @@ pub struct OpenedLogs<D: Disk> {
 impl<D: Disk> LogDirectory<D> {
     /// Opens or creates the shared journal and reads it. `settings` are those of the host.
     ///
-    /// With `settings.repairs`, a damaged journal is set aside, unless a log has no other voter. Each
-    /// log then needs a [repair](Self::repair).
+    /// A damaged journal is set aside, and the logs that the damage cannot have hit keep their records. The others
+    /// need a [repair](Self::repair). If there are any, this needs `settings.repairs`, and another voter for each.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -65,44 +66,49 @@ impl<D: Disk> LogDirectory<D> {
         let (shared, config) = (files.of(SHARED), journal_config(settings.journal));
         let identity = identity(settings, environment);
         let logs = logs_in(&files)?;
-        let opened = Journal::open(shared.clone(), identity, config).map_err(with_owner);
-        let (mut journal, found) = match opened {
-            Err(error @ JournalError::Corrupt { .. }) if settings.repairs => {
-                refuse_sole_voters(&files, &logs, &error)?;
-                tracing::error!(%error, "setting the shared journal aside: each log gets its entries from the other hosts");
+        let open = || Journal::open(shared.clone(), identity, config).map_err(with_owner);
+        let (mut journal, mut found) = match open() {
+            Err(error @ JournalError::Corrupt { .. }) => {
+                salvage::permit(&files, &logs, settings.repairs, error)?;
                 quorate_journal::repair(&shared, identity, config, Keep::Nothing)?;
-                Journal::open(shared.clone(), identity, config)?
+                open()?
             }
             opened => opened?,
         };
-        // The logs are readmitted one by one. A later repair must not take this one for interrupted.
         let owner = (settings.cluster, settings.id, found.incarnation);
-        RunRecord::begin(shared, owner, Durability::Fsync, None)?.readmit()?;
+        let mut run = RunRecord::begin(shared.clone(), owner, Durability::Fsync, None)?;
+        if run.is_repaired() {
+            salvage::copy_intact_logs(&files, &logs, journal)?;
+            (journal, found) = open()?;
+        }
+        // The logs are readmitted one by one. A later repair must not take this one for interrupted.
+        run.readmit()?;
         journal.allow_large_records();
-        let records = (found.first.prev(), found.records());
-        let table = SharedJournal::load(records, &logs, config.segment_bytes)?;
+        journal.reserve_for_compaction();
+        let records = found.records().located();
+        let table = SharedJournal::load(records, found.last, &logs, config.segment_bytes)?;
         let directory = Self {
             files,
             journal_id: found.incarnation,
             table: Arc::new(Mutex::new(table)),
         };
-        for name in directory
-            .files
-            .owners()
-            .iter()
-            .filter_map(|name| name.parse().ok())
-        {
-            directory.finish_removal(&name)?;
-        }
+        directory.remove_leftovers()?;
         Ok(OpenedLogs { directory, journal })
     }
 
-    /// Returns the names of the logs that have files here, sorted.
+    /// Returns the names of the logs that are here, sorted. One whose first opening was cut off before it
+    /// had recorded its founders is not.
     ///
     /// # Errors
     /// [`JournalError`] if the disk failed.
     pub fn logs(&self) -> Result<Vec<LogName>, JournalError> {
-        logs_in(&self.files)
+        let mut logs = Vec::new();
+        for name in self.files.owners().iter().filter_map(|it| it.parse().ok()) {
+            if self.has(&name)? {
+                logs.push(name);
+            }
+        }
+        Ok(logs)
     }
 
     /// Returns `true` if [`Self::logs`] includes this one.
@@ -110,7 +116,11 @@ impl<D: Disk> LogDirectory<D> {
     /// # Errors
     /// As there.
     pub fn has(&self, name: &LogName) -> Result<bool, JournalError> {
-        is_log(&self.disk(name))
+        let files = list(&self.disk(name))?;
+        // Nothing says whether a head alone was to found or to join, and it has promised nothing.
+        let is_begun =
+            finished(&files).any(|file| file != HEAD) || self.journal().has_records(name);
+        Ok(is_log(&files) && is_begun)
     }
 
     /// Returns the files of a log.
@@ -201,40 +211,6 @@ impl<D: Disk> LogDirectory<D> {
         repair_with(&disk, settings, keep, (Records::Shared, &set_aside))
     }
 
-    /// Deletes a log. This works on a full disk. After a crash, the log is whole or gone.
-    ///
-    /// # Errors
-    /// [`JournalError`] if the disk failed.
-    pub fn remove(&self, name: &LogName) -> Result<(), JournalError> {
-        let disk = self.disk(name);
-        let files = list(&disk)?;
-        if let Some(any) = files
-            .first()
-            .filter(|_| !files.iter().any(|file| file == GONE))
-        {
-            disk.rename(any, GONE).map_err(failed("rename", any))?;
-        }
-        self.finish_removal(name)
-    }
-
-    /// Deletes what is left of a log that has the file [`GONE`].
-    pub(super) fn finish_removal(&self, name: &LogName) -> Result<(), JournalError> {
-        let disk = self.disk(name);
-        let files = list(&disk)?;
-        if !files.iter().any(|file| file == GONE) {
-            return Ok(());
-        }
-        // Until this is durable, the log can come back, and needs all that it had.
-        sync(&disk)?;
-        self.journal().forget(name, None);
-        for file in files.iter().filter(|file| *file != GONE) {
-            disk.remove(file).map_err(failed("remove", file))?;
-        }
-        sync(&disk)?;
-        disk.remove(GONE).map_err(failed("remove", GONE))?;
-        sync(&disk)
-    }
-
     /// Returns the undamaged records of the first segment that has any from `mark` on, for [`SharedJournal::copy`].
     ///
     /// # Errors
@@ -251,24 +227,26 @@ impl<D: Disk> LogDirectory<D> {
 
     /// Returns the records that a stream needs. One that is copied meanwhile is found in a later segment.
     pub(super) fn read(&self, stream: StreamId) -> Result<Vec<(Mark, Bytes)>, JournalError> {
-        let needed = self.journal().needed(stream);
-        let (first, last) = match needed {
-            Needed::Loaded(records) => return Ok(records),
-            Needed::OnDisk(first, last) => (first, last),
+        let Some(Needed { marks, locations }) = self.journal().needed(stream) else {
+            return Ok(Vec::new());
         };
-        let mut found = BTreeMap::new();
-        for records in Rereading::new(self.journal_disk())? {
-            for (_, payload) in records? {
-                if let Some((_, envelope, payload)) = Envelope::open(&payload)
-                    && envelope.stream == stream
-                    && (first..=last).contains(&envelope.mark)
-                {
-                    // A slice would keep the whole segment in memory.
-                    found.insert(envelope.mark, Bytes::copy_from_slice(&payload));
-                }
-            }
-            if first.plus(found.len() as u64) > last {
+        let own = |payload: &Bytes| {
+            let (_, envelope, payload) = Envelope::open(payload)?;
+            (envelope.stream == stream && marks.contains(&envelope.mark))
+                .then_some((envelope.mark, payload))
+        };
+        let (mut found, mut segments) = (BTreeMap::new(), Rereading::new(self.journal_disk())?);
+        segments.read_at(&locations, |payload| found.extend(own(&payload)))?;
+        loop {
+            if marks.start().plus(found.len() as u64) > *marks.end() {
                 return Ok(found.into_iter().collect());
+            }
+            let Some(records) = segments.next().transpose()? else {
+                break;
+            };
+            for (mark, payload) in records.iter().filter_map(|(_, payload)| own(payload)) {
+                // A slice would keep the whole segment in memory.
+                found.insert(mark, Bytes::copy_from_slice(&payload));
             }
         }
         Err(JournalError::Corrupt {
@@ -315,11 +293,12 @@ pub(super) fn identity(settings: &Settings, environment: Environment) -> Identit
     }
 }
 
+/// Returns the names of the logs whose records count.
 pub(super) fn logs_in<D: Disk>(files: &Listing<D>) -> Result<Vec<LogName>, JournalError> {
     let mut logs = Vec::new();
     for owner in files.owners() {
         if let Ok(name) = owner.parse()
-            && is_log(&files.of(&owner))?
+            && is_log(&list(&files.of(&owner))?)
         {
             logs.push(name);
         }
@@ -327,36 +306,14 @@ pub(super) fn logs_in<D: Disk>(files: &Listing<D>) -> Result<Vec<LogName>, Journ
     Ok(logs)
 }
 
-fn is_log<D: Disk>(disk: &D) -> Result<bool, JournalError> {
-    let files = list(disk)?;
-    let is_finished = |file: &String| file.strip_suffix(".tmp").is_none();
-    Ok(files.iter().any(is_finished) && files.iter().all(|file| file != GONE))
+fn is_log(files: &[String]) -> bool {
+    finished(files).next().is_some() && files.iter().all(|file| file != GONE)
 }
 
-/// Fails if the journal may hold the only copy of a log.
-fn refuse_sole_voters<D: Disk>(
-    files: &Listing<D>,
-    logs: &[LogName],
-    damage: &JournalError,
-) -> Result<(), JournalError> {
-    for name in logs {
-        let disk = files.of(name.as_str());
-        let record = match Record::open(&disk) {
-            Err(JournalError::Corrupt { .. }) => None,
-            opened => match opened?.1 {
-                // Its first start was cut off.
-                None if list(&disk)?.iter().all(|file| file != "founders") => continue,
-                record => record,
-            },
-        };
-        if is_sole_voter(&disk, record.as_ref(), Records::Shared)? {
-            return Err(JournalError::Config(format!(
-                "{damage}. It was not repaired, because this host is the only voter of log {name}: \
-                 move the files `{name}.*` and `{SHARED}.*` away, and restore that log from a backup"
-            )));
-        }
-    }
-    Ok(())
+pub(super) fn finished(files: &[String]) -> impl Iterator<Item = &String> {
+    files
+        .iter()
+        .filter(|file| file.strip_suffix(".tmp").is_none())
 }
 
 pub(super) fn list<D: Disk>(disk: &D) -> Result<Vec<String>, JournalError> {

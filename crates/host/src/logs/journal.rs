@@ -6,10 +6,11 @@
 //! Ousterhout, 1992). A copy has the stream and the number of the original, so a start may find either.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use quorate_core::Mark;
-use quorate_journal::{JournalError, JournalRecord, StreamId};
+use quorate_journal::{JournalError, JournalRecord, NeededRecords, RecordLocation, StreamId};
 
 use super::LogName;
 use super::envelope::Envelope;
@@ -44,8 +45,8 @@ struct Stream {
     places: VecDeque<Place>,
     /// Least of `places`. Copies make it another one than the first.
     oldest: Place,
-    /// The records as the start has read them, until the log is opened.
-    loaded: Option<Vec<(Mark, Bytes)>>,
+    /// Where the start has found the records, until the log changes them. Opening it then reads nothing else.
+    locations: Vec<RecordLocation>,
 }
 
 /// Place of a record in the journal.
@@ -65,10 +66,10 @@ struct Pending {
     is_copy: bool,
 }
 
-/// Records of a stream, or the own numbers of its first and last one.
-pub(super) enum Needed {
-    Loaded(Vec<(Mark, Bytes)>),
-    OnDisk(Mark, Mark),
+/// Own numbers of the records of a stream, and where they may still be.
+pub(super) struct Needed {
+    pub(super) marks: RangeInclusive<Mark>,
+    pub(super) locations: Vec<RecordLocation>,
 }
 
 impl Place {
@@ -90,6 +91,10 @@ impl Stream {
             .get_mut(mark.get().checked_sub(self.first.get())? as usize)
     }
 
+    fn last(&self) -> Mark {
+        self.first.plus(self.places.len() as u64).prev()
+    }
+
     fn find_oldest(&mut self) {
         self.oldest = self.places.iter().copied().min().unwrap_or_default();
     }
@@ -100,27 +105,26 @@ impl Stream {
 }
 
 impl SharedJournal {
-    /// Sorts the `records` of a journal, which begin behind `before`, by their streams. Those of logs
-    /// that no longer exist are left out.
+    /// Sorts the `records` of a journal, whose last is `end`, by their streams. Those of logs that no longer exist
+    /// are left out. No payload is kept, because closed logs count against no budget.
     pub(super) fn load(
-        (before, records): (
-            Mark,
-            impl Iterator<Item = Result<(Mark, Bytes), JournalError>>,
-        ),
+        records: impl Iterator<Item = Result<(Mark, RecordLocation, Bytes), JournalError>>,
+        end: Mark,
         logs: &[LogName],
         segment_bytes: u64,
     ) -> Result<Self, JournalError> {
-        let mut last = Place {
-            mark: before,
-            ..Place::default()
-        };
+        let mut last = Place::default();
         let placed = records.map(|record| {
-            let (_, payload) = record?;
-            last = last.next(payload.len() as u64);
-            Ok((last, payload))
+            let (mark, location, payload) = record?;
+            last = Place {
+                mark,
+                ..last.next(payload.len() as u64)
+            };
+            Ok(((last, location), payload))
         });
-        let found = sort_by_stream(placed, logs)?.into_iter();
-        let streams = found.map(|(id, (name, records))| (id, stream_of(name, records)));
+        let found = sort_by_stream(placed, logs, |place, _, _| place)?.into_iter();
+        last.mark = end;
+        let streams = found.map(|(id, it)| (id, stream_of(it.name, it.records)));
         let streams: BTreeMap<_, _> = streams.collect();
         Ok(Self {
             live_bytes: streams.values().map(Stream::bytes).sum(),
@@ -155,6 +159,7 @@ impl SharedJournal {
             stream: id,
             mark,
             first,
+            is_newest: true,
         }
         .wrap(name, &record.head);
         let place = self.last.next(record.bytes());
@@ -162,6 +167,7 @@ impl SharedJournal {
             stream.oldest = place;
         }
         stream.places.push_back(place);
+        stream.locations = Vec::new();
         (self.last, record.mark) = (place, place.mark);
         self.live_bytes += place.bytes;
         self.pending.push_back(Pending {
@@ -308,6 +314,7 @@ impl SharedJournal {
             {
                 let head = Envelope {
                     first: stream.first,
+                    is_newest: envelope.mark == stream.last(),
                     ..envelope
                 }
                 .wrap(&stream.name, &[]);
@@ -331,6 +338,16 @@ impl SharedJournal {
         copies
     }
 
+    /// Returns the records that a [compaction](quorate_journal::Journal::compact) has to keep.
+    pub fn needed_records(&self) -> NeededRecords {
+        let places = self.streams.values().flat_map(|stream| &stream.places);
+        // A copy takes the place of its original only once the table hears that it is durable.
+        let copies = self.pending.iter().filter(|one| one.is_copy);
+        let all = places.chain(copies.map(|one| &one.place));
+        let all = all.map(|place| (place.mark, place.bytes - Place::HEADER));
+        NeededRecords::new(all.collect(), self.last.mark)
+    }
+
     /// Returns `true` while copies are not durable.
     pub fn is_copying(&self) -> bool {
         self.pending.iter().any(|one| one.is_copy)
@@ -350,16 +367,16 @@ impl SharedJournal {
             && !self.pending.iter().any(is_there)
     }
 
-    /// Returns the records of a stream, or where they are. Each is handed out once.
-    pub(super) fn needed(&mut self, id: StreamId) -> Needed {
-        let Some(stream) = self.streams.get_mut(&id) else {
-            return Needed::Loaded(Vec::new());
-        };
-        let last = stream.first.plus(stream.places.len() as u64).prev();
-        stream
-            .loaded
-            .take()
-            .map_or(Needed::OnDisk(stream.first, last), Needed::Loaded)
+    /// Returns `None` if the stream has no record.
+    pub(super) fn needed(&self, id: StreamId) -> Option<Needed> {
+        self.streams.get(&id).map(|stream| Needed {
+            marks: stream.first..=stream.last(),
+            locations: stream.locations.clone(),
+        })
+    }
+
+    pub(super) fn has_records(&self, name: &LogName) -> bool {
+        self.streams.values().any(|stream| stream.name == *name)
     }
 
     fn oldest(&self) -> Option<(&LogName, Place)> {
@@ -371,14 +388,22 @@ impl SharedJournal {
     }
 }
 
-/// Records of a stream by their own numbers, each with its place.
-type Numbered<P> = BTreeMap<Mark, (P, Bytes)>;
+/// Records that a stream may need.
+pub(super) struct Sorted<'a, T> {
+    pub(super) name: &'a LogName,
+    /// First record that the log needed, as far as the envelopes tell.
+    pub(super) first: Mark,
+    /// The last copy of each record from `first` on, by its own number.
+    pub(super) records: BTreeMap<Mark, T>,
+}
 
-/// Returns the records that each stream of the sorted `logs` may need, without their envelopes.
-pub(super) fn sort_by_stream<P>(
+/// Returns the records of each stream of the sorted `logs`. `keep` gets each one without its envelope, and returns
+/// what is kept of it.
+pub(super) fn sort_by_stream<P, T>(
     records: impl Iterator<Item = Result<(P, Bytes), JournalError>>,
     logs: &[LogName],
-) -> Result<BTreeMap<StreamId, (&LogName, Numbered<P>)>, JournalError> {
+    keep: impl Fn(P, Envelope, Bytes) -> T,
+) -> Result<BTreeMap<StreamId, Sorted<'_, T>>, JournalError> {
     let mut found = BTreeMap::new();
     for record in records {
         let (place, payload) = record?;
@@ -389,9 +414,12 @@ pub(super) fn sort_by_stream<P>(
         let Ok(at) = logs.binary_search_by_key(&name, LogName::as_str) else {
             continue;
         };
-        let new = || (Mark::ZERO, (&logs[at], BTreeMap::new()));
-        let (first, (_, records)) = found.entry(envelope.stream).or_insert_with(new);
-        records.insert(envelope.mark, (place, payload));
+        let Sorted { first, records, .. } = found.entry(envelope.stream).or_insert(Sorted {
+            name: &logs[at],
+            first: Mark::ZERO,
+            records: BTreeMap::new(),
+        });
+        records.insert(envelope.mark, keep(place, envelope, payload));
         *first = envelope.first.max(*first);
         while records
             .first_key_value()
@@ -400,27 +428,24 @@ pub(super) fn sort_by_stream<P>(
             records.pop_first();
         }
     }
-    Ok(found.into_iter().map(|(id, (_, it))| (id, it)).collect())
+    Ok(found)
 }
 
 /// Returns the stream of the last records that follow each other.
 ///
-/// Any before a gap are copies that were reclaimed later. The journal itself has no gaps.
-fn stream_of(name: &LogName, mut records: Numbered<Place>) -> Stream {
+/// Any before a gap are no longer needed: the journal has lost none that is.
+fn stream_of(name: &LogName, mut records: BTreeMap<Mark, (Place, RecordLocation)>) -> Stream {
     let mut first = records.keys().next_back().copied().unwrap_or_default();
     while first > Mark::ZERO && records.contains_key(&first.prev()) {
         first = first.prev();
     }
-    let records = records.split_off(&first).into_iter();
-    let (places, loaded): (VecDeque<_>, Vec<_>) = records
-        .map(|(mark, (place, payload))| (place, (mark, payload)))
-        .unzip();
+    let (places, locations) = records.split_off(&first).into_values().unzip();
     let mut stream = Stream {
         name: name.clone(),
         first,
         places,
         oldest: Place::default(),
-        loaded: Some(loaded).filter(|loaded| !loaded.is_empty()),
+        locations,
     };
     stream.find_oldest();
     stream

@@ -11,7 +11,8 @@
 //! | `peers.rs`, `frame.rs` | the connections to each other host |
 //! | `limits.rs` | the memory budget and the timers |
 //!
-//! `moving.rs` converts between such a log and the directory of a single member. `stopped.rs` reads the logs
+//! `salvage.rs` decides which logs a damaged journal has hit. `removal.rs` deletes a log, and keeps the mark of one
+//! that may live on elsewhere. `moving.rs` converts between such a log and the directory of a single member. `stopped.rs` reads the logs
 //! of a host that does not run.
 
 mod directory;
@@ -23,7 +24,11 @@ mod limits;
 mod moving;
 mod name;
 mod peers;
+mod removal;
+mod salvage;
 mod stopped;
+#[cfg(test)]
+mod tests;
 
 pub use self::directory::{LogDirectory, OpenedLogs};
 pub use self::disk::LogDisk;
@@ -32,4 +37,5 @@ pub use self::journal::SharedJournal;
 pub use self::limits::{Pressure, on_grid};
 pub use self::name::{InvalidName, LogName};
 pub use self::peers::LogPeers;
+pub(crate) use self::removal::note_changed_members;
 pub use self::stopped::StoppedDirectory;

@@ -3,19 +3,22 @@
 //! So the tools for such directories work for each log: those that restore a backup, and those that
 //! save the data after a lost quorum.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 
 use quorate_core::{Incarnation, Mark};
 use quorate_journal::{
     Disk, DiskFile, Identity, Journal, JournalError, JournalRecord, SharedHead, StreamId,
 };
 
-use super::directory::{GONE, failed, identity, list, sync};
+use super::directory::{GONE, HEAD, failed, finished, identity, list, sync};
+use super::removal::CHANGED;
 use super::{LogDirectory, LogName};
 use crate::{Environment, Settings};
 
 /// Bytes that are copied at once.
-const STEP_BYTES: u64 = 1 << 20;
+pub(super) const STEP_BYTES: u64 = 1 << 20;
+/// Name of the head of an exported directory until all other files are durable. Nothing opens a directory without a head.
+const UNFINISHED: &str = "export.unfinished";
 
 /// Function that [appends](super::SharedJournal::append) records of a stream, and returns once they are durable.
 type Store<'a> = &'a mut dyn FnMut(StreamId, Vec<JournalRecord>) -> Result<(), JournalError>;
@@ -24,7 +27,7 @@ impl<D: Disk> LogDirectory<D> {
     /// Makes a copy of the stopped member in `source` the log `name`. After a crash, the log is whole or absent.
     ///
     /// # Errors
-    /// [`JournalError`] if the log exists, if `source` is damaged or belongs to another member, or if a disk failed.
+    /// [`JournalError`] if the log exists, if `source` is incomplete, damaged or belongs to another member, or if a disk failed.
     pub fn import<S: Disk>(
         &self,
         name: &LogName,
@@ -35,6 +38,12 @@ impl<D: Disk> LogDirectory<D> {
         if self.has(name)? {
             return Err(JournalError::Config(format!(
                 "log {name} exists: remove it first"
+            )));
+        }
+        if list(source)?.iter().all(|file| file != HEAD) {
+            return Err(JournalError::Config(format!(
+                "the directory for log {name} holds no complete copy of a member. If an export \
+                 or a restore was cut off, empty the directory and repeat that"
             )));
         }
         self.remove(name)?;
@@ -78,7 +87,7 @@ impl<D: Disk> LogDirectory<D> {
     ///
     /// # Errors
     /// [`JournalError`] if the log is missing or damaged, if `target` is not empty, or if a disk failed.
-    /// Discard what `target` holds then.
+    /// Discard what `target` holds then, and after a crash: [`Self::import`] refuses it unless it is complete.
     pub fn export<T: Disk>(
         &self,
         name: &LogName,
@@ -102,7 +111,7 @@ impl<D: Disk> LogDirectory<D> {
             ..existing
         };
         let records = self.read(head.stream)?;
-        let (mut journal, _) = Journal::open(target.clone(), same, settings.journal)?;
+        let (mut journal, _) = Journal::open(Unfinished(target.clone()), same, settings.journal)?;
         journal.allow_large_records();
         // A protocol takes record 1 for the first that it ever wrote.
         journal.begin_at(records.first().map_or(Mark(1), |(mark, _)| *mark))?;
@@ -114,16 +123,50 @@ impl<D: Disk> LogDirectory<D> {
             })?;
         }
         journal.close()?;
-        copy_files(&disk, target)
+        copy_files(&disk, target)?;
+        (target.rename(UNFINISHED, HEAD)).map_err(failed("rename", UNFINISHED))?;
+        sync(target)
+    }
+}
+
+/// Directory in which a new journal leaves its head under the name [`UNFINISHED`].
+#[derive(Clone)]
+struct Unfinished<D>(D);
+
+impl<D: Disk> Disk for Unfinished<D> {
+    type File = D::File;
+
+    fn create(&self, name: &str, bytes: u64) -> io::Result<D::File> {
+        self.0.create(name, bytes)
+    }
+
+    fn open(&self, name: &str) -> io::Result<D::File> {
+        self.0.open(name)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0
+            .rename(from, if to == HEAD { UNFINISHED } else { to })
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        self.0.sync_dir()
     }
 }
 
 /// Copies the snapshots and the small files durably.
 fn copy_files<S: Disk, T: Disk>(source: &S, target: &T) -> Result<(), JournalError> {
     let mut buffer = vec![0; STEP_BYTES as usize];
-    for name in list(source)?
-        .iter()
-        .filter(|name| SharedHead::is_portable(name))
+    for name in
+        finished(&list(source)?).filter(|name| SharedHead::is_portable(name) || *name == CHANGED)
     {
         let mut copy = || {
             let from = source.open(name)?;

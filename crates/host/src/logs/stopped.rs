@@ -111,11 +111,8 @@ impl Remains {
         let is_record = |row: &&Row| matches!(row.what, SegmentItem::Record { .. });
         let payloads = rows.iter().filter(is_record);
         let payloads = payloads.map(|row| Ok(((), read_payload(disk, row)?)));
-        let found = sort_by_stream(payloads, logs)?.into_iter();
-        let streams = found.map(|(id, (_, records))| {
-            let records = records.into_iter();
-            (id, records.map(|(mark, ((), it))| (mark, it)).collect())
-        });
+        let found = sort_by_stream(payloads, logs, |(), _, payload| payload)?.into_iter();
+        let streams = found.map(|(id, it)| (id, it.records.into_iter().collect()));
         Ok(Self {
             id: inspection.incarnation,
             streams: streams.collect(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_core::Mark;
 
 use super::{JournalEvent, Queue, Shared};
-use crate::{Disk, Journal, JournalError, JournalRecord, SpareSegment};
+use crate::{Disk, Journal, JournalError, JournalRecord, NeededRecords, SpareSegment};
 
 /// Interval at which a full disk is tried again.
 const RETRY: Duration = Duration::from_millis(200);
@@ -31,6 +31,8 @@ pub(super) trait InlineCommit {
     ) -> (Option<Mark>, SpareSegment);
 
     fn mark_beside_logs(&mut self) -> Result<(), JournalError>;
+
+    fn compact(&mut self, needed: &NeededRecords) -> Result<bool, JournalError>;
 }
 
 impl<D: Disk> InlineCommit for SharedJournal<D> {
@@ -55,6 +57,11 @@ impl<D: Disk> InlineCommit for SharedJournal<D> {
     fn mark_beside_logs(&mut self) -> Result<(), JournalError> {
         let journal = self.journal.as_mut();
         journal.map_or(Ok(()), |journal| journal.head.mark_beside_logs())
+    }
+
+    fn compact(&mut self, needed: &NeededRecords) -> Result<bool, JournalError> {
+        let journal = self.journal.as_mut();
+        journal.map_or(Ok(false), |journal| journal.compact(needed))
     }
 }
 

@@ -122,6 +122,12 @@ pub enum HostError {
     /// The host does not have this log.
     #[error("there is no log {0} on this host: found it or join it")]
     NotFound(String),
+    /// The log was removed from this host after its members had changed, so it may run elsewhere.
+    #[error(
+        "log {0} was removed from this host after its members had changed, so founding it could begin a \
+         second log: join it, or call `Host::clear_mark` if it runs nowhere any more"
+    )]
+    Moved(String),
     /// The log runs, or another call works on it.
     #[error("log {0} is open, or another call works on it")]
     InUse(String),

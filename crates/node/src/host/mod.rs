@@ -152,8 +152,10 @@ impl Host {
     ///
     /// With [`HostConfig::repair`], a sole founder first listens for 5 s, because the log may have grown before its disk was lost.
     ///
+    /// If a crash cuts this call off, the host either does not have the log, or goes on founding it when it is opened.
+    ///
     /// # Errors
-    /// [`HostError`].
+    /// [`HostError::Moved`] if [`Self::remove`] has left a mark and the host does not have the log, or another [`HostError`].
     pub async fn found<S: StateMachine>(
         &self,
         name: &str,
@@ -205,6 +207,9 @@ impl Host {
     /// Stops the log `name` and deletes it from this host. For its other members, that is a lost disk: first remove this host from
     /// it with [`Node::reconfigure`], unless all of them remove it.
     ///
+    /// If this host knows that the members have changed since the founding, the log may live on elsewhere. A mark stays then, and
+    /// [`Self::found`] is refused until [`Self::clear_mark`].
+    ///
     /// # Errors
     /// [`HostError`]. [`Self::FIRST_LOG`] cannot be removed.
     pub async fn remove(&self, name: &str) -> Result<(), HostError> {
@@ -213,13 +218,28 @@ impl Host {
             .await
     }
 
+    /// Deletes the mark that [`Self::remove`] has left, if there is one, so that [`Self::found`] can begin a new log `name`.
+    ///
+    /// Call it only if the former log runs nowhere any more, or if nothing will found this name again.
+    ///
+    /// # Errors
+    /// [`HostError`].
+    pub async fn clear_mark(&self, name: &str) -> Result<(), HostError> {
+        let named = named(name)?;
+        self.call(
+            name,
+            move |state| async move { state.clear_mark(named).await },
+        )
+        .await
+    }
+
     /// Copies the directory of a stopped [`Node`] with the cluster and the id of this host, as the log `name`.
     ///
     /// With [`create_from_state`](crate::create_from_state) before and [`Self::found`] after it on each founder, this restores a backup.
     /// The original must not run again.
     ///
     /// # Errors
-    /// [`HostError`], also if the log exists.
+    /// [`HostError`], also if the log exists, or if an [export](Self::export) to `dir` was cut off.
     pub async fn import(&self, name: &str, dir: impl Into<PathBuf>) -> Result<(), HostError> {
         let (named, dir) = (named(name)?, dir.into());
         self.call(

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::{ClusterId, Durability, NodeId, StateMachine};
-use quorate_host::{LogName, Settings};
-use quorate_journal::{Disk, FileDisk, JournalError};
+use quorate_host::{LogDirectory, LogName, Settings};
+use quorate_journal::{Disk, FileDisk, JournalError, SegmentItem, inspect};
 use quorate_transport::Port;
 use tokio::sync::{RwLock, Semaphore};
 
@@ -204,6 +204,18 @@ impl State {
         Ok(parts.journal.directory.has(name)?.then_some(parts))
     }
 
+    /// Works on the directory of the named logs. Returns the default if the host has never had one.
+    async fn in_directory<T: Default + Send + 'static>(
+        &self,
+        work: impl FnOnce(&LogDirectory<AnyDisk>) -> Result<T, JournalError> + Send + 'static,
+    ) -> Result<T, HostError> {
+        self.root()?;
+        let Some(parts) = lock(&self.shared).clone() else {
+            return Ok(T::default());
+        };
+        Ok(blocking(move || work(&parts.journal.directory)).await?)
+    }
+
     /// Returns the names of the logs on disk and of those that were opened.
     pub(super) fn names(&self) -> Result<BTreeSet<String>, HostError> {
         let mut names = BTreeSet::new();
@@ -225,19 +237,27 @@ impl State {
     }
 
     fn has_first(&self) -> Result<bool, HostError> {
-        let names = self
-            .root()?
-            .disk
-            .list()
-            .map_err(|source| JournalError::Io {
-                action: "list",
-                file: "the directory".to_owned(),
-                source: source.into(),
-            })?;
-        // A head alone only makes older programs refuse the directory.
-        Ok(names.iter().any(|name| {
-            ["watermark", "history"].contains(&name.as_str()) || name.ends_with(".segment")
-        }))
+        let disk = self.root()?.disk;
+        let names = disk.list().map_err(|source| JournalError::Io {
+            action: "list",
+            file: "the directory".to_owned(),
+            source: source.into(),
+        })?;
+        let has = |ending: &&str| names.iter().any(|name| name.ends_with(ending));
+        if ["history", "founders", "peers", ".snapshot"]
+            .iter()
+            .any(has)
+        {
+            return Ok(true);
+        }
+        // A head alone only makes older programs refuse the directory. An empty journal is from a
+        // first start that was cut off, and does not say whether that was to found or to join.
+        let is_empty = || {
+            inspect(disk).is_ok_and(|mut rows| {
+                rows.watermark.get() == 0 && rows.all(|row| row.what == SegmentItem::Blank)
+            })
+        };
+        Ok(["watermark", ".segment"].iter().any(has) && !is_empty())
     }
 
     /// Fails if the host has no room for the log that a call has just claimed.
@@ -266,14 +286,24 @@ impl State {
             None => Some(self.head.lock().await),
         };
         let is_new = matches!(&named, Some(name) if self.holder_of(name)?.is_none());
+        if let Some(name) = named
+            .clone()
+            .filter(|_| is_new && absent == IfAbsent::Found)
+        {
+            let moved = HostError::Moved(name.to_string());
+            if self
+                .in_directory(move |all| all.refuses_founding(&name))
+                .await?
+            {
+                return Err(moved);
+            }
+        }
         let site = self.site(named.clone(), config, absent).await?;
         let _permit = self.openings.acquire().await;
         let started = start(site).await;
-        if let Some(name) = named.filter(|_| is_new && started.is_err())
-            && let Ok(Some(parts)) = self.holder_of(&name)
-        {
+        if let Some(name) = named.filter(|_| is_new && started.is_err()) {
             // The first error says more. A log that stays is empty.
-            let _ = blocking(move || parts.journal.directory.remove(&name)).await;
+            let _ = self.in_directory(move |all| all.remove(&name)).await;
         }
         let node = started?;
         claim.set(Some(Arc::new(node.clone())));
@@ -332,18 +362,33 @@ impl State {
 
     pub(super) async fn remove(&self, name: LogName) -> Result<(), HostError> {
         let claim = self.logs.claim(name.as_str())?;
-        let was_opened = self.logs.get(name.as_str()).is_some();
+        let opened = self.logs.get(name.as_str());
         if let Some(log) = claim.running() {
             log.ask_to_stop();
             log.until_ended().await;
         }
-        match self.holder_of(&name)? {
-            Some(parts) => blocking(move || parts.journal.directory.remove(&name)).await?,
-            None if was_opened => {}
-            None => return Err(HostError::NotFound(name.to_string())),
-        }
+        let (exists, absent) = (self.holder_of(&name)?.is_some(), name.to_string());
+        // Its files may not tell that yet, and a log in memory has none.
+        let has_changed = opened.as_ref().is_some_and(|log| log.has_changed_members());
+        // Also if it does not exist: that completes a removal that has failed.
+        self.in_directory(move |all| {
+            if has_changed {
+                all.remove_and_mark(&name)
+            } else {
+                all.remove(&name)
+            }
+        })
+        .await?;
         claim.set(None);
+        if !exists && opened.is_none() {
+            return Err(HostError::NotFound(absent));
+        }
         Ok(())
+    }
+
+    pub(super) async fn clear_mark(&self, name: LogName) -> Result<(), HostError> {
+        let _claim = self.logs.claim(name.as_str())?;
+        self.in_directory(move |all| all.clear_mark(&name)).await
     }
 
     pub(super) async fn import(&self, name: LogName, dir: PathBuf) -> Result<(), HostError> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use quorate_core::StateMachine;
+use quorate_core::{Position, StateMachine};
 
 use crate::host::HostError;
 use crate::host::park::lock;
@@ -16,6 +16,7 @@ pub(super) type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A [`Node`] without its type.
 pub(super) trait AnyLog: Any + Send + Sync {
     fn has_ended(&self) -> bool;
+    fn has_changed_members(&self) -> bool;
     fn ask_to_stop(&self);
     fn until_ended(&self) -> Answer<'_, ()>;
     fn run(&self) -> Arc<Run>;
@@ -29,6 +30,10 @@ pub(super) trait AnyLog: Any + Send + Sync {
 impl<S: StateMachine> AnyLog for Node<S> {
     fn has_ended(&self) -> bool {
         self.handle.ended.borrow().is_some()
+    }
+
+    fn has_changed_members(&self) -> bool {
+        self.status().borrow().log.configured > Position::ZERO
     }
 
     fn ask_to_stop(&self) {

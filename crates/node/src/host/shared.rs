@@ -36,6 +36,8 @@ use crate::log::start::Hosted;
 
 /// Time between two looks at the journal and the links, and that after a failure to copy records.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// Time between two looks for space on a full disk. Each goes through all records.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// They end when this is dropped. [`Self::stop`] waits for that.
 pub(crate) struct SharedParts {
@@ -156,6 +158,7 @@ async fn tend(
     clocks: Clocks,
     mut stopped: oneshot::Receiver<()>,
 ) {
+    let mut next_compaction = clocks.now();
     loop {
         links.sweep(clocks.now());
         let pause = match journal.copy_forward().await {
@@ -164,6 +167,9 @@ async fn tend(
             Copying::Failed => PAUSE.1,
         };
         journal.reclaim();
+        if clocks.now() >= next_compaction && !journal.compact().await {
+            next_compaction = clocks.now() + COMPACTION_PAUSE;
+        }
         tokio::select! {
             biased;
             _ = &mut stopped => return,

@@ -207,6 +207,21 @@ impl SharedWriter {
         Copying::Failed
     }
 
+    /// Takes one step to free space if the disk is full. Returns `true` if there was one.
+    pub(crate) async fn compact(self: &Arc<Self>) -> bool {
+        if self.thread.spare_bytes().is_some() {
+            return false;
+        }
+        let this = Arc::clone(self);
+        let compacted = spawn_blocking(move || {
+            // The thread locks the table while it holds the journal, so this releases the table first.
+            let needed = this.directory.journal().needed_records();
+            this.thread.compact(&needed)
+        });
+        // The thread reports a failure.
+        matches!(compacted.await, Ok(Ok(true)))
+    }
+
     /// Writes what is queued and ends the thread. Blocks on the disk.
     pub(crate) fn stop(self) {
         // Each log has reported a failure of its own records.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Epoch, Incarnation, Life, Mark, NodeId, Position, RoleKind};
 use quorate_host::{HistoryId, HistoryStatus, Standing, Store};
-use quorate_journal::{JournalError, JournalRecord};
+use quorate_journal::{JournalError, JournalRecord, SharedHead};
 
 use super::directory::Task;
 
@@ -40,7 +40,17 @@ pub(super) struct Facts {
     /// `true` if a repair may have drawn another disk id.
     pub(super) may_be_new: bool,
     is_admitted: bool,
+    /// `true` once an opening has been completed.
+    pub(super) is_begun: bool,
     is_damaged: bool,
+    /// `true` if damage to the shared journal may have taken its records.
+    is_hit: bool,
+    /// `true` if its records prove that the damage to the shared journal has taken none.
+    pub(super) must_be_kept: bool,
+    /// `true` once its admission has seen a change of members, and once it has accepted a member that is no founder.
+    pub(super) has_changed: (bool, bool),
+    /// `true` if a directory with such a change was removed, and the program has not cleared the mark.
+    pub(super) must_be_marked: bool,
     /// `true` if it has all that it has confirmed, and votes whenever it runs.
     pub(super) is_whole: bool,
     /// `true` if the program knows that the log is founded.
@@ -59,6 +69,8 @@ pub(super) struct Records {
     /// Last [`Output::Reclaim`], and the first record that the host may still hold.
     reclaimed: (Mark, Mark),
     pub(super) durable: Mark,
+    /// Place of the last one of this run in the shared journal, and `true` if its envelope names the first needed one.
+    pub(super) newest: Option<(Mark, bool)>,
 }
 
 /// Everything that the members of one history have reported.
@@ -84,6 +96,7 @@ impl Facts {
             lives: (Life::ZERO, std::mem::take(&mut self.lives.1)),
             empty: self.empty,
             is_founded: self.is_founded,
+            must_be_marked: self.must_be_marked || self.has_changed != (false, false),
             ..Self::default()
         };
     }
@@ -99,6 +112,7 @@ impl Records {
     }
 
     pub(super) fn reclaim(&mut self, below: Mark) {
+        self.newest = self.newest.map(|(place, _)| (place, false));
         // The last durable record stays in any case.
         self.reclaimed = (
             self.reclaimed.0.max(below),
@@ -155,8 +169,13 @@ impl World<'_> {
             .filter(|at| log.is_none_or(|log| log == at.log))
         {
             self.logs[at.log].has_lost = true;
-            let slot = &mut self[at];
-            (slot.facts.is_damaged, slot.facts.is_whole) = (true, false);
+            let facts = &mut self[at].facts;
+            facts.is_whole = false;
+            if log.is_some() {
+                (facts.is_damaged, facts.has_changed.1) = (true, false);
+            } else {
+                facts.is_hit = true;
+            }
         }
     }
 
@@ -206,6 +225,12 @@ impl World<'_> {
         let Ok(is_there) = self.process(at.host).directory.has(&name) else {
             return Ok(());
         };
+        if is_there {
+            self.check_kept(at)?;
+        } else if self[at].facts.disk.is_some() && !self[at].facts.is_begun {
+            self.trace.mark("a founding was cut off");
+            self[at].facts.on_removed();
+        }
         let facts = &self[at].facts;
         self.ensure(
             !is_there || facts.may_be_there,
@@ -229,6 +254,37 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Checks at the start of a host that damage has cost no log whose records show that it was not hit.
+    fn check_kept(&mut self, at: At) -> Verdict {
+        let (name, (journal, is_damaged)) = (&self.logs[at.log].name, self.hosts[at.host].journal);
+        let process = self.hosts[at.host].process.as_ref();
+        let disk = process.expect("the host runs").directory.disk(name);
+        let stream = SharedHead::stream(&disk, journal.expect("it was just opened"));
+        let must_be_kept = std::mem::take(&mut self[at].facts.must_be_kept);
+        let Ok(is_kept) = stream.map(|stream| stream.is_some()) else {
+            return Ok(());
+        };
+        if is_kept && !is_damaged && std::mem::take(&mut self[at].facts.is_hit) {
+            self.trace
+                .mark("a log kept its records in a damaged journal");
+        }
+        let invariant = "damage costs only the logs that it may have hit (M4)";
+        self.ensure(is_kept || !must_be_kept, at, invariant, || {
+            "it was given up".to_owned()
+        })
+    }
+
+    /// Checks the answer of a host that does not have the log, and is asked to found it.
+    pub(super) fn check_mark(&self, at: At, refuses: bool) -> Verdict {
+        let holds = if refuses {
+            self.logs[at.log].may_have_changed
+        } else {
+            !self[at].facts.must_be_marked
+        };
+        let invariant = "a removal leaves a mark if members have changed (H2)";
+        self.ensure(holds, at, invariant, || format!("refused: {refuses}"))
+    }
+
     pub(super) fn check_opening(&mut self, at: At, store: &Store<SimDisk>) -> Verdict {
         let (disk, life, now) = (Some(store.incarnation()), store.life(), self.now);
         let facts = &self[at].facts;
@@ -248,7 +304,7 @@ impl World<'_> {
             facts.empty.0 = now;
         }
         if is_new {
-            (facts.records, facts.is_damaged) = (Records::default(), false);
+            (facts.records, facts.is_damaged, facts.is_hit) = (Records::default(), false, false);
         }
         (facts.disk, facts.may_be_new, facts.lives.0) = (disk, false, life);
         facts.lives.1.insert(life);
@@ -256,6 +312,7 @@ impl World<'_> {
         self.check_records(at, found)?;
         let records = &mut self[at].facts.records;
         records.durable = found.last().map_or(Mark::ZERO, |(mark, _)| *mark);
+        records.newest = None;
         records.all.truncate(records.durable.get() as usize);
         records.reclaimed.1 = found.first().map_or(Mark::ZERO, |(mark, _)| *mark);
         Ok(())
@@ -266,6 +323,7 @@ impl World<'_> {
             all,
             reclaimed: (reclaimed, _),
             durable,
+            ..
         } = &self[at].facts.records;
         let first = found.first().map_or(Mark(1), |(mark, _)| *mark);
         for (expected, (mark, payload)) in (first.get()..).zip(found) {
@@ -428,8 +486,11 @@ impl World<'_> {
             return Ok(());
         };
         let is_voting = facts.is_admitted && !state.is_excluded;
-        facts.is_whole =
-            is_voting && !facts.is_damaged && !host.journal.1 && !running.admission.is_repaired();
+        facts.is_whole = is_voting
+            && !facts.is_damaged
+            && !facts.is_hit
+            && !host.journal.1
+            && !running.admission.is_repaired();
         let is_equal = agrees(&mut history.digests, state.applied.0, state.applied.1);
         let leads_alone =
             status.role != RoleKind::Leader || agrees(&mut history.leaders, status.epoch, at.host);

@@ -104,7 +104,18 @@ impl World<'_> {
         let draw = self.rng.one_in(2);
         let facts = &mut self[at].facts;
         facts.joins |= !is_founder || (facts.is_founded && draw);
-        settings.joins = facts.joins;
+        // A program may also open whatever the host lists, and found the rest.
+        let (joins, is_listed) = (facts.joins, directory.has(&name)?);
+        settings.joins = joins || (is_listed && self.rng.one_in(2));
+        if !is_listed && !joins {
+            let refuses = directory.refuses_founding(&name)?;
+            self.check_mark(at, refuses)?;
+            if refuses {
+                self.trace.mark("a founding was refused after a move");
+                self[at].facts.must_be_marked = false;
+                directory.clear_mark(&name)?;
+            }
+        }
         settings.chunk_bytes = self.plan.around.chunk_bytes;
         self[at].facts.may_be_there = true;
         let store = directory.open_log(&name, &settings, environment, |view| disk.showing(view))?;
@@ -134,6 +145,7 @@ impl World<'_> {
         };
         let (config, now) = (replica_config(member.id, self.plan), self.local(at));
         let (replica, admission) = protocol.recover(store, &member, config, now)?;
+        self[at].facts.is_begun = true;
         self[at].running = Some(Running::new((name, life, stream), replica, admission));
         let (is_full, available) = self.process(at.host).space;
         self.decide(at, None, |_, _| Ok(Outcome::default()))?;
@@ -192,7 +204,30 @@ impl World<'_> {
         if !directory.journal().is_durable(&name) {
             return Ok(());
         }
-        directory.export(&name, &copy, (&settings, environment))?;
+        if self.rng.one_in(2) {
+            let fault = [CallFault::Io, CallFault::Kill, CallFault::Crash];
+            copy.plan(1 + self.rng.below(60), fault[self.rng.below(3) as usize]);
+        }
+        if directory
+            .export(&name, &copy, (&settings, environment))
+            .is_err()
+        {
+            self.trace.mark("an export was cut off");
+            copy.outlive();
+            copy.power_loss(self.survival());
+            copy.repair();
+            // The program relies on a copy that another directory takes, so that has to be whole.
+            let other = LogDirectory::open(SimDisk::new(self.rng.fork()), &settings, environment)?;
+            let start = (&settings, environment);
+            if (other
+                .directory
+                .import(&name, &copy, start, &mut |_, _| Ok(())))
+            .is_err()
+            {
+                return Ok(());
+            }
+        }
+        copy.repair();
         let facts = Box::new(self[at].facts.clone());
         self.remove(at, Task::Import(copy, facts));
         Ok(())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Change, Member, ReadLevel, Rng, RoleKind, Ticket};
-use quorate_journal::{Disk, Keep};
+use quorate_journal::{Disk, Keep, SegmentItem, inspect, read_payload};
 
 use super::directory::Task;
 use super::journal::JournalStep;
@@ -50,6 +50,8 @@ pub(super) enum Fault {
     Halt,
     DamageLog,
     DamageJournal,
+    /// One record of the shared journal is damaged, often the last one of a log.
+    DamageRecord,
     DamageRunningJournal,
     LoseJournal,
     LoseDisk,
@@ -78,6 +80,7 @@ impl Fault {
             Halt,
             DamageLog,
             DamageJournal,
+            DamageRecord,
             DamageRunningJournal,
             LoseJournal,
             LoseDisk,
@@ -176,6 +179,7 @@ impl World<'_> {
             Fault::DamageLog | Fault::DamageJournal | Fault::DamageRunningJournal => {
                 self.damage(at, fault);
             }
+            Fault::DamageRecord => self.damage_record(at),
             Fault::LoseJournal => self.lose_journal(host),
             Fault::LoseDisk => {
                 self.crash(host, None);
@@ -251,6 +255,7 @@ impl World<'_> {
             }
             Change::Add(Member::voter(id(at.host), ""))
         };
+        self.logs[at.log].may_have_changed = true;
         self.line(leader, || format!("{change:?}"));
         self.attempt(leader, |this| this.turn(leader, Input::Change(change)))
     }
@@ -284,6 +289,59 @@ impl World<'_> {
         }
     }
 
+    /// Ends a host, damages one durable record, and notes the logs that have to be kept.
+    fn damage_record(&mut self, at: At) {
+        let host = &self.hosts[at.host];
+        let Some(directory) = host.process.as_ref().map(|it| it.directory.clone()) else {
+            return;
+        };
+        let was_whole = !host.journal.1;
+        let running = self
+            .logs_of(at.host)
+            .filter(|one| self[*one].running.is_some());
+        let running: Vec<_> = running.collect();
+        self.crash(at.host, Some(Survival::Everything));
+        self.hosts[at.host].disk.repair();
+        let disk = directory.journal_disk();
+        let Ok(rows) = inspect(disk.clone()) else {
+            return;
+        };
+        let durable = rows.watermark;
+        let records = rows.filter_map(|row| match row.what {
+            SegmentItem::Record { mark, .. } if mark <= durable => Some((mark, row)),
+            _ => None,
+        });
+        let records: Vec<_> = records.collect();
+        let newest = self[at]
+            .facts
+            .records
+            .newest
+            .filter(|_| !self.rng.one_in(3));
+        let aimed = records
+            .iter()
+            .find(|(mark, _)| newest.is_some_and(|it| it.0 == *mark));
+        let any = records.get(self.rng.below(records.len().max(1) as u64) as usize);
+        let Some((victim, row)) = aimed.or(any) else {
+            return;
+        };
+        let payload = read_payload(&disk, row).expect("the disk works");
+        let owner = &payload[2..][..usize::from(payload[1])];
+        // In the header or in the envelope.
+        let offset = row.offset + self.rng.below(60);
+        self.hosts[at.host]
+            .disk
+            .flip(&format!("_shared.{}", row.file), Some(offset));
+        self.line(at, || format!("damaged: {row}"));
+        self.note_damage(at.host, None);
+        for one in running {
+            let is_owner = self.logs[one.log].name.as_str().as_bytes() == owner;
+            let facts = &mut self[one].facts;
+            let follows = |(place, is_exact)| is_exact && *victim < place && place <= durable;
+            facts.must_be_kept =
+                was_whole && !is_owner && facts.records.newest.is_some_and(follows);
+        }
+    }
+
     fn lose_journal(&mut self, host: usize) {
         self.crash(host, Some(Survival::Everything));
         let disk = &self.hosts[host].disk;
@@ -294,6 +352,9 @@ impl World<'_> {
         }
         disk.sync_dir().expect("the disk works");
         self.note_damage(host, None);
+        for at in self.logs_of(host) {
+            self[at].facts.must_be_kept = false;
+        }
     }
 
     /// Replaces the disk of a stopped host.
@@ -303,6 +364,7 @@ impl World<'_> {
         for at in self.logs_of(host) {
             self.logs[at.log].has_lost = true;
             self[at].facts.on_removed();
+            self[at].facts.must_be_marked = false;
             self[at].repair = None;
         }
     }
@@ -360,6 +422,7 @@ impl World<'_> {
                 self.hosts[host].disk.limit(None);
             }
             self.check_bounds(host)?;
+            self.check_full_disk(host)?;
         }
         for log in 0..self.logs.len() {
             let at = At {

@@ -29,6 +29,8 @@ pub(super) struct Process {
     pub(super) space: (bool, bool),
     /// Last times at which the journal and the memory were within their bounds.
     pub(super) bounded: [Moment; 2],
+    /// Number of looks in a row at which a full disk held space that it could free.
+    pub(super) wasteful_looks: u32,
     /// Log whose damaged record could not be copied at the last look.
     pub(super) stuck: Option<At>,
 }
@@ -116,6 +118,7 @@ impl World<'_> {
             is_busy: false,
             space: (false, true),
             bounded: [self.now; 2],
+            wasteful_looks: 0,
             stuck: None,
         });
         for at in self.logs_of(host) {
@@ -167,7 +170,7 @@ impl World<'_> {
             JournalStep::Sync => self.sync(host),
             JournalStep::Tend => {
                 self.read_due(host);
-                Ok(())
+                self.compact(host)
             }
             JournalStep::Copy(at, oldest, records) => {
                 self.copy(at, oldest, &records);
@@ -244,6 +247,24 @@ impl World<'_> {
             }
         }
         Ok(())
+    }
+
+    fn compact(&mut self, host: usize) -> Result<(), Exit> {
+        if self.process(host).journal.spare_bytes().is_some() {
+            return Ok(());
+        }
+        let process = self.process(host);
+        let needed = process.directory.journal().needed_records();
+        while self.process(host).journal.compact(&needed)? {
+            self.trace.mark("a segment was compacted");
+            self.aim(host, 12);
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_full(&self, host: usize) -> bool {
+        let process = self.hosts[host].process.as_ref();
+        process.is_some_and(|process| process.journal.spare_bytes().is_none())
     }
 
     fn read_due(&mut self, host: usize) {

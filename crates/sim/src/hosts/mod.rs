@@ -50,7 +50,10 @@ pub struct Hosts {
 
 /// Rare states that a campaign has to reach.
 const RARE: &[&str] = &[
+    "a founding was cut off",
+    "a founding was refused after a move",
     "a log came back after a removal that failed",
+    "a log kept its records in a damaged journal",
     "a log refused commands under pressure",
     "a log rested",
     "a log shrank under pressure",
@@ -63,6 +66,8 @@ const RARE: &[&str] = &[
     "a removal was cut off",
     "a running log had to replace a damaged record",
     "a repair was cut off",
+    "a segment was compacted",
+    "an export was cut off",
     "an import was cut off",
     "members were changed",
     "records were copied",

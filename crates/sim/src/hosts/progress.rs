@@ -59,6 +59,33 @@ impl World<'_> {
         })
     }
 
+    /// Checks that a full disk holds little that no log needs, if the journal has its reserve.
+    pub(super) fn check_full_disk(&mut self, host: usize) -> Verdict {
+        let one = &self.hosts[host];
+        let Some(process) = &one.process else {
+            return Ok(());
+        };
+        let (needed, stored) = (
+            process.directory.journal().bytes().0,
+            one.disk.used_by("_shared.", ".segment"),
+        );
+        let is_able = one.disk.used_by("_shared.reserve", "") > 0
+            && !one.journal.1
+            && one.paused_until <= self.now;
+        // Gaps, what is not worth a compaction, the last two segments, and the pages of compacted ones.
+        let most = 5 * needed / 2 + 3 * settings(host).journal.segment_bytes;
+        let is_wasteful = self.is_full(host) && is_able && stored > most;
+        let looks = &mut self.process(host).wasteful_looks;
+        *looks = if is_wasteful { *looks + 1 } else { 0 };
+        let (holds, at) = (*looks < 6, At { host, log: 0 });
+        self.ensure(
+            holds,
+            at,
+            "a full disk gets back what no log needs (M3)",
+            || format!("{stored} bytes for {needed}"),
+        )
+    }
+
     /// Returns `true` if the logs have done what this stage asks for.
     pub(super) fn has_served(&mut self) -> Result<bool, Violation> {
         let is_asked = |log: &usize| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Instant, Life, Ticket};
+use quorate_core::{Instant, Life, Position, Ticket};
 use quorate_host::{
     Admission, Credentials, Ending, Greeting, HistoryId, LogFrame, LogName, LogPeers, Outcome,
     Pressure, View,
@@ -131,7 +131,9 @@ impl World<'_> {
                     return Ok(());
                 }
                 if running.tick.take_if(|tick| *tick <= now).is_some() {
+                    let has_changed = running.state.status.configured > Position::ZERO;
                     self.decide(at, None, Admission::tick)?;
+                    self[at].facts.has_changed.0 |= has_changed;
                 }
             }
             Own::Meet => {
@@ -177,6 +179,10 @@ impl World<'_> {
         let credentials = running.admission.credentials(None).to_bytes().into();
         let met = met.map(|(from, greeting)| (id(from), greeting));
         let released = running.peers.on_outcome(met, &outcome, credentials);
+        let founders = &self.logs[at.log].founders;
+        if outcome.accepted && met.is_some_and(|(from, _)| !founders.contains(&from)) {
+            self[at].facts.has_changed.1 = true;
+        }
         if outcome.changed {
             self.line(at, || format!("{status:?}"));
         }
@@ -268,7 +274,9 @@ impl World<'_> {
                 self[at].facts.records.append(&record);
                 let process = self.process(at.host);
                 let record = process.directory.journal().append((&name, stream), record);
+                let place = record.mark;
                 process.queue.push_back(record);
+                self[at].facts.records.newest = Some((place, true));
                 self.wake_journal(at.host);
             }
             Output::Reclaim(below) => {

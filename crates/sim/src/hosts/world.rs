@@ -72,6 +72,8 @@ pub(super) struct Log {
     pub(super) load: Load,
     /// `true` once one of its directories was lost, damaged or removed.
     pub(super) has_lost: bool,
+    /// `true` once an operator has tried to change its members.
+    pub(super) may_have_changed: bool,
     /// `true` once an operator has ordered a founding with a majority.
     pub(super) is_ordered: bool,
     /// `true` if it stays closed on some hosts until the other logs have served.
@@ -196,6 +198,7 @@ impl<'a> World<'a> {
                 founders,
                 load: [Load::Flood, Load::Quiet, Load::Steady, Load::Steady][nth],
                 has_lost: false,
+                may_have_changed: false,
                 is_ordered: false,
                 is_stalled: false,
                 waits_since: None,

@@ -147,7 +147,11 @@ impl Logs for Arc<ShardHost> {
         // catalog opens a log that is not stored.
         let founds_alone = founds && shard.hosts.len() == 1 && !self.stored().contains(&log);
         let opened = if founds {
-            self.host.found(&name, config).await
+            // The catalog knows whether the log runs elsewhere.
+            match self.host.clear_mark(&name).await {
+                Ok(()) => self.host.found(&name, config).await,
+                Err(error) => Err(error),
+            }
         } else {
             self.host.join(&name, config).await
         };
@@ -173,7 +177,9 @@ impl Logs for Arc<ShardHost> {
     async fn remove(&self, log: ShardId) {
         self.forget(log);
         lock(&self.failures).remove(&log);
-        match self.host.remove(&name(log)).await {
+        let removed = self.host.remove(&name(log)).await;
+        // Otherwise a file would stay for each shard that has left this host.
+        match removed.and(self.host.clear_mark(&name(log)).await) {
             Ok(()) => tracing::info!(shard = %log, "the log of a shard was deleted"),
             Err(HostError::Stopped) => {}
             Err(error) => tracing::warn!(shard = %log, %error, "cannot delete the log of a shard"),

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorate_core::{Durability, Epoch, Position, Restored, SnapshotMeta};
+use quorate_core::{Change, Durability, Epoch, Position, Restored, SnapshotMeta};
+use quorate_journal::{DiskFault, MemDisk};
 use quorate_node::{Node, create_from_state, read_stopped_member};
 use tokio::io::{BufStream, duplex};
 
@@ -203,6 +204,9 @@ async fn a_backup_of_one_log_is_restored_as_another_and_a_closed_one_can_be_read
     let (config, all) = (RaftConfig::new(ONE, &VOTERS), Position(u64::MAX - 1));
     let read = read_stopped_member::<Raft, _>(&copy, config, None, Counters::default, all).unwrap();
     assert_eq!(read.state.machine().count(b"x"), later);
+    // A restored log has not changed its members.
+    hosts.running[&ONE].remove("b").await.unwrap();
+    hosts.running[&ONE].found("b", raft(&VOTERS)).await.unwrap();
     hosts.stop().await;
 }
 
@@ -238,4 +242,110 @@ async fn a_founding_that_fails_leaves_no_log() {
         Err(HostError::NotFound(_))
     ));
     host.stop().await;
+}
+
+#[tokio::test]
+async fn a_founding_that_is_killed_in_any_call_can_be_completed() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |disk: &MemDisk| {
+        let mut config = NodeConfig::new(ClusterId(1), ONE, dir.path());
+        small_segments(&mut config);
+        Host::start(HostConfig::from(config).logs_disk(disk.clone()))
+    };
+    let empty = MemDisk::new();
+    start(&empty).await.unwrap().stop().await;
+    for call in 1.. {
+        let disk = empty.fork();
+        let host = start(&disk).await.unwrap();
+        disk.fail_call(call, DiskFault::Crash);
+        let is_done = host.found("a", raft(&[ONE])).await.is_ok();
+        within(host.stop()).await;
+
+        let host = start(&disk.fork()).await.unwrap();
+        let log = if host.logs().unwrap().is_empty() {
+            host.found("a", raft(&[ONE])).await
+        } else {
+            host.open("a", raft(&[ONE])).await
+        };
+        let log = log.unwrap();
+        assert_eq!(
+            log.status().borrow().configuration.voters(),
+            [ONE],
+            "{call}"
+        );
+        if is_done {
+            increment_surely(&log, "x").await;
+            return host.stop().await;
+        }
+        host.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_first_log_that_was_killed_before_it_knew_its_founders_is_not_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let identity = quorate_journal::Identity {
+        cluster: ClusterId(1),
+        member: ONE,
+        fresh: Some(quorate_core::Incarnation(7)),
+        unix_micros: 1,
+    };
+    let config = NodeConfig::new(ClusterId(1), ONE, dir.path());
+    let disk = quorate_journal::FileDisk::open(dir.path()).unwrap();
+    drop(quorate_journal::Journal::open(disk, identity, config.journal).unwrap());
+    let host = Host::start(config.into()).await.unwrap();
+    assert!(host.logs().unwrap().is_empty());
+    increment_surely(
+        &host.found(Host::FIRST_LOG, raft(&[ONE])).await.unwrap(),
+        "x",
+    )
+    .await;
+    assert_eq!(host.logs().unwrap(), [Host::FIRST_LOG]);
+    host.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_whose_members_have_changed_is_founded_again_only_after_its_mark_is_cleared() {
+    let mut hosts = Hosts::start(|_| {}, &[]).await;
+    let logs = ["open", "closed", "memory"];
+    let config = |name| match name {
+        "memory" => raft(&[ONE]).durability(Durability::Memory),
+        _ => raft(&[ONE]),
+    };
+    hosts.stop_host(ONE).await;
+    // Without repairs, a sole founder does not listen first.
+    let mut host = Host::start(hosts.config(ONE)).await.unwrap();
+    for name in logs {
+        let log = host.found(name, config(name)).await.unwrap();
+        increment_surely(&log, "x").await;
+        let learner = quorate_core::Member::learner(NodeId(2), "");
+        log.reconfigure(Change::Add(learner)).await.unwrap();
+        until(|| log.status().borrow().log.configured > Position::ZERO).await;
+    }
+    for name in ["open", "memory"] {
+        host.remove(name).await.unwrap();
+    }
+    until(|| hosts.dir(ONE).join("logs/closed.changed").exists()).await;
+    for name in [Some("closed"), None] {
+        host.stop().await;
+        host = Host::start(hosts.config(ONE)).await.unwrap();
+        if let Some(name) = name {
+            host.remove(name).await.unwrap();
+        }
+    }
+    assert!(host.logs().unwrap().is_empty());
+    for name in logs {
+        let refused = host.found(name, config(name)).await;
+        assert!(matches!(refused, Err(HostError::Moved(_))), "{name}");
+        host.clear_mark(name).await.unwrap();
+        assert_eq!(
+            count(&host.found(name, config(name)).await.unwrap(), "x").await,
+            0
+        );
+        // This one has kept its members.
+        host.remove(name).await.unwrap();
+        host.found(name, config(name)).await.unwrap();
+    }
+    host.stop().await;
+    hosts.stop().await;
 }

@@ -195,3 +195,22 @@ async fn a_program_learns_that_the_shared_journal_has_failed() {
     assert_eq!(failure.exit_code(), 74, "{failure}");
     within(host.stop()).await;
 }
+
+#[tokio::test]
+async fn damage_in_a_removed_log_costs_a_sole_voter_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Host::start(HostConfig::new(ClusterId(1), HURT, dir.path()));
+    let host = start().await.unwrap();
+    increment_surely(&host.found("gone", raft(&[HURT])).await.unwrap(), "x").await;
+    let kept = host.found("kept", raft(&[HURT])).await.unwrap();
+    let written = increment_surely(&kept, "x").await.reply;
+    host.remove("gone").await.unwrap();
+    host.stop().await;
+    let oldest = dir.path().join("logs/_shared.0000000000000001.segment");
+    flip(&oldest, 4096 + 50);
+
+    let host = start().await.unwrap();
+    let kept = host.open("kept", raft(&[HURT])).await.unwrap();
+    assert_eq!(count(&kept, "x").await, written);
+    host.stop().await;
+}

@@ -123,3 +123,26 @@ async fn other_logs_go_on_while_one_applies_a_slow_command() {
     }
     host.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_goes_on_once_the_one_that_has_filled_the_disk_is_removed() {
+    let (dir, disk) = (
+        tempfile::tempdir().unwrap(),
+        quorate_journal::MemDisk::new(),
+    );
+    disk.set_capacity(Some(512 << 10));
+    let mut config = NodeConfig::new(ClusterId(1), ONE, dir.path());
+    small_segments(&mut config);
+    config.replica.snapshot_every_bytes = 8 << 20;
+    let config = HostConfig::from(config).logs_disk(disk);
+    let host = Host::start(config).await.unwrap();
+    let small = host.found("small", raft(&[ONE])).await.unwrap();
+    let written = increment_surely(&small, "x").await.reply;
+    let large = host.found("large", raft(&[ONE])).await.unwrap();
+    increment_surely(&large, "x").await;
+    while within(large.propose(vec![7; 4000].into())).await.is_ok() {}
+    host.remove("large").await.unwrap();
+    assert!(increment_surely(&small, "x").await.reply > written);
+    assert!(host.failure().is_none());
+    host.stop().await;
+}
