@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Change, Member, ReadLevel, Rng, RoleKind, Ticket};
-use quorate_journal::{Disk, Keep, SegmentItem, inspect, read_payload};
+use quorate_core::{Change, Mark, Member, ReadLevel, Rng, RoleKind, Ticket};
+use quorate_journal::{Disk, Keep, Row, SegmentItem, inspect, read_payload};
 
 use super::directory::Task;
 use super::journal::JournalStep;
@@ -14,6 +14,15 @@ use crate::disk::CallFault;
 use crate::{Entry, Key, Ledger, Moment, Rot, Survival, Workload};
 
 const NEVER: Moment = Moment(u64::MAX);
+
+/// Durable record in a shared journal.
+struct Stored {
+    log: usize,
+    /// Number among the records of its log.
+    number: u64,
+    mark: Mark,
+    row: Row,
+}
 
 /// Writes that a log gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +59,7 @@ pub(super) enum Fault {
     Halt,
     DamageLog,
     DamageJournal,
-    /// One record of the shared journal is damaged, often the last one of a log.
+    /// Records of one log in the shared journal are damaged, often its last ones.
     DamageRecord,
     DamageRunningJournal,
     LoseJournal,
@@ -289,7 +298,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends a host, damages one durable record, and notes the logs that have to be kept.
+    /// Ends a host, damages durable records of one log, and notes the logs that have to be kept.
     fn damage_record(&mut self, at: At) {
         let host = &self.hosts[at.host];
         let Some(directory) = host.process.as_ref().map(|it| it.directory.clone()) else {
@@ -308,38 +317,60 @@ impl World<'_> {
         };
         let durable = rows.watermark;
         let records = rows.filter_map(|row| match row.what {
-            SegmentItem::Record { mark, .. } if mark <= durable => Some((mark, row)),
+            SegmentItem::Record { mark, .. } if mark <= durable => {
+                let payload = read_payload(&disk, &row).expect("the disk works");
+                let (name, rest) = payload[2..].split_at(payload[1].into());
+                let log = self
+                    .logs
+                    .iter()
+                    .position(|log| log.name.as_str().as_bytes() == name)?;
+                let number = u64::from_le_bytes(rest[8..16].try_into().ok()?);
+                Some(Stored {
+                    log,
+                    number,
+                    mark,
+                    row,
+                })
+            }
             _ => None,
         });
         let records: Vec<_> = records.collect();
-        let newest = self[at]
-            .facts
-            .records
-            .newest
-            .filter(|_| !self.rng.one_in(3));
-        let aimed = records
-            .iter()
-            .find(|(mark, _)| newest.is_some_and(|it| it.0 == *mark));
-        let any = records.get(self.rng.below(records.len().max(1) as u64) as usize);
-        let Some((victim, row)) = aimed.or(any) else {
+        let victims = self.choose_victims(at, &records);
+        let Some(victim) = victims.last() else {
             return;
         };
-        let payload = read_payload(&disk, row).expect("the disk works");
-        let owner = &payload[2..][..usize::from(payload[1])];
-        // In the header or in the envelope.
-        let offset = row.offset + self.rng.below(60);
-        self.hosts[at.host]
-            .disk
-            .flip(&format!("_shared.{}", row.file), Some(offset));
-        self.line(at, || format!("damaged: {row}"));
+        for Stored { row, .. } in &victims {
+            // In the header or in the envelope.
+            let (file, offset) = (
+                format!("_shared.{}", row.file),
+                row.offset + self.rng.below(60),
+            );
+            self.hosts[at.host].disk.flip(&file, Some(offset));
+            self.line(at, || format!("damaged: {row}"));
+        }
         self.note_damage(at.host, None);
         for one in running {
-            let is_owner = self.logs[one.log].name.as_str().as_bytes() == owner;
             let facts = &mut self[one].facts;
-            let follows = |(place, is_exact)| is_exact && *victim < place && place <= durable;
+            let follows = |(place, is_exact)| is_exact && victim.mark < place && place <= durable;
             facts.must_be_kept =
-                was_whole && !is_owner && facts.records.newest.is_some_and(follows);
+                was_whole && one.log != victim.log && facts.records.newest.is_some_and(follows);
         }
+    }
+
+    /// Returns records of one log, in order.
+    fn choose_victims<'a>(&mut self, at: At, records: &'a [Stored]) -> Vec<&'a Stored> {
+        let own = |log| records.iter().filter(move |one| one.log == log);
+        for log in 0..self.logs.len() {
+            // Without these, a copy of an older record looks like the end of the log.
+            let last = own(log).next_back().map_or(0, |last| last.number);
+            let newer: Vec<_> = own(log).filter(|one| one.number > last).collect();
+            if !newer.is_empty() {
+                return newer;
+            }
+        }
+        let aimed = own(at.log).next_back().filter(|_| self.rng.one_in(2));
+        let any = records.get(self.rng.below(records.len().max(1) as u64) as usize);
+        aimed.or(any).into_iter().collect()
     }
 
     fn lose_journal(&mut self, host: usize) {
