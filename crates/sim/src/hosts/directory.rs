@@ -108,13 +108,7 @@ impl World<'_> {
         let (joins, is_listed) = (facts.joins, directory.has(&name)?);
         settings.joins = joins || (is_listed && self.rng.one_in(2));
         if !is_listed && !joins {
-            let refuses = directory.refuses_founding(&name)?;
-            self.check_mark(at, refuses)?;
-            if refuses {
-                self.trace.mark("a founding was refused after a move");
-                self[at].facts.must_be_marked = false;
-                directory.clear_mark(&name)?;
-            }
+            self.prepare_founding(at, directory)?;
         }
         settings.chunk_bytes = self.plan.around.chunk_bytes;
         self[at].facts.may_be_there = true;
@@ -146,10 +140,35 @@ impl World<'_> {
         let (config, now) = (replica_config(member.id, self.plan), self.local(at));
         let (replica, admission) = protocol.recover(store, &member, config, now)?;
         self[at].facts.is_begun = true;
+        let log = &self.logs[at.log];
+        let votes = replica.configuration().votes(member.id);
+        let holds = votes || joins || log.has_lost || log.may_have_changed;
+        self.ensure(
+            holds,
+            at,
+            "a founding that was cut off is completed (M4)",
+            || "the founder has become a learner".to_owned(),
+        )?;
         self[at].running = Some(Running::new((name, life, stream), replica, admission));
         let (is_full, available) = self.process(at.host).space;
         self.decide(at, None, |_, _| Ok(Outcome::default()))?;
         self.turn(at, Input::Space { is_full, available })
+    }
+
+    fn prepare_founding(&mut self, at: At, directory: &LogDirectory<SimDisk>) -> Step {
+        let name = self.logs[at.log].name.clone();
+        let refuses = directory.refuses_founding(&name)?;
+        self.check_mark(at, refuses)?;
+        if refuses {
+            self.trace.mark("a founding was refused after a move");
+            self[at].facts.must_be_marked = false;
+            directory.clear_mark(&name)?;
+        }
+        if self.is_aiming() && self.rng.one_in(20) {
+            // The first calls leave a head without founders.
+            self.fail_call(at.host, 20);
+        }
+        Ok(())
     }
 
     /// Ends a run of a log. Its queued records are still written.

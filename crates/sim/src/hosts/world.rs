@@ -65,6 +65,7 @@ pub(super) struct Slot {
     pub(super) facts: Facts,
 }
 
+#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Log {
     pub(super) name: LogName,
     pub(super) protocol: &'static dyn Hosted,
