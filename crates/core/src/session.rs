@@ -71,8 +71,8 @@ impl SessionCall {
 /// Reason why a session returned no reply. This attempt had no effect. An earlier one with the same number may have had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionError {
-    /// The session has expired, was closed, or never existed.
-    #[error("no such session: it has expired, was closed, or never was")]
+    /// The session has expired, was closed, or never existed in this history of this log.
+    #[error("no such session: it has expired, was closed, or belongs to another log or history")]
     Expired,
     /// The number is at or below one whose reply was deleted. The command was applied earlier, or never will be.
     #[error("the reply under this number is not kept any more")]

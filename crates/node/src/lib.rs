@@ -112,7 +112,7 @@ pub use host::file_check::FileCheck;
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
 pub use log::backup::Backup;
 pub use log::comparison::StateComparison;
-pub use log::feed::{Feed, FeedEntry, FeedError};
+pub use log::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use log::node::Node;
 pub use log::orders::{OrderError, Promoted, Transferred};
 pub use log::request::{Applied, Digest, PeerProgress};

@@ -107,7 +107,9 @@ fn a_session_ends_in_the_log_also_when_nobody_calls_and_by_no_clock_of_a_member(
     let batch = bench.handed().remove(0).2;
     assert_eq!(
         bench.order(Order::Commit(batch)).seen(),
-        ["Fail 2: no such session: it has expired, was closed, or never was"]
+        [
+            "Fail 2: no such session: it has expired, was closed, or belongs to another log or history"
+        ]
     );
     assert!(bench.replica.machine().lines.is_empty());
     follower.order(Order::Commit(noop.clone()));

@@ -76,6 +76,14 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Serial number with which a start begins. Programs that know only plain session ids begin with zero.
+    pub(super) const FIRST_SERIAL: u64 = 1 << 32;
+
+    /// Returns `true` if the sender knows session ids that depend on the history.
+    pub(super) const fn knows_own_sessions(&self) -> bool {
+        self.serial >= Self::FIRST_SERIAL
+    }
+
     /// Encodes the credentials.
     pub fn to_bytes(&self) -> Vec<u8> {
         postcard::to_allocvec(self).expect("numbers and lists can be encoded")

@@ -146,8 +146,10 @@ impl<D: Disk> Admission<D> {
             .filter(|one| one.record.ballots.promised == promised);
         if is_ready && let Some(disks) = self.founding_disks(now, quorum.clone()) {
             let founders = self.own.founders.clone();
+            let has_own_sessions = others.iter().all(Credentials::knows_own_sessions);
             self.propose(
                 quorum,
+                has_own_sessions,
                 Proposal {
                     history: History {
                         id: HistoryId(0),
@@ -228,8 +230,11 @@ impl<D: Disk> Admission<D> {
                 id: HistoryId(0),
                 founders,
             };
+            // The sessions that the cluster has must stay valid.
+            let has_own_sessions = false;
             self.propose(
                 members.iter(),
+                has_own_sessions,
                 Proposal {
                     history,
                     disks: BTreeMap::new(),
@@ -262,10 +267,18 @@ impl<D: Disk> Admission<D> {
     }
 
     /// Proposes `new` under a random id, if this member leads the ballot that `quorum` has promised.
-    fn propose<'a>(&mut self, quorum: impl Iterator<Item = &'a Credentials>, mut new: Proposal) {
+    fn propose<'a>(
+        &mut self,
+        quorum: impl Iterator<Item = &'a Credentials>,
+        has_own_sessions: bool,
+        mut new: Proposal,
+    ) {
         let record = &mut self.own.record;
         if record.ballots.is_led_by(record.member, record.disk) {
             new.history.id = HistoryId(self.rng.next());
+            if has_own_sessions {
+                new.history.id = new.history.id.with_own_sessions();
+            }
             record
                 .ballots
                 .propose(quorum.map(|one| &one.record.ballots), new);

@@ -3,6 +3,7 @@
 //! | file | rule |
 //! |---|---|
 //! | `founding.rs` | empty founders agree on the id of a new history, and older clusters on their first |
+//! | `id.rs` | sessions of one history mean nothing in another |
 //! | `joining.rs` | an empty or repaired directory takes its id, or waits |
 //! | `linking.rs` | two members exchange messages if neither knows that the other is outdated |
 //! | `number.rs` | the named logs of a host belong to the cluster whose number its first log has learned |
@@ -16,6 +17,7 @@ mod ballots;
 mod credentials;
 mod files;
 mod founding;
+mod id;
 mod joining;
 mod linking;
 mod number;
@@ -34,11 +36,12 @@ pub use self::credentials::{Credentials, View};
 pub(crate) use self::files::Files;
 use self::files::unless_full;
 pub use self::founding::FoundingError;
+pub use self::id::HistoryId;
 pub use self::number::open_beside_first_log;
 pub use self::older::OlderIntroduction;
 pub(crate) use self::record::Record;
 use self::record::Retirement;
-pub use self::record::{HistoryId, Standing};
+pub use self::record::Standing;
 pub use self::stored::StoredHistory;
 use crate::Settings;
 
@@ -146,7 +149,7 @@ impl<D: Disk> Admission<D> {
         let founders = files.as_ref().map(|files| &files.founders);
         let own = Credentials {
             life: start.life,
-            serial: 0,
+            serial: Credentials::FIRST_SERIAL,
             view: View::default(),
             founders: start.founders.clone(),
             founds,

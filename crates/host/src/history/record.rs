@@ -9,21 +9,12 @@ use quorate_core::{ClusterId, Founders, Incarnation, Life, NodeId};
 use quorate_journal::{Disk, HistoryFile, JournalError};
 use serde::{Deserialize, Serialize};
 
+use super::HistoryId;
 use super::ballots::Ballots;
 use crate::Settings;
 
 /// Number of its own starts that a directory remembers.
 const STARTS_MAX: usize = 64;
-
-/// Id of a history: of everything that a cluster has done since its founding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct HistoryId(pub(super) u64);
-
-impl fmt::Display for HistoryId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
 
 /// Id and founders of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,8 @@ use quorate_core::{
     AppliedCommands, Position, ReadLevel, RequestError, StateMachine, TypedStateMachine,
     decode_command,
 };
+use quorate_host::HistoryId;
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -23,7 +25,8 @@ pub(crate) const PAGE_BYTES: u64 = 256 << 10;
 ///
 /// The feed reads the log when it is asked, so a slow reader costs the member nothing. Log indexes
 /// are the same on all members. To continue after a restart, or on another member, store
-/// [`Feed::position`] together with the effects of the commands. Indexes without an applied command
+/// [`Feed::cursor`] together with the effects of the commands, and pass it to [`Node::resume_feed`]
+/// or [`Client::resume_feed`](crate::Client::resume_feed). Indexes without an applied command
 /// are left out, and a change by [`advance`](StateMachine::advance) has no command.
 ///
 /// With primary-backup, this holds only as far as acknowledged writes are kept. If a promotion loses
@@ -49,6 +52,30 @@ pub(crate) const PAGE_BYTES: u64 = 256 << 10;
 pub struct Feed<S: StateMachine> {
     source: Source<S>,
     page: Page,
+    /// History of the cursor that this feed continues.
+    history: Option<HistoryId>,
+}
+
+/// Place in the feed of one [history](Node::history) of one log. Store it with serde.
+///
+/// A log index alone means other commands in another log, after a restore, and after a log in memory has begun anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedCursor {
+    history: Option<HistoryId>,
+    position: Position,
+}
+
+impl FeedCursor {
+    /// Returns a cursor that fits any history.
+    pub(crate) const fn anywhere(position: Position) -> Self {
+        let history = None;
+        Self { history, position }
+    }
+
+    /// Returns the log index of the next command.
+    pub const fn position(&self) -> Position {
+        self.position
+    }
 }
 
 enum Source<S: StateMachine> {
@@ -90,6 +117,17 @@ pub enum FeedError {
     /// This program cannot decode the command at this index. The feed continues behind it.
     #[error("the command at index {0} is of another version: install the one that the members run")]
     Undecodable(Position),
+    /// The cursor is of another log, or of this one before a restore or a new beginning.
+    #[error(
+        "the cursor belongs to history {expected}, but the log to history {found}: it is another log, or was restored or \
+         has begun anew. Drop what was built from the old feed, and start a new one"
+    )]
+    OtherHistory {
+        /// History of the cursor.
+        expected: HistoryId,
+        /// History of the log.
+        found: HistoryId,
+    },
     /// The member has ended or halted, or cannot show its state.
     #[error(transparent)]
     Member(#[from] RequestError),
@@ -99,12 +137,58 @@ pub enum FeedError {
 }
 
 impl<S: StateMachine> Feed<S> {
-    pub(crate) fn of_client(members: Arc<Members>, from: Position) -> Self {
-        let (source, page) = (Source::Client(members), Page::new(Vec::new(), from));
-        Self { source, page }
+    fn new(source: Source<S>, cursor: FeedCursor) -> Self {
+        Self {
+            source,
+            page: Page::new(Vec::new(), cursor.position),
+            history: cursor.history,
+        }
     }
 
-    /// Returns the log index from which a new feed would continue this one.
+    pub(crate) fn of_client(members: Arc<Members>, cursor: FeedCursor) -> Self {
+        Self::new(Source::Client(members), cursor)
+    }
+
+    /// Returns the place from which a new feed would continue this one.
+    pub fn cursor(&self) -> FeedCursor {
+        FeedCursor {
+            history: self.history.or_else(|| self.found_history()),
+            position: self.position(),
+        }
+    }
+
+    fn found_history(&self) -> Option<HistoryId> {
+        match &self.source {
+            Source::Member(node) => node.history().id,
+            Source::Client(members) => members.history(),
+        }
+    }
+
+    /// Fails if the source is known to have another history than the cursor.
+    fn check_history(&self) -> Result<(), FeedError> {
+        match self.history.zip(self.found_history()) {
+            Some((expected, found)) if expected != found => {
+                Err(FeedError::OtherHistory { expected, found })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs `request` between two checks of the history, because a client learns it only with its first answer.
+    async fn checked<T>(
+        &self,
+        request: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, FeedError> {
+        if let (Source::Member(node), Some(_)) = (&self.source, self.history) {
+            // By then it has a history. Another one may never reach the index of the cursor.
+            node.until_applied(Position(1)).await?;
+        }
+        self.check_history()?;
+        let answer = request.await;
+        self.check_history().and(answer)
+    }
+
+    /// Returns the log index of the next command. [`Feed::cursor`] also says to which history it belongs.
     pub fn position(&self) -> Position {
         let first = self.page.commands.front();
         first.map_or(self.page.next, |(position, _)| *position)
@@ -121,13 +205,16 @@ impl<S: StateMachine> Feed<S> {
                 return Ok(FeedEntry { position, command });
             }
             let from = self.page.next;
-            let page = match &self.source {
-                Source::Client(members) => members.page(from).await?,
-                Source::Member(node) => {
-                    let found = node.applied_commands(from).await?;
-                    found.map(|found| Page::new(found.commands().collect(), found.next()))
-                }
-            };
+            let page = self.checked(async {
+                Ok(match &self.source {
+                    Source::Client(members) => members.page(from).await?,
+                    Source::Member(node) => {
+                        let found = node.applied_commands(from).await?;
+                        found.map(|found| Page::new(found.commands().collect(), found.next()))
+                    }
+                })
+            });
+            let page = page.await?;
             self.page = page.ok_or(FeedError::Dropped(from))?;
         }
     }
@@ -151,16 +238,19 @@ impl<S: TypedStateMachine> Feed<S> {
     /// [`FeedError`]; the feed then stays where it was.
     pub async fn skip_to_state(&mut self) -> Result<S, FeedError> {
         let options = ReadLevel::Local.after(Position(self.position().get() - 1));
-        let Applied { position, reply } = match &self.source {
-            Source::Client(members) => members.state(options).await?,
-            Source::Member(node) => {
-                let copy = node.read(options, |state, stamp| Applied {
-                    position: stamp.applied,
-                    reply: state.clone(),
-                });
-                copy.await?
-            }
-        };
+        let copy = self.checked(async {
+            Ok(match &self.source {
+                Source::Client(members) => members.state(options).await?,
+                Source::Member(node) => {
+                    let copy = node.read(options, |state, stamp| Applied {
+                        position: stamp.applied,
+                        reply: state.clone(),
+                    });
+                    copy.await?
+                }
+            })
+        });
+        let Applied { position, reply } = copy.await?;
         self.page = Page::new(Vec::new(), position.next());
         Ok(reply)
     }
@@ -172,8 +262,24 @@ impl<S: StateMachine> Node<S> {
     /// To begin with the present state, [`read`](Node::read) it, and pass the index after
     /// [`ReadStamp::applied`](quorate_core::ReadStamp::applied).
     pub fn feed(&self, from: Position) -> Feed<S> {
-        let (source, page) = (Source::Member(self.clone()), Page::new(Vec::new(), from));
-        Feed { source, page }
+        self.resume_feed(FeedCursor::anywhere(from))
+    }
+
+    /// Continues the feed that has returned `cursor`. It fails if that was of another log or history.
+    pub fn resume_feed(&self, cursor: FeedCursor) -> Feed<S> {
+        Feed::new(Source::Member(self.clone()), cursor)
+    }
+
+    /// Waits until the entry at `position` is applied.
+    async fn until_applied(&self, position: Position) -> Result<(), RequestError> {
+        let mut status = self.status();
+        let applied = async { status.wait_for(|now| now.applied >= position).await.is_ok() };
+        let is_applied = tokio::select! {
+            biased;
+            is_applied = applied => is_applied,
+            _ = self.until_halted() => false,
+        };
+        is_applied.then_some(()).ok_or(RequestError::Stopped)
     }
 
     /// Waits until the entry at `from` is applied, and returns a page that begins there. `None` if
@@ -182,17 +288,9 @@ impl<S: StateMachine> Node<S> {
         &self,
         from: Position,
     ) -> Result<Option<AppliedCommands>, RequestError> {
-        let (from, mut status) = (from.max(Position(1)), self.status());
+        let from = from.max(Position(1));
         loop {
-            let applied = async { status.wait_for(|now| now.applied >= from).await.is_ok() };
-            let is_applied = tokio::select! {
-                biased;
-                is_applied = applied => is_applied,
-                _ = self.until_halted() => false,
-            };
-            if !is_applied {
-                return Err(RequestError::Stopped);
-            }
+            self.until_applied(from).await?;
             let (answer, found) = oneshot::channel();
             match self.push(Request::Feed { from, answer }) {
                 Ok(()) => match found.await.map_err(|_| RequestError::Stopped)? {

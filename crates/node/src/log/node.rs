@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionId, SnapshotSource,
-    StateMachine, Timestamp,
+    Halted, NodeId, Position, ReadOptions, ReadStamp, RequestError, SessionCall, SessionError,
+    SessionId, SnapshotSource, StateMachine, Timestamp,
 };
 use quorate_handoff::{BatchSender, Publisher, PushError};
+use quorate_host::{HistoryId, Standing};
 use quorate_transport::{Faults, LaneStatus, Transport};
 use tokio::sync::{oneshot, watch};
 
@@ -26,6 +27,7 @@ use crate::log::connections::Connections;
 use crate::log::halted::HaltedAt;
 
 use crate::log::request::{Applied, Digest, Request, WriteKind};
+use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
 use crate::log::status::{Leadership, NodeStatus};
 
@@ -67,6 +69,18 @@ pub(crate) struct Run {
     pub(crate) links: Arc<Links>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) file_check: LastCheck,
+}
+
+impl Run {
+    /// Returns the id of the history. `None` in a cluster with members that know no such ids.
+    ///
+    /// # Errors
+    /// [`RequestError::NotLeader`] until the member has founded or joined a history.
+    pub(crate) fn history(&self) -> Result<Option<HistoryId>, RequestError> {
+        let status = self.verifier.status.borrow();
+        let is_known = status.id.is_some() || status.standing != Standing::Empty;
+        is_known.then_some(status.id).ok_or(NO_ANSWER)
+    }
 }
 
 impl<S: StateMachine> Handle<S> {
@@ -157,17 +171,40 @@ impl<S: StateMachine> Node<S> {
         let pushed = if bytes > limit {
             Err(RequestError::TooLarge { bytes, limit })
         } else {
-            self.push(Request::Write {
-                kind,
-                command,
-                answer,
-                since: std::time::Instant::now(),
+            self.in_log(kind).and_then(|kind| {
+                self.push(Request::Write {
+                    kind,
+                    command,
+                    answer,
+                    since: std::time::Instant::now(),
+                })
             })
         };
         async move {
             pushed?;
             // The member ended before it replied, so the outcome is unknown.
             fate.await.unwrap_or(Err(RequestError::Unknown))
+        }
+    }
+
+    /// Replaces the session id of a client by the one that the log knows.
+    fn in_log(&self, mut kind: WriteKind) -> Result<WriteKind, RequestError> {
+        if let WriteKind::Session(SessionCall::Apply { session, .. }) = &mut kind {
+            *session = self.session_in_log(*session)?;
+        }
+        Ok(kind)
+    }
+
+    fn session_in_log(&self, session: SessionId) -> Result<SessionId, RequestError> {
+        // No history has this session, so closing it is a command without effect.
+        if session == SessionId::ZERO {
+            return Ok(session);
+        }
+        match self.handle.run().history()? {
+            Some(history) => Ok(history
+                .session_in_log(session)
+                .ok_or(SessionError::Expired)?),
+            None => Ok(session),
         }
     }
 
@@ -181,6 +218,9 @@ impl<S: StateMachine> Node<S> {
 
     /// Opens a session, which expires after `ttl` of log time without a command.
     ///
+    /// The id is below 2⁵³, and valid on every member of this [history](Node::history). Any other one refuses it as
+    /// [`SessionError::Expired`], for example after a restore.
+    ///
     /// # Errors
     /// [`RequestError`].
     pub fn open_session(
@@ -189,9 +229,12 @@ impl<S: StateMachine> Node<S> {
     ) -> impl Future<Output = Result<SessionId, RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
         let pushed = self.push(Request::Open { ttl, answer });
+        let run = self.handle.run.clone();
         async move {
             pushed?;
-            fate.await.unwrap_or(Err(RequestError::Unknown))
+            let index = fate.await.unwrap_or(Err(RequestError::Unknown))?;
+            let history = run.borrow().history()?;
+            Ok(history.map_or(index, |history| history.session_for_clients(index)))
         }
     }
 
@@ -204,7 +247,8 @@ impl<S: StateMachine> Node<S> {
         session: SessionId,
     ) -> impl Future<Output = Result<(), RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
-        let pushed = self.push(Request::Close { session, answer });
+        let session = self.session_in_log(session);
+        let pushed = session.and_then(|session| self.push(Request::Close { session, answer }));
         async move {
             pushed?;
             fate.await.unwrap_or(Err(RequestError::Unknown))

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{Applied, SessionConfig};
 
-/// Id of a session that is not open yet. Real ones are log indexes, which begin at 1.
+/// Id of a session that is not open yet. Real ones begin at 1.
 const UNOPENED: SessionId = SessionId(0);
 /// Error of a request that got no answer, and has had no effect that matters.
 pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {

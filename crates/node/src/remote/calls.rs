@@ -16,8 +16,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Queryable;
-use super::limits::is_too_deep;
-use super::messages::{Answer, Call, write_commands};
+use super::messages::{Answer, Call, write_commands, write_history};
+use super::nesting::is_too_deep;
 use crate::log::retries::Endpoint;
 use crate::{Applied, Node};
 
@@ -39,6 +39,11 @@ impl<S: Queryable> Calls<S> {
 
     pub(super) fn cluster(&self) -> ClusterId {
         self.node.handle.run().verifier.status.borrow().cluster
+    }
+
+    /// Returns the body of the answer to [`Call::Hello`].
+    pub(super) fn history(&self) -> Bytes {
+        write_history(self.node.handle.run().history())
     }
 
     /// Returns the error that lets a client try again after at least `wait`.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,12 +10,13 @@ use quorate_core::{
     ClusterId, Encoding, EncodingError, Position, ReadLevel, ReadOptions, RequestError,
     StateMachine, TypedStateMachine, decode_command,
 };
+use quorate_host::HistoryId;
 use serde::de::DeserializeOwned;
 
 use super::Queryable;
 use super::connection::Remote;
 use super::messages::{Answer, Call, read_commands};
-use crate::log::feed::{Feed, Page};
+use crate::log::feed::{Feed, FeedCursor, Page};
 use crate::log::retries::{NO_ANSWER, Retrying};
 use crate::{Applied, SessionConfig};
 
@@ -28,6 +29,8 @@ pub struct ClientConfig {
     /// Addresses at which members [serve clients](crate::serve_clients), as `host:port`. Names are
     /// resolved at each attempt.
     pub members: Vec<String>,
+    /// [History](crate::Node::history) of the log. Default: that of the first member that answers.
+    pub history: Option<HistoryId>,
     /// Timeouts of commands and reads.
     pub timeouts: SessionConfig,
     /// Encrypts the connections. Default: none.
@@ -41,6 +44,7 @@ impl ClientConfig {
         Self {
             cluster,
             members: members.into_iter().map(|one| one.to_string()).collect(),
+            history: None,
             timeouts: SessionConfig::default(),
             #[cfg(feature = "tls")]
             tls: None,
@@ -59,6 +63,18 @@ pub enum ClientError {
     /// No member could be reached, so the request had no effect. The text has the reason for each.
     #[error("no member can be reached: {0}")]
     Unreachable(String),
+    /// All members serve another log than the client knows, or the same one after a restore or a
+    /// new beginning. The request had no effect.
+    #[error(
+        "this client belongs to history {expected}, but the address serves history {found}: another log is there, or \
+         the log was restored or has begun anew. Correct the addresses, or create a new client"
+    )]
+    OtherHistory {
+        /// History that the client knows.
+        expected: HistoryId,
+        /// History of a member.
+        found: HistoryId,
+    },
     /// The deadline has passed without an answer, and the request had no effect.
     #[error(
         "no member has answered in time: they are slow, have no leader, or lack the log index asked for"
@@ -81,6 +97,8 @@ pub enum ClientError {
 /// after a failure. Clones share the connections and the session. Concurrent commands are applied
 /// in any order. A command waits while the one 1,024 places before it has no outcome.
 ///
+/// A client belongs to one [history](crate::Node::history) of one log, and sends nothing to members of another.
+///
 /// ```no_run
 /// # use quorate_core::{ClusterId, ReadLevel};
 /// # use quorate_node::{Client, ClientConfig, ClientError, Queryable};
@@ -97,18 +115,29 @@ pub struct Client<S> {
 }
 
 /// The part of a client that does not depend on the state machine.
-pub(crate) struct Members(Retrying<Remote>);
+pub(crate) struct Members {
+    retrying: Retrying<Remote>,
+    history: Arc<OnceLock<HistoryId>>,
+}
 
 impl<S: TypedStateMachine> Client<S> {
     /// Creates a client. It must be used within a tokio runtime.
     pub fn new(config: ClientConfig) -> Self {
         let config = Arc::new(config);
-        let remote = |address: &String| Remote::new(address.clone(), Arc::clone(&config));
-        let remotes = config.members.iter().map(remote).collect();
+        let history = Arc::new(config.history.map_or_else(OnceLock::new, OnceLock::from));
+        let remote = |address: &String| {
+            Remote::new(address.clone(), Arc::clone(&config), Arc::clone(&history))
+        };
+        let retrying = Retrying::new(config.members.iter().map(remote).collect(), config.timeouts);
         Self {
-            members: Arc::new(Members(Retrying::new(remotes, config.timeouts))),
+            members: Arc::new(Members { retrying, history }),
             machine: PhantomData,
         }
+    }
+
+    /// Returns the history to which this client belongs. `None` until a member has named one.
+    pub fn history(&self) -> Option<HistoryId> {
+        self.members.history()
     }
 
     /// Sends a command until its outcome is known. It is applied exactly once.
@@ -119,7 +148,11 @@ impl<S: TypedStateMachine> Client<S> {
     /// never will be.
     pub async fn execute(&self, command: &S::Command) -> Result<Applied<S::Reply>, ClientError> {
         let bytes = S::ENCODING.encode(command)?.into();
-        let applied = self.members.0.apply(S::version_of(command), bytes).await;
+        let applied = self
+            .members
+            .retrying
+            .apply(S::version_of(command), bytes)
+            .await;
         decode(&applied.map_err(|error| self.members.explain(error))?)
     }
 
@@ -138,7 +171,7 @@ impl<S: TypedStateMachine> Client<S> {
     {
         let ReadOptions { level, after } = sendable(options.into());
         let (call, query) = (Call::Read { level, after }, Encoding::encode_in_any(query)?);
-        let patience = self.members.0.config().patience;
+        let patience = self.members.retrying.config().patience;
         decode(&self.members.ask(call, query.into(), patience).await?)
     }
 
@@ -152,7 +185,12 @@ impl<S: TypedStateMachine> Client<S> {
 
     /// Returns the commands that are applied at `from` or later, from whichever member has them.
     pub fn feed(&self, from: Position) -> Feed<S> {
-        Feed::of_client(Arc::clone(&self.members), from)
+        self.resume_feed(FeedCursor::anywhere(from))
+    }
+
+    /// Continues the feed that has returned `cursor`. It fails if that was of another log or history.
+    pub fn resume_feed(&self, cursor: FeedCursor) -> Feed<S> {
+        Feed::of_client(Arc::clone(&self.members), cursor)
     }
 
     /// Closes the session, so that the members can drop its replies before it expires. A further
@@ -161,7 +199,7 @@ impl<S: TypedStateMachine> Client<S> {
     /// # Errors
     /// [`ClientError`]; the session then expires.
     pub async fn close(self) -> Result<(), ClientError> {
-        let closed = self.members.0.close().await;
+        let closed = self.members.retrying.close().await;
         closed.map_err(|error| self.members.explain(error))
     }
 }
@@ -181,6 +219,10 @@ fn decode<T: DeserializeOwned>(answer: &Applied<Bytes>) -> Result<Applied<T>, Cl
 }
 
 impl Members {
+    pub(crate) fn history(&self) -> Option<HistoryId> {
+        self.history.get().copied()
+    }
+
     /// Sends a request that changes nothing, and waits `patience` for each member.
     async fn ask(
         &self,
@@ -189,7 +231,7 @@ impl Members {
         patience: Duration,
     ) -> Result<Applied<Bytes>, ClientError> {
         let answer = self
-            .0
+            .retrying
             .read(patience, |member| member.call(call, body.clone()));
         let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
         let position = Position(position);
@@ -202,7 +244,7 @@ impl Members {
     ) -> Result<Applied<S>, ClientError> {
         let ReadOptions { level, after } = sendable(options);
         // A large state takes longer than a command.
-        let config = self.0.config();
+        let config = self.retrying.config();
         let patience = config.patience.max(config.deadline / 3);
         let copy = self.ask(Call::State { level, after }, Bytes::new(), patience);
         let Applied { position, reply } = copy.await?;
@@ -216,12 +258,12 @@ impl Members {
 
     /// Returns the next commands, or `None` if no member that answers has them any more.
     pub(crate) async fn page(&self, from: Position) -> Result<Option<Page>, ClientError> {
-        let patience = self.0.config().patience;
+        let patience = self.retrying.config().patience;
         let wait = patience / 2;
         let call = Call::Feed { from, wait };
         let mut answer = self.ask(call, Bytes::new(), patience).await?;
         // Members drop their entries at different times.
-        for member in self.0.members() {
+        for member in self.retrying.members() {
             if answer.position != Position::ZERO {
                 break;
             }
@@ -238,7 +280,13 @@ impl Members {
 
     /// Adds the reasons to an error that comes from failed connections.
     fn explain(&self, error: RequestError) -> ClientError {
-        let members = self.0.members();
+        let members = self.retrying.members();
+        let others: Option<Vec<_>> = members.iter().map(Remote::other_history).collect();
+        if let Some(other) = others.and_then(|mut all| all.pop())
+            && error != RequestError::Unknown
+        {
+            return other;
+        }
         let problems: Option<Vec<_>> = members.iter().map(Remote::problem).collect();
         match problems.filter(|_| error != RequestError::Unknown) {
             Some(_) if members.is_empty() => ClientError::Unreachable("no address is given".into()),
@@ -260,7 +308,7 @@ impl<S> Clone for Client<S> {
 
 impl<S> fmt::Debug for Client<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let session = self.members.0.session();
+        let session = self.members.retrying.session();
         f.debug_struct("Client").field("session", &session).finish()
     }
 }

@@ -2,19 +2,20 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Position, RequestError, SessionId};
+use quorate_host::HistoryId;
 use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::ClientConfig;
-use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, split};
+use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, read_history, split};
+use super::{ClientConfig, ClientError};
 use crate::Applied;
 use crate::log::retries::{Endpoint, NO_ANSWER, lock};
 
@@ -25,9 +26,11 @@ const QUEUED_MAX: usize = 64;
 pub(crate) struct Remote {
     address: String,
     config: Arc<ClientConfig>,
+    /// History to which the client belongs. The first member that names one decides it.
+    history: Arc<OnceLock<HistoryId>>,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
     /// Reason why the last attempt to connect failed. `None` if it did not.
-    problem: Mutex<Option<String>>,
+    problem: Mutex<Option<io::Error>>,
 }
 
 struct Connection {
@@ -58,10 +61,15 @@ impl Drop for Waiting<'_> {
 }
 
 impl Remote {
-    pub(super) fn new(address: String, config: Arc<ClientConfig>) -> Self {
+    pub(super) fn new(
+        address: String,
+        config: Arc<ClientConfig>,
+        history: Arc<OnceLock<HistoryId>>,
+    ) -> Self {
         Self {
             address,
             config,
+            history,
             connection: tokio::sync::Mutex::default(),
             problem: Mutex::default(),
         }
@@ -70,7 +78,13 @@ impl Remote {
     /// Returns the address and the reason if the member could not be reached at the last attempt.
     pub(super) fn problem(&self) -> Option<String> {
         let problem = lock(&self.problem);
-        Some(format!("{}: {}", self.address, problem.as_ref()?))
+        Some(format!("{}: {}", self.address, describe(problem.as_ref()?)))
+    }
+
+    /// Returns [`ClientError::OtherHistory`] if the last attempt to connect has failed with it.
+    pub(super) fn other_history(&self) -> Option<ClientError> {
+        let problem = lock(&self.problem);
+        problem.as_ref()?.get_ref()?.downcast_ref().cloned()
     }
 
     pub(super) async fn call(&self, call: Call, body: Bytes) -> Answer {
@@ -91,11 +105,12 @@ impl Remote {
         // The caller gives up after all of this time, and could not tell that nothing was sent.
         let dialled = timeout(self.config.timeouts.patience * 3 / 4, self.dial()).await;
         let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        *lock(&self.problem) = dialled.as_ref().err().map(describe);
-        match dialled {
+        let mut problem = lock(&self.problem);
+        *problem = None;
+        match dialled.map_err(|error| problem.insert(error).kind()) {
             Ok(connection) => Ok(Arc::clone(slot.insert(Arc::new(connection)))),
             // Waiting does not mend a wrong setting.
-            Err(error) if error.kind() == ErrorKind::InvalidData => Err(RequestError::Stopped),
+            Err(ErrorKind::InvalidData) => Err(RequestError::Stopped),
             Err(_) => Err(NO_ANSWER),
         }
     }
@@ -103,13 +118,23 @@ impl Remote {
     async fn dial(&self) -> io::Result<Connection> {
         let mut connection = Connection::new(self.connect().await?);
         let cluster = self.config.cluster;
-        let Ok((limit, _)) = connection.call(Call::Hello { cluster }, Bytes::new()).await else {
+        let Ok((limit, history)) = connection.call(Call::Hello { cluster }, Bytes::new()).await
+        else {
             let ended = lock(&connection.pending).ended.take();
             return Err(ended.unwrap_or_else(|| ErrorKind::InvalidData.into()));
         };
         if limit == 0 {
             let why = format!("the member does not belong to cluster {cluster}");
             return Err(io::Error::new(ErrorKind::InvalidData, why));
+        }
+        // A member keeps its history as long as it runs, so one look covers the whole connection.
+        let undecided = |_| io::Error::other("the member has not founded or joined its log yet");
+        if let Some(found) = read_history(&history).map_err(undecided)? {
+            let expected = *self.history.get_or_init(|| found);
+            if found != expected {
+                let other = ClientError::OtherHistory { expected, found };
+                return Err(io::Error::new(ErrorKind::InvalidData, other));
+            }
         }
         connection.limit = limit;
         Ok(connection)

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{ClusterId, Position, ReadLevel, RequestError, SessionId};
+use quorate_host::HistoryId;
 use quorate_transport::{Frame, Lane};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::log::retries::NO_ANSWER;
 
 /// Largest head of a message, in bytes.
 pub(super) const HEAD_BYTES_MAX: u32 = 64;
@@ -16,7 +19,8 @@ pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
 /// Request of a client. New ones go to the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Call {
-    /// Must come first. The answer is the largest body of a request, or zero for another cluster.
+    /// Must come first. The answer is the largest body of a request, or zero for another cluster,
+    /// and the [history](write_history).
     Hello { cluster: ClusterId },
     /// The answer is the id of a new session.
     Open { ttl: Duration },
@@ -51,6 +55,21 @@ pub(super) fn split<H: DeserializeOwned>(payload: &Bytes) -> Option<(u64, Option
     let (id, rest) = postcard::take_from_bytes(payload).ok()?;
     let head = postcard::take_from_bytes(rest).ok();
     Some((id, head.map(|(head, body)| (head, payload.slice_ref(body)))))
+}
+
+/// History of a member, or the error that it has none yet. `Ok(None)` if it is older than such ids.
+pub(super) type History = Result<Option<HistoryId>, RequestError>;
+
+/// Encodes the history of a member.
+pub(super) fn write_history(history: History) -> Bytes {
+    let bytes = postcard::to_extend(&history.ok(), Vec::new());
+    bytes.expect("numbers always serialize").into()
+}
+
+/// Decodes the history of a member. Older programs send no bytes.
+pub(super) fn read_history(bytes: &[u8]) -> History {
+    let history = postcard::from_bytes(bytes).unwrap_or(Some(None));
+    history.ok_or(NO_ANSWER)
 }
 
 /// Encodes the commands of a feed, each as its log index and its bytes.
@@ -109,6 +128,16 @@ mod tests {
         let answer = |head: Result<u64, RequestError>| frame(5, &head, Bytes::new()).head;
         assert_eq!(answer(Ok(9)), "\x05\x00\x09");
         assert_eq!(answer(Err(RequestError::Unknown)), "\x05\x01\x04");
+        let id = postcard::from_bytes(&[9]).ok();
+        for (history, golden) in [
+            (Err(NO_ANSWER), "\0"),
+            (Ok(None), "\x01\0"),
+            (Ok(id), "\x01\x01\x09"),
+        ] {
+            assert_eq!(write_history(history), golden);
+            assert_eq!(read_history(golden.as_bytes()), history);
+        }
+        assert_eq!(read_history(b""), Ok(None));
         let commands = vec![(at, "ab".into()), (Position(11), Bytes::new())];
         let list = write_commands(commands.iter().cloned());
         assert_eq!(list, "\x09\x02ab\x0b\x00");

@@ -2,13 +2,14 @@
 //!
 //! 1. [`Client`] numbers a command, and `retries` repeats it through one member after another.
 //! 2. `connection` sends it as one of the `messages`, on a [channel](quorate_transport::channel).
-//! 3. `port` checks the `limits`, and `calls` passes it to the member's [`Node`](crate::Node).
+//! 3. `port` checks the `limits` and the `nesting`, and `calls` passes it to the member's [`Node`](crate::Node).
 
 mod calls;
 mod client;
 mod connection;
 mod limits;
 mod messages;
+mod nesting;
 mod port;
 
 use quorate_core::TypedStateMachine;

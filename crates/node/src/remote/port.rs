@@ -64,8 +64,7 @@ impl Default for PortConfig {
 ///
 /// Beside `config`, these limits hold: an answer has at most 128 MiB. Waiting requests and answers
 /// take at most 256 MiB, and those of one connection 8 MiB, or two larger messages. Decoding a
-/// request may take 256 KiB of stack with postcard, and 256 levels with CBOR. That does not protect a
-/// type that holds nothing but itself, such as `struct Chain(Option<Box<Chain>>)`.
+/// request may take 256 KiB of stack, and with CBOR also 256 levels.
 pub async fn serve_clients<S: Queryable>(
     node: Node<S>,
     listener: TcpListener,
@@ -172,7 +171,7 @@ impl<S: Queryable> Connection<S> {
         };
         let is_right = cluster == self.port.calls.cluster();
         let limit = u64::from(is_right) * u64::from(self.port.config.request_bytes_max);
-        let answer = self.outgoing(id, None, Ok((limit, Bytes::new())));
+        let answer = self.outgoing(id, None, Ok((limit, self.port.calls.history())));
         answers.send(answer).await.map_err(io::Error::other)?;
         if !is_right {
             // The client ends the connection once it has the answer.
@@ -237,14 +236,16 @@ impl<S: Queryable> Connection<S> {
     fn outgoing(&self, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {
         let reserved = answer.and_then(|(number, body)| {
             match self.reserve(&body, ANSWER_BYTES_MAX) {
-                Ok(memory) => Ok((number, body, memory)),
+                Ok(memory) => Ok((number, body, Some(memory))),
+                // The few bytes of the greeting always fit. Clients take any error there for a wrong setting.
+                Err(_) if call.is_none() => Ok((number, body, None)),
                 // Any other error would say that the command had no effect.
                 Err(_) if matches!(call, Some(Call::Apply { .. })) => Err(RequestError::Unknown),
                 Err(error) => Err(error),
             }
         });
         let (head, body, memory) = match reserved {
-            Ok((number, body, memory)) => (Ok(number), body, Some(memory)),
+            Ok((number, body, memory)) => (Ok(number), body, memory),
             Err(error) => (Err(error), Bytes::new(), None),
         };
         Outgoing {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::{Life, NodeId, Participation, Position};
+use quorate_core::{Life, NodeId, Participation, Position, SessionId};
 use quorate_host::{HistoryId, HistoryStatus, Standing};
 
 use super::{Facts, Histories};
@@ -36,6 +36,24 @@ struct History {
 impl Checks {
     pub(super) fn is_empty(&self) -> bool {
         self.histories.is_empty()
+    }
+
+    /// Checks that no session of an earlier history, also of an older program, names a log index of the `new` one.
+    fn check_sessions(&self, new: HistoryId) -> Verdict {
+        let index = SessionId(7);
+        let given = self
+            .histories
+            .keys()
+            .map(|old| old.session_for_clients(index));
+        let is_taken = |id: &SessionId| new.session_in_log(*id).is_some_and(|at| at.0 < 1 << 20);
+        let Some(id) = given.chain([index]).find(is_taken) else {
+            return Ok(());
+        };
+        let what = format!("history {new} would take session {id}");
+        Err(Violation::new(
+            "a session belongs to one history (H7)",
+            what,
+        ))
     }
 
     pub(super) fn last_progress(&self, history: HistoryId) -> Moment {
@@ -136,6 +154,7 @@ impl<P: Protocol, W: Workload> Histories<'_, P, W> {
 
     fn check_founding(&mut self, at: usize, history: HistoryId) -> Verdict {
         let is_first = self.checks.is_empty();
+        self.checks.check_sessions(history)?;
         self.checks.histories.entry(history).or_default().progress = self.now;
         if !is_first {
             self.trace.mark("a second cluster was founded");

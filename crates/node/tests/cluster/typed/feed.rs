@@ -24,11 +24,14 @@ async fn a_repeated_command_is_shown_once_also_after_a_restart_from_a_snapshot()
     let session = node.open_session(Duration::from_secs(600)).await.unwrap();
     // Both are queued before either is applied, so both reach the log.
     let twice = [(); 2].map(|()| node.propose_in((session, 1, 0), encode_command("a")));
+    let mut first = Position::ZERO;
     for proposed in twice {
-        assert_eq!(proposed.await.unwrap().reply, 1);
+        let applied = proposed.await.unwrap();
+        assert_eq!(applied.reply, 1);
+        first = applied.position;
     }
     let last = node.execute(&"b".into()).await.unwrap().position;
-    assert_eq!(last.get(), session.0 + 3);
+    assert_eq!(last, first.plus(2));
     assert_eq!(words(&mut feed, 2).await, ["a", "b"]);
     assert_eq!(feed.position(), last.next());
     node.snapshot().await.unwrap();
@@ -37,7 +40,7 @@ async fn a_repeated_command_is_shown_once_also_after_a_restart_from_a_snapshot()
 
     let node = alone::<Words>(dir.path()).await;
     node.execute(&"c".into()).await.unwrap();
-    assert_eq!(words(&mut node.feed(feed.position()), 1).await, ["c"]);
+    assert_eq!(words(&mut node.resume_feed(feed.cursor()), 1).await, ["c"]);
     assert_eq!(words(&mut node.feed(Position(1)), 3).await, ["a", "b", "c"]);
     node.stop().await;
 }

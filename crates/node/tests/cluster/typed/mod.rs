@@ -3,6 +3,7 @@
 mod client;
 mod encodings;
 mod feed;
+mod other_history;
 mod versions;
 
 use std::path::Path;

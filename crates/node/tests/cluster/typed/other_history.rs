@@ -1,0 +1,110 @@
+//! Sessions, clients and cursors that meet another log, with the same cluster number and the same log indexes.
+
+use std::time::Duration;
+
+use quorate_core::{Position, SessionError, SessionId, encode_command};
+use quorate_node::{Client, ClientConfig, ClientError, FeedError, PortConfig, serve_clients};
+use tokio::net::TcpListener;
+
+use super::client::listen;
+use super::{CLUSTER, Words, alone, state};
+use crate::harness::within;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+#[tokio::test]
+async fn a_session_of_another_history_is_refused_and_applies_nothing() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (old, new) = (
+        alone::<Words>(dirs[0].path()).await,
+        alone::<Words>(dirs[1].path()).await,
+    );
+    // The plain indexes stand for the sessions of a history that an older program has begun.
+    let (mut foreign, mut own): (Vec<_>, _) = ((1..=8).map(SessionId).collect(), Vec::new());
+    for _ in 0..4 {
+        foreign.push(old.open_session(HOUR).await.unwrap());
+        own.push(new.open_session(HOUR).await.unwrap());
+    }
+    let expired = SessionError::Expired.into();
+    for session in foreign {
+        let sent = new.propose_in((session, 1, 0), encode_command("foreign"));
+        assert_eq!(sent.await, Err(expired));
+        assert_eq!(new.close_session(session).await, Err(expired));
+    }
+    new.stop().await;
+
+    let new = alone::<Words>(dirs[1].path()).await;
+    for session in own {
+        let sent = new.propose_in((session, 1, 0), encode_command("own"));
+        sent.await.unwrap();
+    }
+    assert_eq!(state(&new).await.0, ["own"; 4]);
+    tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test]
+async fn a_client_sends_nothing_to_another_log_at_its_address() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (old, new) = (
+        alone::<Words>(dirs[0].path()).await,
+        alone::<Words>(dirs[1].path()).await,
+    );
+    // One socket for both, so that no other test can take the port in between.
+    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let serve = |node| {
+        let listener = TcpListener::from_std(socket.try_clone().unwrap()).unwrap();
+        tokio::spawn(serve_clients::<Words>(
+            node,
+            listener,
+            PortConfig::default(),
+        ))
+    };
+    let config = ClientConfig::new(CLUSTER, [socket.local_addr().unwrap()]);
+    let client = Client::<Words>::new(config.clone());
+    let served = serve(old.clone());
+    client.execute(&"old".into()).await.unwrap();
+    old.stop().await;
+    served.await.unwrap();
+
+    serve(new.clone());
+    let other = Client::<Words>::new(config);
+    other.execute(&"new".into()).await.unwrap();
+    let (expected, found) = (client.history().unwrap(), other.history().unwrap());
+    let refused = ClientError::OtherHistory { expected, found };
+    assert_eq!(
+        client.feed(Position(1)).next().await,
+        Err(refused.clone().into())
+    );
+    assert_eq!(client.execute(&"lost".into()).await, Err(refused));
+    assert_eq!(state(&new).await.0, ["new"]);
+    new.stop().await;
+}
+
+#[tokio::test]
+async fn a_cursor_of_another_history_is_refused_also_beyond_the_end_of_the_log() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (old, new) = (
+        alone::<Words>(dirs[0].path()).await,
+        alone::<Words>(dirs[1].path()).await,
+    );
+    new.execute(&"new".into()).await.unwrap();
+    let (mut feed, mut cursors) = (old.feed(Position(1)), Vec::new());
+    for _ in 0..4 {
+        old.execute(&"old".into()).await.unwrap();
+        cursors.push(feed.cursor());
+        within(feed.next()).await.unwrap();
+    }
+    let config = ClientConfig::new(CLUSTER, [listen(&new, |_| {}).await]);
+    let (expected, found) = (old.history().id.unwrap(), new.history().id.unwrap());
+    let refused = FeedError::OtherHistory { expected, found };
+    for cursor in [cursors[0], cursors[3]] {
+        let client = Client::<Words>::new(config.clone());
+        for mut feed in [new.resume_feed(cursor), client.resume_feed(cursor)] {
+            assert_eq!(within(feed.next()).await, Err(refused.clone()));
+            assert_eq!(within(feed.skip_to_state()).await, Err(refused.clone()));
+            assert_eq!(feed.cursor(), cursor);
+        }
+    }
+    tokio::join!(old.stop(), new.stop());
+}
