@@ -185,6 +185,7 @@ impl<D: Disk> Store<D> {
         self.log_recovery(&state.snapshots);
         let mut replica = Replica::new(config, log, state.restored);
         replica.split_batches();
+        replica.catch_up_at_start();
         if let Some(quiet) = self.settings.rests_after {
             replica.rest_after(quiet);
         }

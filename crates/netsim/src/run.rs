@@ -106,6 +106,7 @@ pub(crate) fn replica<L: ReplicatedLog>(
     };
     let mut replica = Replica::new(config, log, state);
     replica.split_batches();
+    replica.catch_up_at_start();
     replica.set_disk_reserve(DISK_RESERVE);
     replica
 }

@@ -134,10 +134,10 @@ impl Elector {
         (self.leader, self.not_before) = (None, until);
     }
 
-    /// Returns the end of the wait, which is later if the leader is far away.
+    /// Returns the end of the wait, which can be later on a long link to the leader.
     pub(crate) fn deadline(&self) -> Instant {
-        let trip = self.leader.map(|leader| self.trips.to(leader.node));
-        let timeout = RoundTrips::timeout(self.timeout, trip.unwrap_or_default());
+        let silence = |leader: Ballot| self.trips.silence_max(self.timeout, leader.node);
+        let timeout = self.leader.map_or(self.timeout, silence);
         let longer = timeout.saturating_sub(self.timeout);
         (self.since + self.patience + longer).max(self.not_before)
     }
@@ -172,6 +172,7 @@ impl Elector {
     /// Records a message from the leader of `ballot`.
     pub(crate) fn on_leader(&mut self, now: Instant, ballot: Ballot) {
         (self.leader, self.leader_heard, self.since) = (Some(ballot), now, now);
+        self.trips.on_leader(now, ballot.node, self.timeout);
         // Leaders send only to members, so this one must have been added again.
         self.retired = None;
     }

@@ -4,7 +4,6 @@ use alloc::boxed::Box;
 
 use core::time::Duration;
 
-use quorate_core::parts::RoundTrips;
 use quorate_core::{BatchKind, Instant, NodeId, Output, Position, Report, SnapshotMeta};
 use smallvec::SmallVec;
 
@@ -402,9 +401,9 @@ impl PrimaryBackup {
         self.tick_campaign(now, out);
     }
 
-    /// Returns the time for which the primary may be silent. It is longer if the primary is far away.
+    /// Returns the time for which the primary may be silent. It can be longer on a long link.
     pub(crate) fn patience_with(&self, primary: NodeId) -> Duration {
-        RoundTrips::timeout(self.config.patience, self.trips.to(primary))
+        self.trips.silence_max(self.config.patience, primary)
     }
 
     /// Follows the sender, which is primary of this epoch and has entries up to `last`. Returns `false` if this member is
@@ -422,6 +421,7 @@ impl PrimaryBackup {
             return false;
         };
         (backup.leader, backup.heard) = (Some(from), now);
+        self.trips.on_leader(now, from, self.config.patience);
         let before = self.heard_of.filter(|(of, _)| *of == epoch);
         let known = before.map_or(last, |(_, known)| known.max(last));
         self.heard_of = Some((epoch, known));

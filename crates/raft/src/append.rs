@@ -256,6 +256,8 @@ impl Raft {
     fn follow(&mut self, now: Instant, from: NodeId, out: &mut Out) -> bool {
         self.counted = false;
         self.bids = 0;
+        self.trips
+            .on_leader(now, from, self.config.election_timeout);
         match &mut self.role {
             Role::Follower(Follower { leader, .. }) if *leader == Some(from) => {
                 self.timer.touch(now);

@@ -134,9 +134,11 @@ impl Raft {
     }
 
     fn on_tick(&mut self, now: Instant, out: &mut Out) {
-        let due = self.may_campaign() && now >= self.campaign_at();
-        match &self.role {
+        let (due, may_campaign) = (self.gives_up_at(), self.may_campaign());
+        let due = due.is_some_and(|at| now >= at);
+        match &mut self.role {
             Role::Leader(_) => self.tick_leader(now, out),
+            Role::Follower(follower) if due && !may_campaign => follower.leader = None,
             // Its vote is still being written. A new term would only make the slow disk slower.
             Role::Candidate(_) if due && self.hard.mark > self.disk.durable() => {
                 self.timer.restart(now, self.config.election_timeout);
@@ -397,9 +399,7 @@ impl ReplicatedLog for Raft {
     fn deadline(&self) -> Option<Instant> {
         let own = match &self.role {
             Role::Leader(leader) => leader.deadline(),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
-                self.may_campaign().then(|| self.campaign_at())
-            }
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => self.gives_up_at(),
         };
         let transfer = self.transfer.as_ref().map(|transfer| transfer.until);
         own.into_iter().chain(transfer).min()

@@ -146,6 +146,7 @@ impl Raft {
         if term > self.hard.term {
             self.disk.drop_held();
             self.hard.entered = mark;
+            self.trips.forget_leader();
         }
         (self.hard.term, self.hard.vote, self.hard.mark) = (term, vote, mark);
     }
@@ -182,7 +183,7 @@ impl Raft {
     }
 
     /// Returns the time at which this member seeks to lead if it hears nothing. It waits longer if its priority is lower
-    /// than that of other voters, and if its leader is far away.
+    /// than that of other voters, and on a long link to its leader.
     pub(crate) fn campaign_at(&self) -> Instant {
         let step = self.config.election_timeout;
         let longer = self.leader_timeout().saturating_sub(step);
@@ -201,7 +202,18 @@ impl Raft {
             Role::Follower(follower) => follower.leader.or(self.hard.vote),
             Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
         };
-        self.timeout(leader.map_or(Duration::ZERO, |leader| self.trips.to(leader)))
+        let least = self.config.election_timeout;
+        leader.map_or(least, |leader| self.trips.silence_max(least, leader))
+    }
+
+    /// Returns the time at which this member acts on the silence of its leader. One that may not campaign only forgets it, so
+    /// that its status says that there is none.
+    pub(crate) fn gives_up_at(&self) -> Option<Instant> {
+        let is_led = matches!(&self.role, Role::Follower(follower) if follower.leader.is_some());
+        if self.may_campaign() {
+            return Some(self.campaign_at());
+        }
+        is_led.then(|| self.campaign_at() + self.config.election_timeout)
     }
 
     /// Returns the election timeout, or a longer one if answers take `trip`.

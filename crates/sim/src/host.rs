@@ -62,6 +62,8 @@ pub(crate) struct Host<L: ReplicatedLog, S: StateMachine> {
     pub(crate) returns: Returns,
     /// `true` if the member has refused to start. It does not start again.
     pub(crate) refused: bool,
+    /// Time of the last step of a process.
+    pub(crate) ran: Moment,
     /// End of a pause of the process.
     pub(crate) paused: Moment,
     /// Position of the configuration that the member uses. `None` if it must be checked again.
@@ -95,6 +97,8 @@ pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) told: Mark,
     /// `true` if committed entries wait to be applied in a later event.
     pub(crate) applying: bool,
+    /// `true` once it has asked a leader for a read index.
+    pub(crate) has_asked: bool,
     /// End of the last snapshot task. One thread executes them in order.
     pub(crate) errands: Moment,
     /// Number of records that the log has written, as far as the checkers have seen them.
@@ -122,6 +126,7 @@ impl<L: ReplicatedLog, S: StateMachine> Process<L, S> {
             room: true,
             told: member.durable,
             applying: false,
+            has_asked: false,
             errands: Moment::START,
             written: 0,
             ordered: Position::ZERO,
@@ -189,6 +194,7 @@ impl<L: ReplicatedLog, S: StateMachine> Host<L, S> {
             image: None,
             returns: Returns::default(),
             refused: false,
+            ran: Moment::START,
             paused: Moment::START,
             configured: None,
             wake: None,

@@ -12,6 +12,7 @@ mod draw;
 mod extra;
 mod leases;
 mod orders;
+mod outages;
 mod promises;
 mod renames;
 mod repairs;

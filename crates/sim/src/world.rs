@@ -10,6 +10,7 @@ mod feed;
 mod old_disk;
 mod operator;
 mod orders;
+mod outages;
 mod phase;
 mod phases;
 mod programs;

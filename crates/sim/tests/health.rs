@@ -213,3 +213,24 @@ fn service_is_as_before_at_once_when_a_burst_is_over() {
     a_burst_is_soon_over(&PaxosProtocol);
     a_burst_is_soon_over(&PRIMARY_BACKUP);
 }
+
+/// The first follower needs the vote of the second, whose round trips to the leader take 13 election timeouts.
+#[test]
+fn a_slow_link_to_a_leader_that_is_gone_does_not_delay_the_election() {
+    let by = Duration::from_millis(1300);
+    let mut plan = plan([(0, 2), (2, 0)].map(|(from, to)| Fault::SlowLink { from, to, by }));
+    plan.limits.election_timeout = Duration::from_millis(200);
+    plan.limits.heartbeat_interval = Duration::from_millis(40);
+    let (to, dice) = (Some(0), 0);
+    let last = Duration::from_millis(1);
+    for (at, fault) in [
+        (FROM / 2, Fault::Transfer { to, dice }),
+        ((FROM + LASTS).saturating_sub(last), Fault::Kill(0)),
+    ] {
+        let (at, lasts) = (Moment::START.after(at), LASTS);
+        plan.faults.push(Planned { at, lasts, fault });
+    }
+    plan.core = 0b110;
+    sound(&RaftProtocol, &plan);
+    sound(&PaxosProtocol, &plan);
+}

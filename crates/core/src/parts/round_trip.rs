@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::NodeId;
+use crate::{Instant, NodeId};
 
 /// Recent round-trip times of a member.
 ///
@@ -12,6 +12,18 @@ use crate::NodeId;
 #[derive(Clone, Debug, Default)]
 pub struct RoundTrips {
     ways: Vec<Way>,
+    leader: Option<Arrivals>,
+}
+
+/// Arrivals of the messages of the leader that was heard last.
+#[derive(Clone, Debug)]
+struct Arrivals {
+    from: NodeId,
+    last: Instant,
+    /// End and length of the latest gap that could lengthen a timeout.
+    gap: Option<(Instant, Duration)>,
+    /// The shorter of the latest two such gaps, and the time until which it counts.
+    repeated: Option<(Instant, Duration)>,
 }
 
 /// Round-trip times to one member.
@@ -30,6 +42,48 @@ impl RoundTrips {
     /// Two satellite hops in each direction take about one second. Longer times are caused by stalls, and waiting for those
     /// would prolong an outage.
     pub const LONGEST: Duration = Duration::from_secs(2);
+
+    /// Time for which a gap between the messages of a leader counts.
+    const GAP_AGE_MAX: Duration = Duration::from_secs(10);
+
+    /// Records a message of `leader`. `least` is the timeout in the config.
+    pub fn on_leader(&mut self, now: Instant, leader: NodeId, least: Duration) {
+        let Some(arrivals) = self.leader.as_mut().filter(|known| known.from == leader) else {
+            self.leader = Some(Arrivals {
+                from: leader,
+                last: now,
+                gap: None,
+                repeated: None,
+            });
+            return;
+        };
+        let gap = now.since(core::mem::replace(&mut arrivals.last, now));
+        if gap > least / 2 {
+            let before = arrivals.gap.replace((now, gap));
+            arrivals.repeated =
+                before.map(|(at, before)| (at + Self::GAP_AGE_MAX, before.min(gap)));
+        }
+    }
+
+    /// Forgets the messages of the leader, because its term is over.
+    pub const fn forget_leader(&mut self) {
+        self.leader = None;
+    }
+
+    /// Returns the time for which a follower waits for the next message of `leader`: `least`, or more on a long link.
+    ///
+    /// The first message takes a round trip. Later ones follow each other as they were sent, however long the link is. So
+    /// only gaps that keep coming lengthen the wait, and a slow link does not delay the election after its leader has failed.
+    pub fn silence_max(&self, least: Duration, leader: NodeId) -> Duration {
+        let by_trip = Self::timeout(least, self.to(leader));
+        let Some(arrivals) = self.leader.as_ref().filter(|known| known.from == leader) else {
+            return by_trip;
+        };
+        let repeated = arrivals
+            .repeated
+            .filter(|(until, _)| arrivals.last < *until);
+        repeated.map_or(least, |(_, gap)| (gap * 2).clamp(least, by_trip))
+    }
 
     /// Records a round-trip time.
     pub fn note(&mut self, peer: NodeId, trip: Duration) {
@@ -100,6 +154,28 @@ mod tests {
         }
         trips.retain(|id| id != peer);
         assert_eq!(trips.to(peer), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_follower_waits_by_repeated_gaps_and_not_by_the_round_trip() {
+        let (mut trips, leader, least) = (RoundTrips::default(), NodeId(2), ms(300));
+        trips.note(leader, ms(2700));
+        assert_eq!(
+            trips.silence_max(least, leader),
+            ms(3000),
+            "its first message"
+        );
+        let mut now = Instant::ZERO;
+        let mut after = |gap| {
+            now = now + ms(gap);
+            trips.on_leader(now, leader, least);
+            trips.silence_max(least, leader).as_millis()
+        };
+        let waits = [0, 50, 1400, 50, 400, 50, 1900, 1900].map(&mut after);
+        assert_eq!(waits, [300, 300, 300, 300, 800, 800, 800, 3000]);
+        assert_eq!((0..200).map(|_| after(50)).last(), Some(300));
+        trips.forget_leader();
+        assert_eq!(trips.silence_max(least, leader), ms(3000));
     }
 
     #[test]

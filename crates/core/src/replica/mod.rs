@@ -198,7 +198,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.follow_rest(clock.now, out);
         self.measure(clock.now);
         self.writes.gather_if_due(clock.now);
-        self.reads.gather(clock.now);
+        self.reads
+            .gather(clock.now, self.leading.status.leader.is_some());
         self.follow_distance();
         self.release_waiting(clock, out);
         self.hand_over(clock, out);

@@ -25,6 +25,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.comparison.deadline(),
             self.promotions.deadline(),
             self.version_deadline(),
+            self.takeover_deadline(),
             self.health.deadline(),
             self.disks.deadline(),
         ];

@@ -229,3 +229,22 @@ fn a_leader_tells_each_member_when_its_question_came() {
     assert_eq!(told(2, &answer).log_time, Some(Timestamp(5_000)));
     assert_eq!(told(3, &answer).log_time, None);
 }
+
+#[test]
+fn after_an_outage_no_read_is_answered_before_log_time_has_been_set_forward() {
+    let mut bench = Bench::new();
+    bench.clock.wall = Timestamp(HOUR);
+    // An entry of the former leader, which this one applies only after it was asked.
+    let former = foreign(2, 1, &[b"wake"]).stamped(Timestamp(5_000));
+    let lead = ReplicaMessage::Log(Order::Lead(1));
+    bench
+        .order(Order::Last(1))
+        .hear(2, lead, |info| info.wall = Some(Timestamp(HOUR)));
+    assert!(!bench.read(1).asked());
+    bench.submit(2, b"a");
+    assert!(!bench.order(Order::Commit(former)).asked());
+    assert!(!bench.after(5_000).asked(), "it waits without a limit");
+    let forward = Batch::noop(Timestamp(HOUR + 5_000));
+    assert!(bench.order(Order::Commit(forward)).asked());
+    assert_eq!(bench.replica.machine().wakeup, None);
+}

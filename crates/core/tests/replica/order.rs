@@ -42,6 +42,8 @@ pub(crate) enum Order {
     Say(u64, Said),
     /// Has the leader step down at its next proposal.
     Resign,
+    /// Sets the last log index.
+    Last(u64),
 }
 
 /// Information about the commit index in a message of the log.

@@ -362,3 +362,29 @@ fn a_bounded_read_that_nobody_answers_is_refused_after_its_bound() {
         ["Read 4: bounded:400ms at 1, 300ms behind".to_owned()]
     );
 }
+
+#[test]
+fn a_member_that_has_caught_up_by_itself_serves_local_reads_without_a_leader() {
+    let mut bench = Bench::new();
+    bench.replica.catch_up_at_start();
+    assert_eq!(bench.turn().seen(), [""; 0], "there is nobody to ask");
+    assert_eq!(bench.order(Order::Follow(1, 2)).seen(), [asked(1, false)]);
+    assert_eq!(
+        bench.after(1_000).seen(),
+        [asked(2, false)],
+        "until it is answered"
+    );
+    let answer = ReplicaMessage::ReadFrom {
+        round: Bench::own(2),
+        leased: false,
+        answer: Ok(Position(1)),
+    };
+    assert!(!bench.receive(2, answer).replica.has_caught_up());
+    bench.order(Order::Commit(foreign(2, 0, &[b"a"])));
+    assert_eq!(bench.after(5_000).seen(), [""; 0]);
+    let seen = bench
+        .order(Order::Follow(2, 0))
+        .read_at(1, ReadLevel::Local)
+        .seen();
+    assert_eq!(seen, ["Read 1: local at 1"]);
+}

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_core::{ApplyContext, MalformedSnapshot, SnapshotSource, StateMachine, Timestamp};
 
-/// Keeps every command. `panic` panics once it is kept.
+/// Keeps every command. `panic` panics once it is kept, and `wake` sets a deadline a second ahead.
 #[derive(Debug, Default)]
 pub(crate) struct Scroll {
     pub(crate) lines: Vec<(u64, Vec<u8>)>,
@@ -27,6 +27,9 @@ impl StateMachine for Scroll {
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> u64 {
         self.lines.push((at.time.0, command.to_vec()));
+        if command == b"wake" {
+            self.wakeup = Some(at.time.0 + 1_000);
+        }
         assert!(command != b"panic", "a slip");
         self.lines.len() as u64
     }

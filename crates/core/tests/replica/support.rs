@@ -99,6 +99,10 @@ impl Scripted {
                 ..
             } => self.status.durable = Position(upto),
             Input::Receive {
+                message: Order::Last(last),
+                ..
+            } => self.status.last = Position(last),
+            Input::Receive {
                 message: Order::Resign,
                 ..
             } => self.resigns = true,

@@ -48,6 +48,11 @@ impl Freshness {
         call
     }
 
+    /// Returns the time at which a pending read has arrived at its member.
+    pub(crate) fn asked_at(&self, request: usize) -> Option<Moment> {
+        self.reads.get(&request).map(|(asked, _)| *asked)
+    }
+
     /// Checks the answer to a read from the state up to `applied`.
     pub(crate) fn on_answer(
         &mut self,

@@ -9,8 +9,8 @@ pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
     Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, bandwidth, changes,
-    clocks, damage, deposed, disks, distance, leases, orders, promises, renames, repairs, returns,
-    shortage, traps, votes,
+    clocks, damage, deposed, disks, distance, leases, orders, outages, promises, renames, repairs,
+    returns, shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -108,6 +108,9 @@ impl ExtendedPlan {
         let mut rng = Rng::new(seed ^ 0x7072_6f6d_6973);
         promises::draw(&mut rng, &mut extended, options.transfers);
         bandwidth::draw(&mut Rng::new(seed ^ 0x6e61_7272_6f77), &mut extended);
+        if options.lasts.is_none() {
+            outages::draw(&mut Rng::new(seed ^ 0x6f75_7461_6765), &mut extended);
+        }
         extended
     }
 }

@@ -56,6 +56,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             Effect::Persist { mark, record } => self.persist(host, mark, &record)?,
             Effect::Send { to, parcel } => {
                 self.note_found(&parcel);
+                if let Some(process) = &mut self.hosts[host].process {
+                    process.has_asked |= matches!(parcel, ReplicaMessage::ReadAt { .. });
+                }
                 self.send(host, to, &parcel)?;
             }
             Effect::Reclaim { below } => {
@@ -232,6 +235,9 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         if stamp.behind.is_some_and(|behind| !behind.is_zero()) {
             self.trace
                 .mark("a bounded read was answered by an earlier round");
+        }
+        if stamp.level.is_linearizable() {
+            self.judge_expiries(host, request)?;
         }
         self.checkers.on_read(host, applied)?;
         if !self.checkers.may_have_lost() {

@@ -45,6 +45,8 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         if more {
             self.own(host, Duration::from_micros(100), Own::Apply);
         }
+        self.hosts[host].ran = self.now;
+        self.judge_following(host)?;
         self.observe(host)?;
         self.set_wake(host);
         Ok(())

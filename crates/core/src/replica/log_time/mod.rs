@@ -27,11 +27,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.time.compare = None;
             self.time.clocks.forget_reports();
             self.time.log_time.follow();
-            self.time.reads.on_leadership();
+            let last = led.map(|_| self.leading.status.last);
+            self.time.reads.on_leadership(clock.now, last);
             if led.is_some() {
                 // Log time continues after all timestamps in the log.
                 let newest = self.newest_stamp();
                 self.time.log_time.raise(clock.now, newest);
+                // The time without a leader is a jump, too.
+                let resumed = self.time.log_time.at(clock.now);
+                self.time.reads.on_resumed(resumed);
             }
         }
         if led.is_some() {

@@ -45,10 +45,18 @@ impl Timekeeping {
         matches!(self.start, Start::Done).then(|| self.log_time.last())
     }
 
+    /// Returns `true` while log time may be behind by a whole outage, because too few clocks are known.
+    pub(crate) const fn lacks_clocks(&self) -> bool {
+        matches!(self.start, Start::Unknown)
+    }
+
     /// Stores the clocks that another member sends.
     pub(crate) fn on_sender(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {
         if let Some(wall) = info.wall {
             self.clocks.hear(now, from, wall);
+            if self.lacks_clocks() {
+                self.compare = None;
+            }
         }
         if let Some(time) = info.log_time {
             self.log_time.raise(now, time);
@@ -70,6 +78,9 @@ impl Timekeeping {
             Start::Until(until) => until,
         };
         self.log_time.raise(now, wall);
+        if self.lacks_clocks() {
+            self.reads.on_resumed(self.log_time.last());
+        }
         self.start = if all || until <= now {
             Start::Done
         } else {

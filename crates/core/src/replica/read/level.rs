@@ -34,8 +34,8 @@ pub enum ReadLevel {
     Bounded(Duration),
     /// Sees the entries that this member has applied.
     ///
-    /// The state may be old, but never older than this member has shown before, even before a restart. After a start, the
-    /// first reads therefore ask the leader like linearizable ones.
+    /// The state may be old, but never older than this member has shown before, even before a restart. After a start, reads
+    /// therefore wait until the member has once caught up with a leader.
     Local,
 }
 

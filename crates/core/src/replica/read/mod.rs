@@ -18,6 +18,7 @@ pub(crate) mod rounds;
 pub(crate) mod time;
 
 use self::question::{Asker, Question, ReadFrom};
+use self::time::ReadTime;
 use super::event::{Clock, Effect, Effects};
 use super::{ReadLevel, ReadOptions, Replica, ReplicaMessage};
 use crate::{
@@ -26,6 +27,18 @@ use crate::{
 };
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Lets this member ask for a read index as soon as it knows a leader. Call this before the first event.
+    ///
+    /// Once it has applied that index, it serves [`ReadLevel::Local`] reads without a leader. Otherwise only a client's read asks.
+    pub const fn catch_up_at_start(&mut self) {
+        self.reads.catches_up = true;
+    }
+
+    /// Returns `true` once this member has applied a read index that a leader has confirmed since its start.
+    pub const fn has_caught_up(&self) -> bool {
+        self.reads.is_restored()
+    }
+
     /// Accepts a client's read. The result is one [`Effect::Read`] or [`Effect::Fail`] with `ticket`.
     ///
     /// Reads that need no message are answered at once. Others are sent with the next [`Self::flush`].
@@ -70,6 +83,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Asks the leader for the read index of waiting rounds.
     pub(crate) fn ask(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        if self.time.reads.takeover.is_some() {
+            self.end_takeover(clock, out);
+        }
         self.resume_questions(clock, out);
         while let Some(leader) = self.leading.status.leader {
             let Status {
@@ -106,10 +122,54 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         question: Question,
         out: &mut Effects<L, S>,
     ) {
+        self.end_takeover(clock, out);
+        if let Some(takeover) = &mut self.time.reads.takeover {
+            // Members repeat their questions.
+            if takeover.questions.len() < ReadTime::MOST {
+                takeover.questions.push((from, question));
+            }
+            return;
+        }
         if self.awaits_an_end(clock, out) && self.time.reads.postpone(from, question) {
             return;
         }
         self.take_question(clock, from, question, out);
+    }
+
+    /// Handles the questions that a new leader has held, once it knows what has expired.
+    fn end_takeover(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        // This notices a change of leadership, and sets log time forward after an outage.
+        self.log_time(clock);
+        if self.takeover_end().is_some_and(|end| end <= clock.now)
+            && let Some(takeover) = self.time.reads.takeover.take()
+        {
+            for (from, question) in takeover.questions {
+                self.on_question(clock, from, question, out);
+            }
+        }
+    }
+
+    /// Returns the time at which this new leader begins to answer. `None` while it has entries to apply first.
+    fn takeover_end(&self) -> Option<Instant> {
+        let takeover = self.time.reads.takeover.as_ref()?;
+        // After a panic, it applies nothing more, but still leads the others.
+        if self.state.applied < takeover.last && self.failed_command().is_none() {
+            return None;
+        }
+        // An elected leader has heard the clocks of its voters. An appointed one may have to serve without any other member.
+        let waits = !L::ELECTS && self.time.lacks_clocks();
+        Some(if waits {
+            takeover.since + self.config.retry_interval
+        } else {
+            Instant::ZERO
+        })
+    }
+
+    /// Returns the time at which held questions can be handled.
+    pub(crate) fn takeover_deadline(&self) -> Option<Instant> {
+        let takeover = self.time.reads.takeover.as_ref()?;
+        self.takeover_end()
+            .filter(|_| !takeover.questions.is_empty())
     }
 
     fn take_question(
@@ -151,7 +211,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// has expired.
     ///
     /// Reads wait for at most [`ReplicaConfig::retry_interval`](crate::ReplicaConfig), so that they continue if nothing can
-    /// be committed.
+    /// be committed. Before the first commit of a new leader, they would be wrong by a whole outage, and have no such limit.
     fn awaits_an_end(&mut self, clock: Clock, out: &mut Effects<L, S>) -> bool {
         if !self.leads() {
             return false;
@@ -165,18 +225,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             // If the no-op is rejected, reads do not wait for it.
             self.propose(clock, Batch::noop(time), out);
         }
-        let since = self.time.reads.advancing_since();
-        since.is_some_and(|since| clock.now.since(since) < self.config.retry_interval)
+        self.time
+            .reads
+            .is_advancing(clock.now, self.config.retry_interval)
     }
 
     /// Handles the questions that waited for an expiry.
     fn resume_questions(&mut self, clock: Clock, out: &mut Effects<L, S>) {
-        if !self.time.reads.has_postponed() {
+        let reads = &mut self.time.reads;
+        if !reads.has_postponed() || reads.is_advancing(clock.now, self.config.retry_interval) {
             return;
         }
-        let since = self.time.reads.advancing_since();
-        if since.is_none_or(|since| clock.now.since(since) >= self.config.retry_interval) {
-            for (from, question) in self.time.reads.take_postponed() {
+        for (from, question) in reads.take_postponed() {
+            if self.time.reads.is_behind_jump() {
+                // The no-op was proposed before the jump.
+                self.on_question(clock, from, question, out);
+            } else {
                 self.take_question(clock, from, question, out);
             }
         }

@@ -38,6 +38,8 @@ pub(crate) struct Reads {
     pub(crate) questions: OpenQuestions,
     /// Latest log time of an answer whose read index is applied.
     time: Timestamp,
+    /// `true` to ask for a read index after the start, without waiting for a client's read.
+    pub(crate) catches_up: bool,
     /// Time that the leader needs to answer.
     pub(crate) answer: Duration,
 }
@@ -102,6 +104,7 @@ impl Reads {
             freshness: Freshness::default(),
             questions: OpenQuestions::default(),
             time: Timestamp::ZERO,
+            catches_up: false,
             answer: Duration::ZERO,
         }
     }
@@ -194,10 +197,12 @@ impl Reads {
         Ok(())
     }
 
-    /// Starts rounds with the waiting reads, if the limit allows.
-    pub(crate) fn gather(&mut self, now: Instant) {
+    /// Starts rounds with the waiting reads, if the limit allows. `led` is `true` if a leader is known.
+    pub(crate) fn gather(&mut self, now: Instant, led: bool) {
         let probe = core::mem::take(&mut self.gathering.probe);
-        if probe || !self.gathering.quorum.is_empty() {
+        let is_behind = self.catches_up && !self.freshness.restored;
+        let catches_up = is_behind && led && self.rounds.iter().all(|round| round.lease);
+        if probe || catches_up || !self.gathering.quorum.is_empty() {
             self.begin(now, false);
         }
         if !self.gathering.lease.is_empty() {
@@ -434,6 +439,11 @@ impl Reads {
     /// Returns the log time that the state is known to have reached.
     pub(crate) const fn time(&self) -> Timestamp {
         self.time
+    }
+
+    /// Returns `true` if the state includes everything that this member has ever shown.
+    pub(crate) const fn is_restored(&self) -> bool {
+        self.freshness.restored
     }
 
     /// Returns the number of pending reads.

@@ -4,19 +4,27 @@
 //! on every member, under any later leader. If something should have expired but nobody has written since, the leader first
 //! commits a no-op that advances log time, and then answers the question of the read.
 //!
+//! A new leader cannot tell yet what should have expired: its state lacks the last entries, and after an outage its log time is
+//! still that of the last entry. So it holds all questions until it has applied the log that it began with, and has set its time.
+//!
 //! The remaining time to live is computed from the current log time, which the leader sends with its answer.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::question::Question;
-use crate::{Batch, Instant, NodeId, Serial, Timestamp};
+use crate::{Batch, Instant, NodeId, Position, Serial, Timestamp};
 
 /// Log time for reads, as the leader knows it.
 #[derive(Debug, Default)]
 pub(crate) struct ReadTime {
     /// Latest committed timestamp.
     committed: Timestamp,
+    /// Log time from which this leader has continued, after any jump forward.
+    resumed: Timestamp,
+    /// Set until this leader knows what has expired.
+    pub(crate) takeover: Option<Takeover>,
     /// Number of commands proposed but not committed. Any of them will advance log time.
     commands: u64,
     /// Timestamp of the no-op that advances log time, and the time of its proposal.
@@ -27,15 +35,34 @@ pub(crate) struct ReadTime {
     answers: VecDeque<(NodeId, Serial, Timestamp)>,
 }
 
+/// Beginning of a leadership, during which no question is answered.
+#[derive(Debug)]
+pub(crate) struct Takeover {
+    /// Last log index at the beginning.
+    pub(crate) last: Position,
+    pub(crate) since: Instant,
+    pub(crate) questions: Vec<(NodeId, Question)>,
+}
+
 impl ReadTime {
     /// Largest number of stored answers, and of waiting questions.
-    const MOST: usize = 1024;
+    pub(crate) const MOST: usize = 1024;
 
-    /// Resets the state when this member gains or loses leadership.
-    pub(crate) fn on_leadership(&mut self) {
+    /// Resets the state when this member loses leadership, or gains it with a log that ends at `last`.
+    pub(crate) fn on_leadership(&mut self, now: Instant, last: Option<Position>) {
         (self.commands, self.advance) = (0, None);
         // Other members repeat their questions.
         self.postponed.clear();
+        self.takeover = last.map(|last| Takeover {
+            last,
+            since: now,
+            questions: Vec::new(),
+        });
+    }
+
+    /// Records that log time has jumped forward to `time`.
+    pub(crate) const fn on_resumed(&mut self, time: Timestamp) {
+        self.resumed = time;
     }
 
     /// Counts proposed commands. Zero commands mean a no-op that advances log time.
@@ -67,8 +94,21 @@ impl ReadTime {
     }
 
     /// Returns `true` if everything that expires at `end` has expired in the committed state, or is about to.
+    ///
+    /// Commands that are under way make it late by one commit. Right after a jump, it would be late by the whole jump.
     pub(crate) fn shows(&self, end: Timestamp) -> bool {
-        self.committed >= end || self.commands > 0
+        self.committed >= end || (self.commands > 0 && !self.is_behind_jump())
+    }
+
+    /// Returns `true` until an entry is committed whose timestamp includes the last jump.
+    pub(crate) fn is_behind_jump(&self) -> bool {
+        self.committed < self.resumed
+    }
+
+    /// Returns `true` while reads wait for the pending no-op: up to `timeout`, or without a limit after a jump.
+    pub(crate) fn is_advancing(&self, now: Instant, timeout: Duration) -> bool {
+        let since = self.advancing_since();
+        since.is_some_and(|since| now.since(since) < timeout || self.is_behind_jump())
     }
 
     /// Returns the time at which the pending no-op was proposed. `None` if there is none.
@@ -138,6 +178,17 @@ mod tests {
         assert!(!time.shows(end));
         time.on_committed(&Batch::noop(end));
         assert!(time.shows(end));
+    }
+
+    #[test]
+    fn commands_under_way_are_no_excuse_right_after_a_jump() {
+        let mut time = ReadTime::default();
+        time.on_committed(&command(99));
+        time.on_resumed(Timestamp(5_000));
+        time.on_proposed(second(1), Timestamp(5_000), 2);
+        assert!(!time.shows(Timestamp(100)));
+        time.on_committed(&command(5_000));
+        assert!(time.shows(Timestamp(5_001)));
     }
 
     #[test]

@@ -1,0 +1,39 @@
+//! Draws outages of all voters that outlast every alarm and every timeout.
+//!
+//! Random faults hardly ever stop all of them for so long. Without other faults, the checks of these runs can use true time.
+
+use std::time::Duration;
+
+use quorate_core::Rng;
+
+use super::traps::{clear, put};
+use super::{ExtendedPlan, Fault, Plan};
+use crate::Moment;
+
+/// Applies this to one in 16 of the runs that have room for it, in place of their other faults.
+pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan) {
+    if !rng.one_in(16) || !clear(extended) {
+        return;
+    }
+    let plan = &mut extended.plan;
+    plan.clients.think = Duration::from_millis(40) * plan.clients.count as u32;
+    let serving = Duration::from_secs(2) + plan.patience() * 6;
+    let outage = Duration::from_secs(12) + plan.patience() * 10;
+    let mut at = serving;
+    for _ in 0..2 {
+        for member in 0..plan.voters() {
+            let late = rng.duration(Duration::ZERO, plan.patience());
+            put(plan, at, outage + late, Fault::Kill(member));
+        }
+        at += outage + serving;
+    }
+    plan.heals = Moment::START.after(at);
+}
+
+impl Plan {
+    /// Returns `true` if all clocks, disks and links work during the whole run.
+    pub(crate) fn only_kills(&self) -> bool {
+        let mut faults = self.faults.iter();
+        !self.is_far() && faults.all(|planned| matches!(planned.fault, Fault::Kill(_)))
+    }
+}
