@@ -77,6 +77,6 @@ impl Model for PaxosModel {
     }
 
     fn irrelevant(&self) -> &'static [&'static str] {
-        &["rng", "patience", "window", "anomalies", "told"]
+        &["rng", "patience", "window", "anomalies", "told", "trips"]
     }
 }

@@ -94,6 +94,7 @@ impl Model for RaftModel {
             "anomalies",
             "acknowledged",
             "told",
+            "trips",
         ]
     }
 }

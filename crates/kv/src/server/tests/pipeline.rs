@@ -267,7 +267,7 @@ async fn commands_of_a_session_are_handed_in_like_others_under_their_numbers() {
     assert_eq!(places, [(SessionId(77), 1), (SessionId(77), 2)]);
     client.send("QUORATE SESSION CLOSE 77\n").await;
     client
-        .expect("-NOSESSION no such session: it has expired, was closed, or never was\r\n")
+        .expect("-NOSESSION no such session: it has expired, was closed, or belongs to another log or history\r\n")
         .await;
     client.send("QUORATE SESSION 77 3 GET a\n").await;
     client
