@@ -291,6 +291,16 @@ impl World {
             let is_new = |host| !source.hosts.contains(host);
             return self.mark(Rare::Moved, change.goal.hosts.iter().any(is_new));
         };
+        if let Some(full) = self
+            .plan
+            .full_host
+            .filter(|it| change.goal.hosts.contains(it))
+        {
+            self.fail(
+                "a copy that does not fit is undone (K6)",
+                format_args!("host {full}"),
+            );
+        }
         self.mark(Rare::Split, change.goal.slots != source.slots);
         self.mark(Rare::NewPolicy, change.goal.policy != source.policy);
         self.mark(

@@ -1,6 +1,6 @@
 //! Hosts, and the calls with which the production code reaches their logs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -285,6 +285,16 @@ impl Logs for Process {
             }
         };
         members.filter(|id| *id != self.id).map(peer).collect()
+    }
+
+    async fn memory_room(&self, log: ShardId) -> BTreeMap<NodeId, u64> {
+        let mut world = self.sim.world();
+        let full = world.plan.full_host;
+        let members = world
+            .replica(log, self.id)
+            .map(|it| it.held.members.clone());
+        let full = full.filter(|id| members.is_some_and(|all| all.contains(*id)));
+        full.map(|id| (id, 0)).into_iter().collect()
     }
 
     async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String> {

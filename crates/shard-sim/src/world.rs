@@ -50,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) has_elections: bool,
     /// `true` if the operator also chooses policies that can lose writes.
     pub(crate) has_weak_logs: bool,
+    /// Host that reports that its memory is full.
+    pub(crate) full_host: Option<NodeId>,
     /// End of faults, orders and load.
     pub(crate) heals: Duration,
     /// Longest usual delay of a message.
@@ -184,10 +186,11 @@ impl World {
     fn new(seed: u64, this: Weak<RefCell<Self>>, traces: bool) -> Self {
         let mut rng = Rng::new(seed);
         let mut pick = |all: &[u64]| all[rng.below(all.len() as u64) as usize];
-        let kind = pick(&[0, 1, 2, 2, 2, 2, 2, 2]);
+        let kind = pick(&[0, 1, 2, 2, 2, 2, 2, 3]);
         let plan = Plan {
             is_calm: kind < 2,
             has_elections: kind == 1,
+            full_host: (kind == 3).then_some(NodeId(4)),
             has_weak_logs: pick(&[0, 1]) == 1,
             heals: ms(pick(&[8000, 15_000, 25_000])),
             delay: ms(pick(&[1, 5, 20])),

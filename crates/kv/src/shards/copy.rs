@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
 
-use super::{Logs, PATIENCE, TICK, Why, command, failed, members, order, persist, run_change};
+use super::{
+    Logs, PATIENCE, TICK, Why, check_room, command, failed, members, order, persist, run_change,
+};
 use crate::catalog::{Catalog, Change, Order, ShardId};
 use crate::store::{KvStore, ShardCommand, Slots, Transfer};
 
@@ -200,6 +202,10 @@ impl<H: Logs> Copy<'_, H> {
         let (bytes, is_first) = (transfer.bytes, transfer.chunks == 0);
         // Even an empty chunk tells the log time.
         loop {
+            // The target would refuse a chunk only when the memory is full, and clients are refused as well.
+            for (member, room) in host.memory_room(target).await {
+                check_room(member, room, transfer.memory_bytes())?;
+            }
             let (chunk, begun) = (transfer.next_chunk(self.chunk_bytes), host.now());
             if !persist(host, || command(host, target, chunk.clone())).await? {
                 return Err(failed(target, "it has lost entries"));

@@ -5,9 +5,9 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use quorate_core::{Change, Epoch, Member, NodeId, Position};
+use quorate_core::{Change, Epoch, Member, NodeId, Position, ReadLevel};
 
-use super::{LogState, Logs, PATIENCE, RETRY, Why, failed, order, persist, run_change};
+use super::{LogState, Logs, PATIENCE, RETRY, Why, check_room, failed, order, persist, run_change};
 use crate::catalog::{Order, ShardId, sorted};
 
 /// Time without a message after which a member counts as down.
@@ -25,11 +25,17 @@ pub(super) async fn relocate(
 ) -> Result<(), Why> {
     let percent = AtomicU8::new(0);
     let work = async {
-        let mut all_answered = host.now();
+        let (mut all_answered, mut unchecked) = (host.now(), hosts.to_vec());
+        // The room of a member says nothing, because it may hold some of the data already.
+        unchecked.retain(|id| {
+            host.state(led.0)
+                .is_some_and(|it| !it.configuration.contains(*id))
+        });
         loop {
             if host.state(led.0).and_then(|state| state.leads) != Some(led.1) {
                 return Ok(());
             }
+            check_new_hosts(host, led.0, &mut unchecked).await?;
             let up = answering(host, led.0).await;
             let why = match hand_over(host, led, (hosts, hosts[0]), &up).await {
                 Ok(()) => break,
@@ -49,6 +55,25 @@ pub(super) async fn relocate(
         Ok(())
     };
     run_change(host, number, &percent, work).await
+}
+
+/// Fails if the shard does not fit into the memory of one of the `unchecked` hosts. Removes those that have told their room.
+async fn check_new_hosts(
+    host: &impl Logs,
+    id: ShardId,
+    unchecked: &mut Vec<NodeId>,
+) -> Result<(), Why> {
+    for (member, room) in host.memory_room(id).await {
+        if unchecked.contains(&member)
+            && let Ok(bytes) = host
+                .read(id, ReadLevel::Local, |store, _| store.memory_bytes())
+                .await
+        {
+            check_room(member, room, bytes)?;
+            unchecked.retain(|it| *it != member);
+        }
+    }
+    Ok(())
 }
 
 /// Takes a step towards a log that has only these voters.

@@ -13,6 +13,7 @@ mod leader;
 mod members;
 mod watchdog;
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -110,6 +111,9 @@ pub trait Logs {
     /// Returns the other members of a log. Empty unless this host leads it.
     async fn peers(&self, log: ShardId) -> Vec<Peer>;
 
+    /// Returns the bytes that still fit into the memory of the members of a log that have a limit, as far as this host hears them.
+    async fn memory_room(&self, log: ShardId) -> BTreeMap<NodeId, u64>;
+
     /// Changes the members of a log. After an error, that may still happen.
     async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String>;
 
@@ -153,6 +157,16 @@ async fn order(host: &impl Logs, order: Order) -> Result<bool, Why> {
 
 fn failed(log: ShardId, error: impl std::fmt::Display) -> Why {
     format!("shard {log}: {error}")
+}
+
+/// Fails if `bytes` of data would fill the memory of a host that has this `room`.
+fn check_room(host: NodeId, room: u64, bytes: u64) -> Result<(), Why> {
+    if room <= bytes {
+        return Err(format!(
+            "the data needs {bytes} more bytes of memory, and host {host} has {room} left: delete keys, or raise --max-memory"
+        ));
+    }
+    Ok(())
 }
 
 /// Repeats an attempt until it succeeds, or has failed for too long.

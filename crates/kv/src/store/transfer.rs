@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_core::Timestamp;
 
 use super::entry::Entry;
+use super::spare_memory::ENTRY_BYTES;
 use super::trie::Trie;
 use super::{KvStore, Raw, ShardCommand, Slots};
 
@@ -97,6 +98,11 @@ impl Transfer {
         self.pending.drain(..count);
         (self.bytes, self.chunks) = (self.bytes - bytes, self.chunks + 1);
         chunk
+    }
+
+    /// Returns an estimate of the memory that the pending keys take in the target, in bytes.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        (self.bytes + self.pending.len() * ENTRY_BYTES) as u64
     }
 
     /// Returns `true` if a later state has the same keys in these slots as the last round, apart from those that have expired.

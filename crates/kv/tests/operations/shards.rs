@@ -447,3 +447,23 @@ fn a_restored_cluster_with_shards_repairs_a_lost_disk() {
         third.until("SELECT 1\nGET a\n", "+OK\r\n$1\r\n1\r\n");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_copy_that_would_not_fit_into_memory_is_undone_before_it_fills_it() {
+    let limits = "--max-memory 167772160 --budget-bytes 67108864 --max-request-bytes 1048576 --max-value-bytes 262144";
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &limits.split(' ').collect::<Vec<_>>());
+    member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    // More than half of the limit, with a short log.
+    for key in 0..340 {
+        let request = format!("SELECT 1\nSETRANGE {key} 262143 v\n");
+        member.until(&request, "+OK\r\n:262144\r\n");
+    }
+    let change = outcome(&member, "DATABASE 1 POLICY paxos");
+    assert!(
+        change["reason"].contains("more bytes of memory"),
+        "{change:?}"
+    );
+    assert_eq!(member.ask("SELECT 1\nDBSIZE\n"), "+OK\r\n:340\r\n");
+}

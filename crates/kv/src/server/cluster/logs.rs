@@ -1,5 +1,6 @@
 //! The logs of a [`Host`](quorate_node::Host), for the code that makes them follow the catalog.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,6 +116,13 @@ impl Logs for Arc<ShardHost> {
             silent_for: it.silent_for,
         };
         peers.map(peer).collect()
+    }
+
+    async fn memory_room(&self, log: ShardId) -> BTreeMap<NodeId, u64> {
+        let Ok(node) = self.node(log) else {
+            return BTreeMap::new();
+        };
+        node.memory_room().await.unwrap_or_default()
     }
 
     async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String> {
