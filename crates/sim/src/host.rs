@@ -83,6 +83,7 @@ pub(crate) struct Host<L: ReplicatedLog, S: StateMachine> {
 }
 
 /// A running member.
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Process<L: ReplicatedLog, S: StateMachine> {
     pub(crate) replica: Replica<TappedLog<L>, TappedMachine<S>>,
     pub(crate) admission: Admission<SimDisk>,
