@@ -138,8 +138,8 @@ fn a_slow_disk_delays_the_writes_of_shards() {
 #[test]
 fn a_host_ends_when_the_journal_of_its_shards_fails() {
     let dir = tempfile::tempdir().unwrap();
-    // The first journal files fit into this limit, and later ones are larger.
-    let mut member = Member::start_after("ulimit -f 12000", dir.path(), &[]);
+    // The first two journal files fit into this limit, and later ones are larger.
+    let mut member = Member::start_after("ulimit -f 20000", dir.path(), &[]);
     create(&member, "1 CREATE raft");
     let request = format!("SELECT 1\n{}", set('a', 500_000));
     until(|| {
