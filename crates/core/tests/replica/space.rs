@@ -148,7 +148,7 @@ fn a_silent_voter_with_full_memory_stops_no_writes() {
 #[test]
 fn a_follower_names_memory_as_the_cause_of_a_refusal() {
     let mut bench = Bench::new();
-    bench.order(Order::Follow(2, 1)).seen();
+    bench.order(Order::Follow(1, 2)).seen();
     let (_, attempt, _) = bench.submit(1, DATA).handed().remove(0);
     let mut info = SenderInfo::default();
     (info.sent, info.voter_memory_full) = (Some(Duration::ZERO), true);
