@@ -14,7 +14,9 @@ use crate::SessionId;
 /// number (Ongaro's thesis, section 6.3, with RIFL's acknowledgement of received replies).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionCall {
-    /// Open a session. Its id is the log index of this command.
+    /// Open a session. Its id is the log index of this command, or the eight bytes behind this header, in little-endian order.
+    ///
+    /// Programs up to commit `6edbacbe` ignore those bytes, so send them only if no such program is a member.
     Open {
         /// Log time in ms without a command after which the session expires, at most [`Self::TTL_MAX`].
         ttl_millis: u64,

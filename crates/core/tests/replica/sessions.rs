@@ -239,3 +239,20 @@ fn the_table_is_part_of_snapshots_and_digests() {
         assert!(read(&stream[..length]).is_err() || length == stream.len() - 5);
     }
 }
+
+/// Members of all later versions must read these bytes alike.
+#[test]
+fn a_session_gets_the_id_behind_its_header_once() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    let open = SessionCall::open(Duration::from_millis(100));
+    for (ticket, outcome) in [(1, "Opened 1: 258"), (2, "Fail 2: too many sessions")] {
+        let batch = bench
+            .call(ticket, open, b"\x02\x01\0\0\0\0\0\0")
+            .handed()
+            .remove(0)
+            .2;
+        assert_eq!(batch.command(0), b"\0\x64\x02\x01\0\0\0\0\0\0");
+        assert_eq!(bench.order(Order::Commit(batch)).seen(), [outcome]);
+    }
+}

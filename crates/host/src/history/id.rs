@@ -2,7 +2,7 @@
 //!
 //! In the log, a session is known by the index at which it was opened. Another history has the same indexes, so clients get
 //! a number that also depends on the history. Only the member that has the client converts it. The log and the state stay as
-//! every earlier version knows them.
+//! every earlier version knows them. A log in memory stores nothing, so it can also use random ids in place of indexes.
 //!
 //! A history that an older program has begun keeps plain indexes, which its clients and older members know. The last bits of
 //! the id tell the two kinds apart.
@@ -28,9 +28,24 @@ impl HistoryId {
         Self(drawn | Rng::new(drawn).next() & CHECK)
     }
 
+    /// Returns `true` if the sessions of this history have ids that no other one gives.
+    pub(super) fn has_own_sessions(self) -> bool {
+        self == self.with_own_sessions()
+    }
+
+    /// Returns the id that a log in memory gives a new session in place of its log index, from a `random` number.
+    ///
+    /// Such a log can lose all entries and keep its history, and then has the same indexes again. `None` if the history may
+    /// have members that know only indexes.
+    #[doc(hidden)]
+    pub fn draw_session(self, random: u64) -> Option<SessionId> {
+        self.has_own_sessions()
+            .then_some(SessionId((random % SESSIONS) | (SESSIONS / 2)))
+    }
+
     /// Returns the number that is added to log indexes, or `None` if this history keeps them plain.
     fn session_offset(self) -> Option<u64> {
-        (self == self.with_own_sessions()).then(|| Rng::new(self.0).next())
+        self.has_own_sessions().then(|| Rng::new(self.0).next())
     }
 
     /// Returns the id by which clients know the session that the log knows as `index`.

@@ -24,6 +24,14 @@ impl<D: Disk> Admission<D> {
         if other.standing != Standing::Admitted {
             return false;
         }
+        let history = self.own.record.history.as_ref();
+        let draws_sessions =
+            self.files.is_none() && history.is_some_and(|it| it.id.has_own_sessions());
+        if draws_sessions && !theirs.knows_own_sessions() {
+            let text = "it runs an older release, which would misread the sessions of this log in memory: update it";
+            self.report(id, text.to_owned());
+            return false;
+        }
         let record = &self.own.record;
         if let Some(known) = other.peers.get(&record.member) {
             if record.is_outdated_by(known) {

@@ -14,6 +14,7 @@ use quorate_handoff::{BatchSender, Publisher, PushError};
 use quorate_host::{HistoryId, Standing};
 use quorate_transport::{Faults, LaneStatus, Transport};
 use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
 
 use crate::error::StopReason;
 use crate::host::file_check::LastCheck;
@@ -26,6 +27,7 @@ use crate::log::comparison::StateComparison;
 use crate::log::connections::Connections;
 use crate::log::halted::HaltedAt;
 
+use crate::log::recovery::random;
 use crate::log::request::{Applied, Digest, Request, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
@@ -227,15 +229,47 @@ impl<S: StateMachine> Node<S> {
         &self,
         ttl: Duration,
     ) -> impl Future<Output = Result<SessionId, RequestError>> + Send + use<S> {
-        let (answer, fate) = oneshot::channel();
-        let pushed = self.push(Request::Open { ttl, answer });
+        let queued = self
+            .queue_opening(ttl)
+            .map_err(|error| (error, self.clone()));
         let run = self.handle.run.clone();
         async move {
-            pushed?;
-            let index = fate.await.unwrap_or(Err(RequestError::Unknown))?;
+            let opened = match queued {
+                Ok(opened) => opened,
+                Err((NO_ANSWER, node)) => {
+                    node.until_it_has_a_history().await;
+                    node.queue_opening(ttl)?
+                }
+                Err((error, _)) => return Err(error),
+            };
+            let index = opened.await.unwrap_or(Err(RequestError::Unknown))?;
             let history = run.borrow().history()?;
             Ok(history.map_or(index, |history| history.session_for_clients(index)))
         }
+    }
+
+    /// Queues the opening of a session. In memory, that fails until the member knows its history.
+    fn queue_opening(
+        &self,
+        ttl: Duration,
+    ) -> Result<oneshot::Receiver<Result<SessionId, RequestError>>, RequestError> {
+        let (run, (answer, opened)) = (self.handle.run(), oneshot::channel());
+        let history = if run.verifier.is_in_memory() {
+            run.history()?
+        } else {
+            None
+        };
+        let drawn = history.and_then(|history| history.draw_session(random()));
+        self.push(Request::Open { ttl, drawn, answer })?;
+        Ok(opened)
+    }
+
+    /// Waits until the member has founded or joined a history, at most for the timeout of a request.
+    async fn until_it_has_a_history(&self) {
+        let mut status = self.handle.run().verifier.status.subscribe();
+        let joined = status.wait_for(|status| status.standing != Standing::Empty);
+        // The caller looks at the history again.
+        let _ = timeout(self.handle.refusal.request_timeout, joined).await;
     }
 
     /// Closes a session.

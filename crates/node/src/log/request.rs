@@ -102,6 +102,8 @@ pub(crate) enum Request<S: StateMachine> {
     },
     Open {
         ttl: Duration,
+        /// Id in place of the log index.
+        drawn: Option<SessionId>,
         answer: OpenAnswer,
     },
     Close {

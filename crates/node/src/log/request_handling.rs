@@ -21,9 +21,10 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 self.stages.on_taken(since);
                 self.write(clock, Waiter::Write(answer), kind, command);
             }
-            Request::Open { ttl, answer } => {
+            Request::Open { ttl, drawn, answer } => {
                 let call = WriteKind::Session(SessionCall::open(ttl));
-                self.write(clock, Waiter::Open(answer), call, Bytes::new());
+                let id = drawn.map(|id| Bytes::copy_from_slice(&id.0.to_le_bytes()));
+                self.write(clock, Waiter::Open(answer), call, id.unwrap_or_default());
             }
             Request::Close { session, answer } => {
                 let call = WriteKind::Session(SessionCall::Close { session });

@@ -89,9 +89,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let sessions = &mut self.state.bookkeeping.sessions;
         let failed = |error: SessionError| Outcome::Failed(error.into());
         match SessionCall::split(whole) {
-            Some((SessionCall::Open { ttl_millis }, _)) => sessions
-                .open(at, ttl_millis)
-                .map_or_else(failed, Outcome::Opened),
+            Some((SessionCall::Open { ttl_millis }, drawn)) => {
+                let id = SessionId(drawn.try_into().map_or(at.position.0, u64::from_le_bytes));
+                let opened = sessions.open(id, at.time, ttl_millis);
+                opened.map_or_else(failed, Outcome::Opened)
+            }
             Some((SessionCall::Close { session }, _)) => {
                 if session == SessionId::ZERO {
                     self.comparison.on_asked();

@@ -7,7 +7,7 @@ use core::mem;
 use serde::{Deserialize, Serialize};
 
 use crate::replica::digest::mix;
-use crate::{ApplyContext, Position, SessionCall, SessionError, SessionId, Timestamp};
+use crate::{Position, SessionCall, SessionError, SessionId, Timestamp};
 
 /// All open sessions. The table is part of the replicated state and equal on all members at the same log index.
 ///
@@ -86,24 +86,24 @@ impl Sessions {
     /// Weight of a reply in addition to its length.
     const OVERHEAD: u64 = 128;
 
-    /// Opens a session. The log index of the command is its id.
+    /// Opens a session with this id.
     pub(crate) fn open(
         &mut self,
-        at: ApplyContext,
+        id: SessionId,
+        time: Timestamp,
         ttl_millis: u64,
     ) -> Result<SessionId, SessionError> {
-        if self.open.len() >= self.limits.sessions {
+        if self.open.len() >= self.limits.sessions || self.open.contains_key(&id) {
             return Err(SessionError::TooMany);
         }
         let ttl_millis = ttl_millis.min(SessionCall::TTL_MAX.as_millis() as u64);
         let session = Session {
-            id: SessionId(at.position.0),
+            id,
             ttl_millis,
-            ends: at.time.plus_millis(ttl_millis),
+            ends: time.plus_millis(ttl_millis),
             floor: 0,
             replies: BTreeMap::new(),
         };
-        let id = session.id;
         self.add(session);
         Ok(id)
     }

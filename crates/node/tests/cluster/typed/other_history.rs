@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_core::{Position, SessionError, SessionId, encode_command};
-use quorate_node::{Client, ClientConfig, ClientError, FeedError, PortConfig, serve_clients};
+use quorate_core::{NodeId, Position, SessionError, SessionId, encode_command};
+use quorate_node::{
+    Client, ClientConfig, ClientError, FeedError, Node, NodeConfig, PortConfig, serve_clients,
+};
+use quorate_raft::{Raft, RaftConfig};
 use tokio::net::TcpListener;
 
 use super::client::listen;
@@ -107,4 +110,23 @@ async fn a_cursor_of_another_history_is_refused_also_beyond_the_end_of_the_log()
         }
     }
     tokio::join!(old.stop(), new.stop());
+}
+
+/// A log in memory can lose all entries and keep its history, so equal indexes must not give equal ids.
+#[tokio::test]
+async fn the_sessions_of_a_log_in_memory_do_not_follow_its_indexes() {
+    let config = NodeConfig::in_memory(CLUSTER, NodeId(1));
+    let raft = RaftConfig::for_voters(&[NodeId(1)]);
+    let node = Node::start::<Raft>(config, raft, Words::default)
+        .await
+        .unwrap();
+    let first = node.open_session(HOUR).await.unwrap();
+    let second = node.open_session(HOUR).await.unwrap();
+    assert!(first.0.abs_diff(second.0) > 1000, "{first} and {second}");
+    for session in [first, second] {
+        let sent = node.propose_in((session, 1, 0), encode_command("own"));
+        sent.await.unwrap();
+    }
+    assert_eq!(state(&node).await.0, ["own"; 2]);
+    node.stop().await;
 }

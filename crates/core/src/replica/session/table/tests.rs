@@ -2,13 +2,17 @@ use std::collections::BTreeMap;
 use std::vec;
 
 use super::*;
-use crate::Rng;
+use crate::{ApplyContext, Rng};
 
 fn at(position: u64, time: u64) -> ApplyContext {
     ApplyContext {
         position: Position(position),
         time: Timestamp(time),
     }
+}
+
+fn open(sessions: &mut Sessions, at: ApplyContext, ttl: u64) -> Result<SessionId, SessionError> {
+    sessions.open(SessionId(at.position.0), at.time, ttl)
 }
 
 /// Restores a table from the sessions that a snapshot would hold.
@@ -64,7 +68,7 @@ fn whatever_is_asked_in_whatever_order_each_number_is_applied_once_at_the_most()
             let at = at(position, time);
             let id = opened[rng.below(opened.len() as u64) as usize];
             match rng.below(20) {
-                0 | 1 => opened.push(sessions.open(at, 50 + rng.below(200)).expect("few")),
+                0 | 1 => opened.push(open(&mut sessions, at, 50 + rng.below(200)).expect("few")),
                 2 => {
                     let known = sessions.open.contains_key(&id);
                     assert_eq!(sessions.close(id).is_ok(), known);
@@ -92,7 +96,7 @@ fn whatever_is_asked_in_whatever_order_each_number_is_applied_once_at_the_most()
 #[test]
 fn a_session_ends_when_log_time_has_gone_on_so_long_without_a_command_of_it() {
     let mut sessions = Sessions::default();
-    let id = sessions.open(at(1, 1000), 100).expect("the first");
+    let id = open(&mut sessions, at(1, 1000), 100).expect("the first");
     assert_eq!(sessions.wakeup(), Some(Timestamp(1100)));
     sessions.expire(Timestamp(1099));
     assert_eq!(apply(&mut sessions, at(2, 1099), (id, 1, 0)), Ok((true, 2)));
@@ -108,7 +112,7 @@ fn a_session_ends_when_log_time_has_gone_on_so_long_without_a_command_of_it() {
 #[test]
 fn what_was_received_or_is_too_much_is_forgotten_and_never_applied_again() {
     let mut sessions = Sessions::default();
-    let id = sessions.open(at(1, 0), 100).expect("the first");
+    let id = open(&mut sessions, at(1, 0), 100).expect("the first");
     for sequence in 1..=SessionLimits::default().replies as u64 + 1 {
         let fresh = apply(&mut sessions, at(1 + sequence, 0), (id, sequence, 0));
         assert_eq!(fresh, Ok((true, 1 + sequence)));
@@ -131,7 +135,7 @@ fn what_was_received_or_is_too_much_is_forgotten_and_never_applied_again() {
 #[test]
 fn replies_are_bounded_over_all_sessions_and_the_oldest_go() {
     let mut sessions = Sessions::default();
-    let ids = [1, 2].map(|position| sessions.open(at(position, 0), 100).expect("few"));
+    let ids = [1, 2].map(|position| open(&mut sessions, at(position, 0), 100).expect("few"));
     let large: Arc<[u8]> = vec![7; 20 << 20].into();
     for (position, id) in (3..).zip(ids.into_iter().cycle()).take(4) {
         assert_eq!(
@@ -153,12 +157,13 @@ fn replies_are_bounded_over_all_sessions_and_the_oldest_go() {
 fn there_are_so_many_sessions_and_no_more() {
     let mut sessions = Sessions::default();
     for position in 1..=SessionLimits::default().sessions as u64 {
-        sessions
-            .open(at(position, position), 100)
-            .expect("there is room");
+        open(&mut sessions, at(position, position), 100).expect("there is room");
     }
     let one_more = at(1 << 40, 0);
-    assert_eq!(sessions.open(one_more, 100), Err(SessionError::TooMany));
+    assert_eq!(
+        open(&mut sessions, one_more, 100),
+        Err(SessionError::TooMany)
+    );
     sessions.expire(Timestamp(101));
-    assert_eq!(sessions.open(one_more, 100), Ok(SessionId(1 << 40)));
+    assert_eq!(open(&mut sessions, one_more, 100), Ok(SessionId(1 << 40)));
 }
