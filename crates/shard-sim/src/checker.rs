@@ -291,11 +291,8 @@ impl World {
             let is_new = |host| !source.hosts.contains(host);
             return self.mark(Rare::Moved, change.goal.hosts.iter().any(is_new));
         };
-        if let Some(full) = self
-            .plan
-            .full_host
-            .filter(|it| change.goal.hosts.contains(it))
-        {
+        let is_involved = |host: &NodeId| change.goal.hosts.contains(host);
+        if let Some(full) = self.plan.full_host.filter(is_involved) {
             self.fail(
                 "a copy that does not fit is undone (K6)",
                 format_args!("host {full}"),

@@ -62,9 +62,7 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     if options.protocol.is_none() && options.policy.is_none() {
         options.protocol = protocol.map(|protocol| protocol.to_string());
     }
-    let position = state
-        .snapshot()
-        .map_or(Position::ZERO, |meta| meta.position);
+    let position = state.snapshot().map_or(Position::ZERO, |it| it.position);
     if let Some(id) = arguments.replace_shard.map(ShardId::new) {
         let dir = settings(&options)?.node.data_dir;
         let first = read_log(&dir, &options, None, END)?;

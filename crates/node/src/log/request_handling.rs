@@ -1,13 +1,17 @@
 //! Passes the requests of clients and operators to the replica.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use quorate_core::{Clock, Event, ReplicatedLog, SessionCall, StateMachine};
+use quorate_core::{Clock, Event, ReplicatedLog, SessionCall, SessionId, StateMachine};
 
 use crate::log::backup::Backup;
 use crate::log::core::Core;
 use crate::log::feed::PAGE_BYTES;
 use crate::log::orders::{OrderError, Waiter as Waiting};
-use crate::log::request::{Digest, Order, PeerProgress, Request, Waiter, WriteKind, tell};
+use crate::log::request::{
+    Digest, OpenAnswer, Order, PeerProgress, Request, Waiter, WriteKind, tell,
+};
 
 impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
     pub(crate) fn on_request(&mut self, clock: Clock, request: Request<S>) {
@@ -21,11 +25,7 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
                 self.stages.on_taken(since);
                 self.write(clock, Waiter::Write(answer), kind, command);
             }
-            Request::Open { ttl, drawn, answer } => {
-                let call = WriteKind::Session(SessionCall::open(ttl));
-                let id = drawn.map(|id| Bytes::copy_from_slice(&id.0.to_le_bytes()));
-                self.write(clock, Waiter::Open(answer), call, id.unwrap_or_default());
-            }
+            Request::Open { ttl, drawn, answer } => self.open_session(clock, ttl, drawn, answer),
             Request::Close { session, answer } => {
                 let call = WriteKind::Session(SessionCall::Close { session });
                 self.write(clock, Waiter::Close(answer), call, Bytes::new());
@@ -82,6 +82,18 @@ impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
             }
             Request::Order(order) => self.on_order(clock, order),
         }
+    }
+
+    fn open_session(
+        &mut self,
+        clock: Clock,
+        ttl: Duration,
+        drawn: Option<SessionId>,
+        answer: OpenAnswer,
+    ) {
+        let call = WriteKind::Session(SessionCall::open(ttl));
+        let id = drawn.map(|id| Bytes::copy_from_slice(&id.0.to_le_bytes()));
+        self.write(clock, Waiter::Open(answer), call, id.unwrap_or_default());
     }
 
     fn write(&mut self, clock: Clock, waiter: Waiter<S>, kind: WriteKind, command: Bytes) {

@@ -49,7 +49,7 @@ fn decide(logs: &[Log<'_>]) -> Result<(), String> {
             Condition::Incomplete => "is empty or under repair",
             Condition::AwaitsVote => "does not have its vote yet",
             Condition::Behind(stalled_for) if stalled_for < WITHOUT_QUORUM_MAX => {
-                "has not applied yet what was committed when it started"
+                "has not applied yet what was committed when it started, or no leader confirms it"
             }
             Condition::Behind(_) | Condition::CaughtUp => continue,
         };
