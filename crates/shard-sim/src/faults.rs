@@ -89,8 +89,9 @@ impl World {
         if now < replica.wrong_until {
             let (mut wrong, position, time) = (KvStore::new(), state.position, state.store.time());
             for key in b'A'..=b'Z' {
+                let key = [key];
                 let append = Command::Append {
-                    key: Raw(&[key]),
+                    key: Raw(&key),
                     value: Raw(b"wrong"),
                     bytes_max: u64::MAX,
                 };
