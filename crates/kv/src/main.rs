@@ -282,7 +282,7 @@ async fn run(
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
     if let Some(error) = failure {
-        let why = format_args!("the journal of the shards has failed: {error}");
+        let why = format!("the journal of the shards has failed: {error}");
         return Err(End::new(error.exit_code(), why));
     } else if node.needs_restart() {
         return Ok(Next::Restart);
