@@ -1,8 +1,9 @@
-//! `cargo xtask ci`: everything that must pass, step by step; the first failure ends it.
+//! `cargo xtask ci`: the checks that each change needs, step by step; the first failure ends it.
+//! `--all` adds the slow ones.
 //!
-//! The simulator and the check of other systems run beside the other steps, at the lowest priority:
-//! they use the time in which tests wait. A step whose program is missing is skipped, unless `CI` is
-//! `true`.
+//! The simulator and the checks that use one processor run beside the other steps, at the lowest
+//! priority: they use the time in which tests wait. A step whose program is missing is skipped,
+//! unless `CI` is `true`.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
@@ -24,6 +25,8 @@ struct Step {
     arguments: Vec<String>,
     environment: Vec<(&'static str, String)>,
     needs: &'static [Need],
+    /// `true` if it runs only with `--all`.
+    is_slow: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -43,6 +46,7 @@ fn step(name: &str, line: &str) -> Step {
         arguments: line.split_whitespace().map(str::to_owned).collect(),
         environment: Vec::new(),
         needs: &[],
+        is_slow: false,
     }
 }
 
@@ -65,19 +69,23 @@ fn script(name: &str, path: &'static str) -> Step {
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
 /// that are new. The seeds that stay also find every mutant of their log (`crates/sim/mutants/README.md`).
 const SIMULATED: [(&str, u64, u64); 7] = [
-    ("raft", 800, 100),
-    ("paxos", 750, 100),
-    ("primary-backup", 500, 50),
-    ("primary-backup-levels", 250, 50),
-    ("raft-linked", 500, 50),
-    ("paxos-linked", 500, 50),
-    ("primary-backup-linked", 500, 50),
+    ("raft", 800, 350),
+    ("paxos", 750, 350),
+    ("primary-backup", 500, 200),
+    ("primary-backup-levels", 250, 150),
+    ("raft-linked", 500, 150),
+    ("paxos-linked", 500, 150),
+    ("primary-backup-linked", 500, 150),
 ];
 /// Logs that few seeds are enough for, because the steps above run the same code.
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
     primary-backup-mixed";
 /// Hosts with several logs, on seeds that reach every rare state.
 const HOSTS: &str = "xtask sim --log hosts --seeds 300 --coverage";
+/// New seeds of hosts.
+const FRESH_HOSTS: u64 = 120;
+/// First of the seeds that all lose directories, and the number of new ones for each log.
+const LOST_DIRECTORIES: (u64, u64) = (1_000_000_000_000, 40);
 /// The logs whose traces are compared between builds.
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
@@ -115,7 +123,9 @@ fn checks(seed: u32) -> Vec<Step> {
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("processes as on macOS", PS).needs(&[needs::PS]),
         step("doctests", "test --workspace --doc"),
-        script("packages", "crates/quorate/tests/packages.sh").needs(&[needs::PACKAGING]),
+        script("packages", "crates/quorate/tests/packages.sh")
+            .needs(&[needs::PACKAGING])
+            .slow(),
         step("examples", EXAMPLES),
         built("example embed", "examples/embed", ""),
         built("simulation of shards", SHARDS, "--seeds 150 --coverage"),
@@ -136,9 +146,19 @@ fn simulations(seed: u32) -> Vec<Step> {
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
         ("simulation of hosts", HOSTS),
+        ("logs and a model", "xtask sim --differential --seeds 40"),
+    ];
+    let (first, count) = LOST_DIRECTORIES;
+    let from = first + u64::from(seed);
+    let lost = format!("xtask sim --log {all} --from {from} --seeds {count}");
+    let hosts = format!("xtask sim --log hosts --from {seed} --seeds {FRESH_HOSTS}");
+    let fresh = [
+        ("simulation of lost directories, fresh", lost),
+        ("simulation of hosts, fresh", hosts),
     ];
     steps
         .chain(others.map(|(name, line)| step(name, line)))
+        .chain(fresh.map(|(name, line)| step(name, &line).needs(&[needs::COMMIT])))
         .collect()
 }
 
@@ -147,9 +167,8 @@ fn serial_checks() -> Vec<Step> {
     // The ballots of the three bids share a round.
     let bids = "xtask explore --log paxos --bids 1,2,3 --proposals 1 --crashes 0 --no-refusals";
     vec![
-        step("loom", "xtask loom"),
-        step("every order of three bids", bids),
-        step("logs and a model", "xtask sim --differential --seeds 40"),
+        step("loom", "xtask loom").slow(),
+        step("every order of three bids", bids).slow(),
     ]
 }
 
@@ -164,40 +183,45 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
 }
 
 /// Real processes under load and faults, an unmodified client, and the deployment files.
-fn clusters() -> Result<[Step; 3]> {
+fn clusters() -> Result<Vec<Step>> {
+    const LAB: &str = "quorate-lab";
     let server = target()?.join("debug/quorate-kv");
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
-    let mut steps = [
-        built("demo", "quorate-lab", demo),
+    let mut steps = vec![
+        built("demo", LAB, demo),
         script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
             needs::VENV,
             needs::NODE,
             needs::NPM,
             needs::REDIS_CLI,
         ]),
-        script("deployment files", "deploy/check.sh").needs(&[
-            needs::VENV,
-            needs::SYSTEMD,
-            needs::PROMETHEUS,
-        ]),
+        script("deployment files", "deploy/check.sh")
+            .needs(&[needs::VENV, needs::SYSTEMD, needs::PROMETHEUS])
+            .slow(),
+        built("a cluster that grows", LAB, "demo --grow --server").slow(),
+        built("soak", LAB, "soak --minutes 1 --server")
+            .needs(&[needs::PROC])
+            .slow(),
     ];
     for step in &mut steps {
         step.arguments.push(server.to_string_lossy().into_owned());
     }
+    let upgrade = step("upgrade", "xtask upgrade").needs(&[needs::RELEASES]);
+    steps.push(upgrade.slow());
     Ok(steps)
 }
 
 type Table = Vec<(String, f64)>;
 
-/// Runs all steps.
+/// Runs the steps, and with `all` also the slow ones.
 ///
 /// # Errors
 /// Names the step that failed.
-pub(crate) fn run() -> Result<()> {
-    run_all().inspect_err(|_| process::kill_all())
+pub(crate) fn run(all: bool) -> Result<()> {
+    run_steps(all).inspect_err(|_| process::kill_all())
 }
 
-fn run_all() -> Result<()> {
+fn run_steps(all: bool) -> Result<()> {
     let began = Instant::now();
     let mut table = Table::new();
     // Without a commit, the steps that need one are skipped, and property tests use this seed.
@@ -211,11 +235,15 @@ fn run_all() -> Result<()> {
     let mut cross = vec![
         script("other systems", "xtask/cross.sh")
             .needs(&[needs::TARGETS])
-            .env("CARGO_BUILD_JOBS", "1"),
+            .env("CARGO_BUILD_JOBS", "1")
+            .slow(),
     ];
-    let mut skipped = remove_unavailable(&mut steps);
-    skipped.extend(remove_unavailable(&mut simulations));
-    skipped.extend(remove_unavailable(&mut cross));
+    let mut serial = serial_checks();
+    let mut skipped = Vec::new();
+    for steps in [&mut steps, &mut simulations, &mut cross, &mut serial] {
+        steps.retain(|step| all || !step.is_slow);
+        skipped.extend(remove_unavailable(steps));
+    }
     if !skipped.is_empty() && is_ci() {
         bail!(
             "with CI=true, no step may be skipped; .ci/run installs what they need:\n{}",
@@ -226,7 +254,7 @@ fn run_all() -> Result<()> {
     let mut lanes = vec![
         Beside::start("simulations", |output| simulate(simulations, output))?,
         Beside::start("cross", |output| run_lane(2, cross, output))?,
-        Beside::start("serial", |output| run_lane(3, serial_checks(), output))?,
+        Beside::start("serial", |output| run_lane(3, serial, output))?,
     ];
     let mut table_beside = Table::new();
     for step in steps {
@@ -345,6 +373,11 @@ impl Step {
         Self { needs, ..self }
     }
 
+    fn slow(mut self) -> Self {
+        self.is_slow = true;
+        self
+    }
+
     fn env(mut self, name: &'static str, value: &str) -> Self {
         self.environment.push((name, value.to_owned()));
         self
@@ -440,4 +473,19 @@ fn new_seeds_depend_on_the_commit_alone() {
     let [_, fresh] = simulation(("raft", 2000, 500), seed);
     let line = fresh.arguments.join(" ");
     assert_eq!(line, "xtask sim --log raft --from 266 --seeds 500");
+}
+
+#[test]
+fn each_commit_tries_at_least_1900_new_seeds() {
+    let fresh = simulations(7).into_iter();
+    let fresh = fresh.filter(|step| step.name.ends_with("fresh") && !step.is_slow);
+    let count = |step: Step| {
+        let after = |flag| {
+            let at = step.arguments.iter().position(|word| word == flag);
+            &step.arguments[at.expect("each step has the flag") + 1]
+        };
+        let seeds: usize = after("--seeds").parse().expect("a number");
+        seeds * after("--log").split(',').count()
+    };
+    assert!(fresh.map(count).sum::<usize>() >= 1900);
 }

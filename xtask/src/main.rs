@@ -29,8 +29,8 @@ Commands:
   soak      Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
   overload  Asks three times as much of a cluster of real processes as it can do, and shows how it fares before, meanwhile and after
   cluster   Starts and stops a cluster that stays up, and does to its members what can happen to them
-  upgrade   Updates a cluster under load from versions 0.1.0 and 0.1.1 to this one, member by member, and back
-  ci        Run everything that must pass before a change goes in, step by step
+  upgrade   Updates a cluster under load from each earlier version to this one, member by member, and back
+  ci        Run the checks that each change needs, step by step; with `--all` also the slow ones
   cross     Check that the workspace compiles for macOS, Windows, WebAssembly and bare metal
   wine      Run the tests of journal and node as Windows programs under Wine; arguments select others
   tidy      Check the repository's own shape
@@ -99,11 +99,13 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         {
             run::script("wine", arguments)?
         }
+        #[cfg(unix)]
+        "ci" if arguments.is_empty() || arguments == ["--all"] => {
+            ci::run(!arguments.is_empty()).map(|()| true)?
+        }
         "ci" | "cross" | "wine" | "tidy" | "loom" | "upgrade" if !arguments.is_empty() => {
             return Ok(explain(&verb, &arguments[0].to_string_lossy()));
         }
-        #[cfg(unix)]
-        "ci" => ci::run().map(|()| true)?,
         "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
@@ -124,7 +126,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
     Ok(u8::from(!succeeds))
 }
 
-/// Answers an argument of a command that takes none but `--help`, and returns the exit code.
+/// Answers `--help` or an unknown argument of a command that this program carries out itself, and returns the exit code.
 fn explain(verb: &str, word: &str) -> u8 {
     if !matches!(word, "--help" | "-h") {
         return refuse(&format!("unexpected argument '{word}' found"), verb);

@@ -24,6 +24,8 @@ pub(crate) const PACKAGING: Need = Need {
     ..Need::new("cargo 1.90 or later", "cargo --version")
 };
 pub(crate) const COMMIT: Need = Need::new("git and a clone", "git rev-parse HEAD");
+pub(crate) const RELEASES: Need = Need::new("a clone with its history", "git cat-file -e 3f5634f");
+pub(crate) const PROC: Need = Need::new("Linux", "ls /proc/self/stat");
 pub(crate) const PATCH: Need = Need::new("patch", "patch --version");
 pub(crate) const PS: Need = Need::new("ps", "ps -A");
 // Debian's Python has the module `venv`, but makes no environment without `ensurepip`.

@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use crate::process::{Member, NEW, peers};
 
-/// Commits of the versions 0.1.0 and 0.1.1.
+/// Commits of the versions 0.1.0, 0.1.1 and 0.1.2.
 const FIRST_VERSION: &str = "3f5634f";
 const SECOND_VERSION: &str = "498a393";
+const THIRD_VERSION: &str = "6edbacbe";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
@@ -144,6 +145,7 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 #[test]
 #[ignore = "builds old versions: cargo xtask upgrade"]
 fn members_are_updated_one_by_one_under_load() {
+    update_from(THIRD_VERSION);
     update_from(SECOND_VERSION);
     update_from(FIRST_VERSION);
 }
