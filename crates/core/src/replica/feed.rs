@@ -3,6 +3,10 @@
 //! A reader asks for the commands from a log index on, so nothing is queued for it and it never
 //! holds up the member. The log also has entries that were not applied, such as commands that were
 //! proposed twice. [`Skipped`] remembers those, also in snapshots.
+//!
+//! A log that loses entries gives their indexes to others, and in memory even their epochs. But
+//! those are written at another log time, so a reader compares the time of the entry that it has
+//! read last, as a follower compares the epoch.
 
 use alloc::vec::Vec;
 
@@ -10,7 +14,8 @@ use bytes::Bytes;
 
 use super::Replica;
 use crate::{
-    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, StateMachine, fields,
+    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, StateMachine, Timestamp,
+    fields,
 };
 
 /// Log indexes of commands that had no effect. All members skip the same ones, but remember them
@@ -99,6 +104,7 @@ pub struct AppliedCommands {
     runs: Vec<Committed>,
     skipped: Ranges,
     next: Position,
+    time_before: Timestamp,
 }
 
 impl AppliedCommands {
@@ -127,6 +133,20 @@ impl AppliedCommands {
             })
         })
     }
+
+    /// Returns the log indexes from which on the entries have another log time, and that time.
+    ///
+    /// The first has index zero, and the time of the entry before these: zero if the log has
+    /// dropped it. An entry without a time counts as having that of the one before it.
+    #[doc(hidden)]
+    pub fn times(&self) -> impl Iterator<Item = (Position, Timestamp)> {
+        let runs = self.runs.iter();
+        let times = runs.map(|run| (run.first, run.batch.label().time));
+        let stamped = times.filter(|(_, time)| *time != Timestamp::ZERO);
+        [(Position::ZERO, self.time_before)]
+            .into_iter()
+            .chain(stamped)
+    }
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -136,13 +156,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// The result covers no entry if none is applied yet, or the state cannot be used at the moment.
     pub fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands> {
         let skipped = &self.state.bookkeeping.skipped;
+        // A state on disk can be ahead of what the log knows to be committed.
+        let last = self.applied_for_reads().min(self.leading.status.committed);
+        let next = from.max(Position(1));
+        let time_before = (next <= last.next()).then(|| self.time_before(next));
         let mut found = AppliedCommands {
             runs: Vec::new(),
             skipped: Ranges::new(),
-            next: from.max(Position(1)),
+            next,
+            time_before: time_before.unwrap_or_default(),
         };
-        // A state on disk can be ahead of what the log knows to be committed.
-        let last = self.applied_for_reads().min(self.leading.status.committed);
         if found.next <= last && found.next <= skipped.after {
             return None;
         }
@@ -167,6 +190,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             });
         }
         Some(found)
+    }
+
+    /// Returns the log time of the last entry before `next` that has one. Zero if the log has
+    /// dropped it. Only the entries with which a new leader begins have none, so they are few.
+    fn time_before(&self, next: Position) -> Timestamp {
+        let earlier = (1..next.get()).rev();
+        let held = earlier.map_while(|at| self.log.held(Position(at), 1));
+        let mut times = held.map(|(_, batch)| batch.label().time);
+        times
+            .find(|time| *time != Timestamp::ZERO)
+            .unwrap_or_default()
     }
 }
 

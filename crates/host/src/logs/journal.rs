@@ -45,7 +45,7 @@ struct Stream {
     places: VecDeque<Place>,
     /// Least of `places`. Copies make it another one than the first.
     oldest: Place,
-    /// Where the start has found the records, until the log changes them. Opening it then reads nothing else.
+    /// Places at which the start has found the records, until the log changes them. Opening it then reads nothing else.
     locations: Vec<RecordLocation>,
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{
-    AppliedCommands, Position, ReadLevel, RequestError, StateMachine, TypedStateMachine,
+    AppliedCommands, Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine,
     decode_command,
 };
 use quorate_host::HistoryId;
@@ -29,8 +29,9 @@ pub(crate) const PAGE_BYTES: u64 = 256 << 10;
 /// or [`Client::resume_feed`](crate::Client::resume_feed). Indexes without an applied command
 /// are left out, and a change by [`advance`](StateMachine::advance) has no command.
 ///
-/// With primary-backup, this holds only as far as acknowledged writes are kept. If a promotion loses
-/// commands, others take their indexes.
+/// A log that loses acknowledged writes, in memory or in a promotion, gives their indexes to other
+/// commands. A feed that has returned a lost one fails with [`FeedError::Lost`] once the log is
+/// that long again, unless the member has dropped the entry just before the feed's position.
 ///
 /// ```no_run
 /// # use quorate_core::{Position, TypedStateMachine};
@@ -40,7 +41,7 @@ pub(crate) const PAGE_BYTES: u64 = 256 << 10;
 /// loop {
 ///     match feed.next().await {
 ///         Ok(change) => println!("a command at {}", change.position),
-///         Err(FeedError::Dropped(_)) => {
+///         Err(FeedError::Dropped(_) | FeedError::Lost(_)) => {
 ///             let state = feed.skip_to_state().await?;
 ///             println!("the state before {}", feed.position());
 ///         }
@@ -63,13 +64,18 @@ pub struct Feed<S: StateMachine> {
 pub struct FeedCursor {
     history: Option<HistoryId>,
     position: Position,
+    /// Log time of the entry before `position`, or zero if it is not known.
+    time_before: Timestamp,
 }
 
 impl FeedCursor {
     /// Returns a cursor that fits any history.
     pub(crate) const fn anywhere(position: Position) -> Self {
-        let history = None;
-        Self { history, position }
+        Self {
+            history: None,
+            position,
+            time_before: Timestamp::ZERO,
+        }
     }
 
     /// Returns the log index of the next command.
@@ -88,12 +94,38 @@ pub(crate) struct Page {
     commands: VecDeque<(Position, Bytes)>,
     /// Log index at which the next page begins.
     next: Position,
+    /// As [`AppliedCommands::times`] returns them. Empty if an older program has sent the page.
+    times: Vec<(Position, Timestamp)>,
 }
 
 impl Page {
-    pub(crate) fn new(commands: Vec<(Position, Bytes)>, next: Position) -> Self {
-        let (commands, next) = (commands.into(), next.max(Position(1)));
-        Self { commands, next }
+    pub(crate) fn new(
+        commands: Vec<(Position, Bytes)>,
+        next: Position,
+        times: Vec<(Position, Timestamp)>,
+    ) -> Self {
+        Self {
+            commands: commands.into(),
+            next: next.max(Position(1)),
+            times,
+        }
+    }
+
+    /// Returns a page without commands, behind which a feed continues at `next`.
+    fn before(next: Position, time_before: Timestamp) -> Self {
+        Self::new(Vec::new(), next, vec![(Position::ZERO, time_before)])
+    }
+
+    fn of(found: &AppliedCommands) -> Self {
+        let (commands, times) = (found.commands().collect(), found.times().collect());
+        Self::new(commands, found.next(), times)
+    }
+
+    /// Returns the log time of the entry before `position`, or zero if it is not known.
+    fn time_before(&self, position: Position) -> Timestamp {
+        let earlier = self.times.partition_point(|(first, _)| *first < position);
+        let last = self.times[..earlier].last();
+        last.map_or(Timestamp::ZERO, |(_, time)| *time)
     }
 }
 
@@ -114,6 +146,13 @@ pub enum FeedError {
     /// The log has dropped this index. [`Feed::skip_to_state`] returns the state to start from.
     #[error("the log has dropped index {0}: start from the state that `skip_to_state` returns")]
     Dropped(Position),
+    /// The log has lost the entry before this index, which the feed has read, and holds another one
+    /// in its place. [`Feed::skip_to_state`] returns the state to start from.
+    #[error(
+        "the log has lost commands before index {0} that this feed has returned: start from the \
+         state that `skip_to_state` returns"
+    )]
+    Lost(Position),
     /// This program cannot decode the command at this index. The feed continues behind it.
     #[error("the command at index {0} is of another version: install the one that the members run")]
     Undecodable(Position),
@@ -140,7 +179,7 @@ impl<S: StateMachine> Feed<S> {
     fn new(source: Source<S>, cursor: FeedCursor) -> Self {
         Self {
             source,
-            page: Page::new(Vec::new(), cursor.position),
+            page: Page::before(cursor.position, cursor.time_before),
             history: cursor.history,
         }
     }
@@ -154,6 +193,7 @@ impl<S: StateMachine> Feed<S> {
         FeedCursor {
             history: self.history.or_else(|| self.found_history()),
             position: self.position(),
+            time_before: self.page.time_before(self.position()),
         }
     }
 
@@ -209,14 +249,47 @@ impl<S: StateMachine> Feed<S> {
                 Ok(match &self.source {
                     Source::Client(members) => members.page(from).await?,
                     Source::Member(node) => {
-                        let found = node.applied_commands(from).await?;
-                        found.map(|found| Page::new(found.commands().collect(), found.next()))
+                        node.applied_commands(from).await?.as_ref().map(Page::of)
                     }
                 })
             });
             let page = page.await?;
-            self.page = page.ok_or(FeedError::Dropped(from))?;
+            self.continue_with(page.ok_or(FeedError::Dropped(from))?)?;
         }
+    }
+
+    /// Takes the next page, unless it follows another entry than the one that this feed has read.
+    fn continue_with(&mut self, mut page: Page) -> Result<(), FeedError> {
+        let from = self.page.next;
+        let (read, found) = (self.page.time_before(from), page.time_before(from));
+        if found == Timestamp::ZERO {
+            // A page without entries must not make the feed forget what it has read.
+            if let Some((_, before)) = page.times.first_mut() {
+                *before = read;
+            } else if page.next == from {
+                return Ok(());
+            }
+        } else if read != Timestamp::ZERO && read != found {
+            return Err(FeedError::Lost(from));
+        }
+        self.page = page;
+        Ok(())
+    }
+
+    /// Returns the log time of the entry before `next` without waiting, or zero if the source does
+    /// not tell it.
+    async fn time_before(&self, next: Position) -> Timestamp {
+        let page = match &self.source {
+            Source::Client(members) => members.page_at_once(next).await,
+            Source::Member(node) => node
+                .ask_for_page(next)
+                .await
+                .ok()
+                .flatten()
+                .as_ref()
+                .map(Page::of),
+        };
+        page.map_or(Timestamp::ZERO, |page| page.time_before(next))
     }
 }
 
@@ -232,7 +305,7 @@ impl<S: TypedStateMachine> Feed<S> {
     }
 
     /// Returns a copy of the state, and continues behind the last command in it. The state includes
-    /// all commands that the feed has returned.
+    /// all commands that the feed has returned, unless the log has lost them.
     ///
     /// # Errors
     /// [`FeedError`]; the feed then stays where it was.
@@ -251,7 +324,8 @@ impl<S: TypedStateMachine> Feed<S> {
             })
         });
         let Applied { position, reply } = copy.await?;
-        self.page = Page::new(Vec::new(), position.next());
+        let next = position.next();
+        self.page = Page::before(next, self.time_before(next).await);
         Ok(reply)
     }
 }
@@ -291,18 +365,24 @@ impl<S: StateMachine> Node<S> {
         let from = from.max(Position(1));
         loop {
             self.until_applied(from).await?;
-            let (answer, found) = oneshot::channel();
-            match self.push(Request::Feed { from, answer }) {
-                Ok(()) => match found.await.map_err(|_| RequestError::Stopped)? {
-                    Some(found) if found.next() == from => {}
-                    found => return Ok(found),
-                },
+            match self.ask_for_page(from).await {
+                Ok(Some(found)) if found.next() == from => {}
                 Err(RequestError::Overloaded { .. }) => {}
-                Err(error) => return Err(error),
+                found => return found,
             }
             // The state is being replaced or rebuilt, or the queue is full. No status tells the end of that.
             sleep(self.retry_after()).await;
         }
+    }
+
+    /// Returns the page that begins at `from`, which is empty if that entry is not applied yet.
+    pub(crate) async fn ask_for_page(
+        &self,
+        from: Position,
+    ) -> Result<Option<AppliedCommands>, RequestError> {
+        let (answer, found) = oneshot::channel();
+        self.push(Request::Feed { from, answer })?;
+        found.await.map_err(|_| RequestError::Stopped)
     }
 }
 

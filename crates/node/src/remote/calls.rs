@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Queryable;
-use super::messages::{Answer, Call, write_commands, write_history};
+use super::messages::{Answer, Call, WITH_TIMES, write_commands, write_history, write_times};
 use super::nesting::is_too_deep;
 use crate::log::retries::Endpoint;
 use crate::{Applied, Node};
@@ -72,7 +72,7 @@ impl<S: Queryable> Calls<S> {
             }
             Call::Read { level, after } => self.read(level.after(after), &body).await,
             Call::State { level, after } => self.state(level.after(after)).await,
-            Call::Feed { from, wait } => self.feed(from, wait.min(FEED_WAIT_MAX)).await,
+            Call::Feed { from, wait } => self.feed(from, wait.min(FEED_WAIT_MAX), &body).await,
         }
     }
 
@@ -106,14 +106,20 @@ impl<S: Queryable> Calls<S> {
         encoded.await.unwrap_or(Err(RequestError::Stopped))
     }
 
-    async fn feed(&self, from: Position, wait: Duration) -> Answer {
-        let Ok(found) = timeout(wait, self.node.applied_commands(from)).await else {
+    async fn feed(&self, from: Position, wait: Duration, body: &[u8]) -> Answer {
+        let found = if wait.is_zero() {
+            self.node.ask_for_page(from).await
+        } else if let Ok(found) = timeout(wait, self.node.applied_commands(from)).await {
+            found
+        } else {
             // A member that is cut off sees no commands either. Its client should ask another one.
             self.node.read(ReadLevel::Bounded(wait), |_, _| ()).await?;
             return Ok((from.get().max(1), Bytes::new()));
         };
         Ok(found?.map_or_else(Default::default, |found| {
-            (found.next().get(), write_commands(found.commands()))
+            let times = (body == WITH_TIMES).then(|| write_times(found.times()));
+            let list = write_commands(found.commands().chain(times));
+            (found.next().get(), list)
         }))
     }
 }

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::Queryable;
 use super::connection::Remote;
-use super::messages::{Answer, Call, read_commands};
+use super::messages::{Answer, Call, WITH_TIMES, read_page};
 use crate::log::feed::{Feed, FeedCursor, Page};
 use crate::log::retries::{NO_ANSWER, Retrying};
 use crate::{Applied, SessionConfig};
@@ -261,21 +261,30 @@ impl Members {
         let patience = self.retrying.config().patience;
         let wait = patience / 2;
         let call = Call::Feed { from, wait };
-        let mut answer = self.ask(call, Bytes::new(), patience).await?;
+        let mut answer = self.ask(call, WITH_TIMES, patience).await?;
         // Members drop their entries at different times.
         for member in self.retrying.members() {
             if answer.position != Position::ZERO {
                 break;
             }
-            let other = tokio::time::timeout(patience, member.call(call, Bytes::new())).await;
+            let other = tokio::time::timeout(patience, member.call(call, WITH_TIMES)).await;
             let other: Answer = other.unwrap_or(Err(RequestError::Unknown));
             if let Some((next, list)) = other.ok().filter(|(next, _)| *next > from.get()) {
                 (answer.position, answer.reply) = (Position(next), list);
             }
         }
         let next = answer.position;
-        let commands = read_commands(&answer.reply).ok_or(ClientError::Answer(next))?;
-        Ok((next != Position::ZERO).then(|| Page::new(commands, next)))
+        let page = read_page(next, &answer.reply).ok_or(ClientError::Answer(next))?;
+        Ok((next != Position::ZERO).then_some(page))
+    }
+
+    /// Returns the commands that one member has applied from `from` on, if it answers in time.
+    pub(crate) async fn page_at_once(&self, from: Position) -> Option<Page> {
+        let (wait, patience) = (Duration::ZERO, self.retrying.config().patience);
+        let asked = self.ask(Call::Feed { from, wait }, WITH_TIMES, patience);
+        // An older program may refuse a request that does not wait, and `ask` would repeat it.
+        let answer = tokio::time::timeout(patience, asked).await.ok()?.ok()?;
+        read_page(answer.position, &answer.reply)
     }
 
     /// Adds the reasons to an error that comes from failed connections.

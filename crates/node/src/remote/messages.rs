@@ -3,18 +3,22 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Position, ReadLevel, RequestError, SessionId};
+use quorate_core::{ClusterId, Position, ReadLevel, RequestError, SessionId, Timestamp};
 use quorate_host::HistoryId;
 use quorate_transport::{Frame, Lane};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::log::feed::Page;
 use crate::log::retries::NO_ANSWER;
 
 /// Largest head of a message, in bytes.
 pub(super) const HEAD_BYTES_MAX: u32 = 64;
 /// Largest body of an answer, in bytes.
 pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
+
+/// Body of a [`Call::Feed`] that asks for the log times, too. Older programs ignore it.
+pub(super) const WITH_TIMES: Bytes = Bytes::from_static(&[1]);
 
 /// Request of a client. New ones go to the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +41,7 @@ pub(super) enum Call {
     /// The answer is the log index of the state and its snapshot.
     State { level: ReadLevel, after: Position },
     /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
-    /// commands. It comes at the latest after `wait`.
+    /// commands. It comes at the latest after `wait`. The body is empty or [`WITH_TIMES`].
     Feed { from: Position, wait: Duration },
 }
 
@@ -83,8 +87,25 @@ pub(super) fn write_commands(commands: impl Iterator<Item = (Position, Bytes)>) 
     list.into()
 }
 
+/// Encodes the log times of a page as a command at index zero, which goes behind the others.
+pub(super) fn write_times(times: impl Iterator<Item = (Position, Timestamp)>) -> (Position, Bytes) {
+    let bytes = postcard::to_extend(&times.collect::<Vec<_>>(), Vec::new());
+    let bytes = bytes.expect("numbers always serialize");
+    (Position::ZERO, bytes.into())
+}
+
+/// Decodes the answer to a [`Call::Feed`].
+pub(super) fn read_page(next: Position, list: &Bytes) -> Option<Page> {
+    let mut commands = read_commands(list)?;
+    let times = match commands.pop_if(|(at, _)| *at == Position::ZERO) {
+        Some((_, times)) => postcard::from_bytes(&times).ok()?,
+        None => Vec::new(),
+    };
+    Some(Page::new(commands, next, times))
+}
+
 /// Decodes the commands of a feed, without copying them.
-pub(super) fn read_commands(list: &Bytes) -> Option<Vec<(Position, Bytes)>> {
+fn read_commands(list: &Bytes) -> Option<Vec<(Position, Bytes)>> {
     let (mut commands, mut rest) = (Vec::new(), &list[..]);
     while !rest.is_empty() {
         let (at, command);
@@ -142,5 +163,8 @@ mod tests {
         let list = write_commands(commands.iter().cloned());
         assert_eq!(list, "\x09\x02ab\x0b\x00");
         assert_eq!(read_commands(&list), Some(commands));
+        let times = [(Position::ZERO, Timestamp(4)), (at, Timestamp(5))];
+        let list = write_commands([write_times(times.into_iter())].into_iter());
+        assert_eq!(list, "\x00\x05\x02\x00\x04\x09\x05");
     }
 }

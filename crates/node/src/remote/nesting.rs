@@ -223,6 +223,29 @@ mod tests {
         assert!(!is_too_deep::<Chain>(&[7]), "it is only malformed");
     }
 
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Buffered {
+        Leaf(u8),
+        List(Vec<Buffered>),
+    }
+
+    /// serde reads such a type into a buffer, and decodes it from there without the wrappers.
+    #[test]
+    fn a_buffered_type_is_refused_or_fits_on_the_stack() {
+        let leaf = Encoding::Cbor.encode(&Buffered::Leaf(1)).expect("a number");
+        let (mark, number) = leaf.split_at(leaf.len() - 1);
+        // 0x81 begins a list with one item.
+        let lists = |levels| [mark, &vec![0x81; levels], number].concat();
+        let is_taken = |levels| {
+            let bytes = lists(levels);
+            !is_too_deep::<Buffered>(&bytes) && decode_command::<Buffered>(&bytes).is_some()
+        };
+        let deepest = (0..1000).rfind(|levels| is_taken(*levels));
+        assert!(matches!(deepest, Some(16..=256)), "{deepest:?}");
+        assert!(!is_taken(1 << 20));
+    }
+
     /// In CBOR, any value but null is a chain without end.
     #[test]
     fn endless_cbor_is_refused_wherever_it_stands() {

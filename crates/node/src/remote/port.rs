@@ -64,7 +64,9 @@ impl Default for PortConfig {
 ///
 /// Beside `config`, these limits hold: an answer has at most 128 MiB. Waiting requests and answers
 /// take at most 256 MiB, and those of one connection 8 MiB, or two larger messages. Decoding a
-/// request may take 256 KiB of stack, and with CBOR also 256 levels.
+/// request may take 256 KiB of stack, and with CBOR also 256 levels. Inside untagged, internally
+/// tagged and flattened types, which serde decodes from a buffer, only the levels count. So such a
+/// type must not contain itself without a level between, as `struct A(Option<Box<A>>)` does.
 pub async fn serve_clients<S: Queryable>(
     node: Node<S>,
     listener: TcpListener,

@@ -61,7 +61,7 @@ async fn a_member_that_keeps_nothing_catches_up_and_counts_again() {
     counts_without_the_third(cluster, returned).await;
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use super::client::listen;
 use super::{CLUSTER, Words, alone, state};
 use crate::harness::within;
+use crate::returning::copy;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -129,4 +130,54 @@ async fn the_sessions_of_a_log_in_memory_do_not_follow_its_indexes() {
     }
     assert_eq!(state(&node).await.0, ["own"; 2]);
     node.stop().await;
+}
+
+/// Here an older copy of the only directory loses the entries. A promotion or a log in memory can, too.
+#[tokio::test]
+async fn a_feed_that_has_read_lost_commands_does_not_continue_with_those_in_their_place() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let node = alone::<Words>(dirs[0].path()).await;
+    let kept = node.execute(&"kept".into()).await.unwrap().position;
+    node.stop().await;
+    copy(&dirs[0].path().join("1"), &dirs[1].path().join("1"));
+
+    let old = alone::<Words>(dirs[0].path()).await;
+    let config = ClientConfig::new(CLUSTER, [listen(&old, |_| {}).await]);
+    let client = Client::<Words>::new(config);
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut feeds = [old.feed(kept), client.feed(kept)];
+    for _ in 0..2 {
+        old.execute(&"lost".into()).await.unwrap();
+    }
+    for feed in &mut feeds {
+        before.push(feed.cursor());
+        assert_eq!(within(feed.next()).await.unwrap().command, "kept");
+        assert_eq!(within(feed.next()).await.unwrap().command, "lost");
+        after.push(feed.cursor());
+        within(feed.skip_to_state()).await.unwrap();
+        after.push(feed.cursor());
+    }
+    old.stop().await;
+
+    let new = alone::<Words>(dirs[1].path()).await;
+    for _ in 0..8 {
+        new.execute(&"new".into()).await.unwrap();
+    }
+    let config = ClientConfig::new(CLUSTER, [listen(&new, |_| {}).await]);
+    let client = Client::<Words>::new(config);
+    for cursor in after {
+        for mut feed in [new.resume_feed(cursor), client.resume_feed(cursor)] {
+            let lost = FeedError::Lost(cursor.position());
+            assert_eq!(within(feed.next()).await, Err(lost));
+            assert_eq!(within(feed.skip_to_state()).await.unwrap().0[0], "kept");
+            new.execute(&"later".into()).await.unwrap();
+            assert_eq!(within(feed.next()).await.unwrap().command, "later");
+        }
+    }
+    for cursor in before {
+        let mut feed = client.resume_feed(cursor);
+        assert_eq!(within(feed.next()).await.unwrap().command, "kept");
+        assert_eq!(within(feed.next()).await.unwrap().command, "new");
+    }
+    new.stop().await;
 }
