@@ -1,4 +1,4 @@
-//! Start, recovery, founding and repair of members.
+//! Start, recovery, event loop, founding and repair of members.
 //!
 //! This crate decides who may vote and what is kept. It has no threads, sockets, clocks or source of
 //! random numbers: its driver passes a [`Disk`](quorate_journal::Disk), the time and a seed. So
@@ -9,7 +9,8 @@
 //! 3. [`Store::recover`] restores the log, and returns the replica and its [`Admission`].
 //! 4. The driver passes the [`Credentials`] of each peer to [`Admission::meet`], and delivers only
 //!    the messages of accepted peers.
-//! 5. If the member ends with lost data, [`Repairs`] decides whether to call [`repair`].
+//! 5. An [`Engine`](engine::Engine) runs the replica.
+//! 6. If the member ends with lost data, [`Repairs`] decides whether to call [`repair`].
 //!
 //! `docs/lost-data.md` gives the rules, and why they are safe.
 //!
@@ -32,6 +33,7 @@
 //! ```
 #![forbid(unsafe_code)]
 
+pub mod engine;
 mod error;
 mod founders;
 mod history;

@@ -1,0 +1,264 @@
+//! Inputs of an iteration, and their way to the replica.
+
+use bytes::Bytes;
+use quorate_core::{
+    Change, Clock, Event, Mark, NodeId, ReadOptions, ReplicaMessage, ReplicatedLog,
+    ReplicationMode, Restored, SenderInfo, SessionCall, SessionId, SnapshotMeta, StateMachine,
+    Ticket,
+};
+
+use super::{Driver, Engine, Update};
+
+/// Sender of a message, the message, and the facts that came with it.
+pub type Arrival<M> = (NodeId, (ReplicaMessage<M>, SenderInfo));
+
+/// Inputs that wait for an iteration, which takes them in the order of these fields. `R` is
+/// [`Driver::Request`].
+#[non_exhaustive]
+pub struct Inputs<M, S, R = Request> {
+    /// Last durable record. One that is known already does no harm.
+    pub durable: Option<Mark>,
+    /// News from the snapshot worker, the checks of files, and the admission.
+    pub notices: Vec<Notice<S>>,
+    /// Messages that are not [bulk](ReplicaMessage::is_bulk).
+    pub control: Vec<Arrival<M>>,
+    /// Messages with entries or parts of snapshots.
+    pub entries: Vec<Arrival<M>>,
+    /// Requests of clients and operators.
+    pub requests: Vec<R>,
+}
+
+impl<M, S, R> Default for Inputs<M, S, R> {
+    fn default() -> Self {
+        Self {
+            durable: None,
+            notices: Vec::new(),
+            control: Vec::new(),
+            entries: Vec::new(),
+            requests: Vec::new(),
+        }
+    }
+}
+
+impl<M, S, R> Inputs<M, S, R> {
+    /// Returns `true` if an iteration would take any.
+    pub const fn has(&self, accepting: Accepting) -> bool {
+        self.durable.is_some()
+            || !self.notices.is_empty()
+            || !self.control.is_empty()
+            || (accepting.entries && !self.entries.is_empty())
+            || (accepting.requests && !self.requests.is_empty())
+    }
+}
+
+/// Inputs that an engine can accept at the moment, beside those that it always does. The others
+/// wait in the driver's bounded queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Accepting {
+    /// [`Inputs::entries`].
+    pub entries: bool,
+    /// [`Inputs::requests`].
+    pub requests: bool,
+}
+
+/// News from work that runs beside the event loop.
+#[non_exhaustive]
+pub enum Notice<S> {
+    /// This snapshot of the own state is durable and has been read back.
+    SnapshotStored(SnapshotMeta),
+    /// A snapshot of the own state could not be written.
+    SnapshotFailed,
+    /// A snapshot was not written, because the state's type could not decode it.
+    Undecodable,
+    /// A chunk for another member was read.
+    ChunkRead {
+        /// Member that asked for it.
+        to: NodeId,
+        /// Its snapshot.
+        snapshot: SnapshotMeta,
+        /// Its offset in bytes.
+        offset: u64,
+        /// Its content. `None` if it cannot be read.
+        data: Option<Bytes>,
+    },
+    /// A part of the snapshot being fetched is stored.
+    Received {
+        /// That snapshot.
+        snapshot: SnapshotMeta,
+        /// Length of the part, in bytes.
+        upto: u64,
+    },
+    /// The snapshot being fetched is complete, verified and durable.
+    Fetched(SnapshotMeta),
+    /// The snapshot being fetched could not be stored.
+    FetchFailed(SnapshotMeta),
+    /// This state was loaded from a snapshot.
+    Loaded(Box<Restored<S>>),
+    /// Files on disk are damaged, but the state in memory is whole.
+    FilesDamaged,
+    /// A record of this log in the shared journal is damaged.
+    RecordsDamaged,
+    /// The admission has founded the cluster.
+    Founded,
+}
+
+/// Request of a client or an operator. The driver chooses the ticket, which the answer repeats.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Request {
+    /// Proposes a command, or opens or closes a session.
+    Write(Ticket, WriteKind, Bytes),
+    /// Reads the state.
+    Read(Ticket, ReadOptions),
+    /// Switches to the newest version of commands.
+    Switch(Ticket),
+    /// Makes this member the leader: see [`Replica::promote`](quorate_core::Replica::promote).
+    Promote {
+        /// Id of the order.
+        ticket: Ticket,
+        /// Number of the appointment. `None` takes the next free one.
+        round: Option<u64>,
+        /// `true` if the other members are not asked for newer entries.
+        force: bool,
+    },
+    /// Changes the members.
+    Reconfigure(Ticket, Change),
+    /// Transfers leadership to this voter, or to the best suited one.
+    Transfer(Ticket, Option<NodeId>),
+    /// Sets the replication mode of the link to this peer, or of all links. It has no answer.
+    SetReplicationMode(Option<NodeId>, ReplicationMode),
+}
+
+/// Way in which a command is passed to the replica.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum WriteKind {
+    /// The state machine checks the command first.
+    Plain,
+    /// The caller has checked the command on its own thread, so the state machine need not.
+    Checked,
+    /// It belongs to a session.
+    Session(SessionCall),
+}
+
+impl WriteKind {
+    /// Returns the kind of a command with this session, number, and number up to which replies
+    /// were received.
+    pub const fn at((session, sequence, received): (SessionId, u64, u64)) -> Self {
+        Self::Session(SessionCall::Apply {
+            session,
+            sequence,
+            received,
+        })
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
+    pub(super) fn take_inputs<D: Driver<L, S>>(
+        &mut self,
+        clock: Clock,
+        accepting: Accepting,
+        inputs: &mut Inputs<L::Message, S, D::Request>,
+        driver: &mut D,
+    ) {
+        if let Some(upto) = inputs.durable.take()
+            && self.journal.on_durable(upto)
+        {
+            self.step(clock, Event::Durable { upto }, driver);
+        }
+        for notice in inputs.notices.drain(..) {
+            self.on_notice(clock, notice, driver);
+        }
+        self.follow_space(clock, driver);
+        self.receive(clock, &mut inputs.control);
+        if accepting.entries {
+            self.receive(clock, &mut inputs.entries);
+        }
+        if accepting.requests {
+            for request in inputs.requests.drain(..) {
+                if let Some(request) = driver.accept(request, clock, &mut self.replica) {
+                    self.on_request(clock, request, driver);
+                }
+            }
+        }
+    }
+
+    fn receive(&mut self, clock: Clock, arrivals: &mut Vec<Arrival<L::Message>>) {
+        for (from, message) in arrivals.drain(..) {
+            self.replica
+                .receive(clock, from, message, &mut self.effects);
+        }
+    }
+
+    fn on_notice(&mut self, clock: Clock, notice: Notice<S>, driver: &mut impl Driver<L, S>) {
+        let event = match notice {
+            Notice::SnapshotStored(snapshot) => Event::SnapshotStored { snapshot },
+            Notice::SnapshotFailed | Notice::Undecodable => {
+                let is_undecodable = matches!(notice, Notice::Undecodable);
+                self.space
+                    .on_snapshot_failed(self.replica.snapshot(), is_undecodable);
+                self.snapshot_failed_at = Some(clock.now + self.config.limits.snapshot_retry);
+                let update = Update::SnapshotFailed { is_undecodable };
+                return driver.io().on_update(update);
+            }
+            Notice::ChunkRead {
+                to,
+                snapshot,
+                offset,
+                data,
+            } => Event::ChunkRead {
+                to,
+                snapshot,
+                offset,
+                data,
+            },
+            Notice::Received { snapshot, upto } => Event::Received { snapshot, upto },
+            Notice::Fetched(snapshot) => Event::Fetched { snapshot },
+            Notice::FetchFailed(snapshot) => Event::FetchFailed { snapshot },
+            Notice::Loaded(restored) => {
+                self.replica.loaded(*restored, &mut self.effects);
+                let failed = self.replica.failed_command().cloned();
+                return driver.io().on_update(Update::FailedCommand(failed));
+            }
+            Notice::FilesDamaged => {
+                // If the state is not usable now, the next check asks again.
+                self.replica.request_snapshot();
+                return;
+            }
+            Notice::RecordsDamaged => return self.replace_records(clock),
+            Notice::Founded => return self.replica.found(clock.now),
+        };
+        self.step(clock, event, driver);
+    }
+
+    fn on_request(&mut self, clock: Clock, request: Request, driver: &mut impl Driver<L, S>) {
+        let (replica, out) = (&mut self.replica, &mut self.effects);
+        match request {
+            Request::Write(ticket, kind, command) => match kind {
+                WriteKind::Plain => replica.submit(clock, ticket, command, out),
+                WriteKind::Checked => replica.submit_checked(clock, ticket, command, out),
+                WriteKind::Session(call) => replica.call(clock, ticket, call, command, out),
+            },
+            Request::Read(ticket, options) => {
+                replica.read(clock, ticket, options, out);
+                if !options.level.is_linearizable() {
+                    // A read that is ready must run before the next call into the replica changes
+                    // the state.
+                    self.perform_and_flush(clock, driver);
+                }
+            }
+            Request::Switch(ticket) => replica.switch_version(clock, ticket, out),
+            Request::Promote {
+                ticket,
+                round,
+                force,
+            } => replica.promote(clock, ticket, (round, force), out),
+            Request::Reconfigure(ticket, change) => replica.reconfigure(clock, ticket, change, out),
+            Request::Transfer(ticket, to) => replica.transfer(clock, ticket, to, out),
+            Request::SetReplicationMode(peer, direction) => {
+                self.step(clock, Event::Direct { peer, direction }, driver);
+            }
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Event loop of one log, without I/O.
+//!
+//! An [`Engine`] owns the replica and decides the order of an iteration. The node, the simulator
+//! and the network models all run it. Each supplies queues, a journal, connections and clocks as a
+//! [`Driver`], and repeats this:
+//!
+//! 1. Ask [`Engine::accepting`], and add what has arrived to the [`Inputs`].
+//! 2. Call [`Engine::turn`]. It reads the clock, passes the inputs to the replica, writes records,
+//!    sends messages, applies a limited amount of committed commands, and answers clients.
+//! 3. Unless the engine [is busy](Engine::is_busy), wait for an input that it accepts, or until
+//!    [`Engine::wake_at`].
+//!
+//! Snapshots take long, so a [`SnapshotWorker`] does that work wherever and whenever the driver
+//! likes. Its results come back as inputs.
+
+mod apply_pace;
+mod config;
+mod driver;
+mod effects;
+mod inputs;
+mod journal_queue;
+mod sharing;
+mod snapshots;
+mod space;
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use quorate_core::{
+    Clock, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog, StateMachine,
+};
+
+use self::apply_pace::ApplyPace;
+pub use self::config::{EngineConfig, RuntimeLimits, Shares};
+pub use self::driver::{Answer, Driver, Io, Outgoing, Update};
+pub use self::inputs::{Accepting, Arrival, Inputs, Notice, Request, WriteKind};
+use self::journal_queue::JournalQueue;
+pub use self::journal_queue::JournalStatus;
+use self::sharing::Sharing;
+pub use self::snapshots::{
+    SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
+};
+use self::space::Space;
+
+/// Running member of one log.
+pub struct Engine<L: ReplicatedLog, S: StateMachine> {
+    replica: Replica<L, S>,
+    /// Keeps its capacity between iterations.
+    effects: Effects<L, S>,
+    config: EngineConfig,
+    journal: JournalQueue,
+    space: Space,
+    sharing: Sharing,
+    apply_pace: ApplyPace,
+    stopping: Stopping,
+    /// Time at which the replica is told that its snapshot failed, which delays the next attempt.
+    snapshot_failed_at: Option<Instant>,
+    /// Last reading of the monotonic clock.
+    now: Instant,
+    is_busy: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stopping {
+    No,
+    Asked,
+    /// Pending requests have until this time.
+    Until(Instant),
+}
+
+/// Reason for which an engine takes no further turn.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum End {
+    /// It has stopped after [`Engine::stop`]. The journal has all its records.
+    Stopped,
+    /// The state machine cannot go on.
+    Halted(Halted),
+    /// This leader knows of confirmed entries that the disk has lost. Pass that to
+    /// [`Admission::on_disproved`](crate::Admission::on_disproved).
+    Disproved(NodeId),
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
+    /// Creates the engine of a recovered replica, whose journal ends at `durable`.
+    pub fn new(replica: Replica<L, S>, durable: Mark, config: EngineConfig) -> Self {
+        Self {
+            replica,
+            effects: Vec::new(),
+            journal: JournalQueue::new(&config, durable),
+            config,
+            space: Space::default(),
+            sharing: Sharing::new(),
+            apply_pace: ApplyPace::default(),
+            stopping: Stopping::No,
+            snapshot_failed_at: None,
+            now: Instant::ZERO,
+            is_busy: true,
+        }
+    }
+
+    /// Returns the replica.
+    pub const fn replica(&self) -> &Replica<L, S> {
+        &self.replica
+    }
+
+    /// Returns the replica, for the calls that have no effects.
+    pub const fn replica_mut(&mut self) -> &mut Replica<L, S> {
+        &mut self.replica
+    }
+
+    /// Returns the settings.
+    pub const fn config(&self) -> &EngineConfig {
+        &self.config
+    }
+
+    /// Returns the time of the last iteration.
+    pub const fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// Returns the status of the journal.
+    pub fn journal(&self, io: &dyn Io) -> JournalStatus {
+        self.journal.status(io, !self.space.no_room)
+    }
+
+    /// Returns `true` if there is work left that needs no further input.
+    pub const fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Returns the inputs that the member can accept at the moment.
+    pub fn accepting(&self, io: &dyn Io) -> Accepting {
+        let is_behind = self.journal.is_behind(io);
+        let has_backlog = self.replica.backlog_bytes() > self.config.budget.backlog;
+        let holds = self.sharing.holds_until.is_some() && self.stopping == Stopping::No;
+        Accepting {
+            entries: !is_behind && !has_backlog && self.sharing.takes_entries,
+            requests: !is_behind && !holds,
+        }
+    }
+
+    /// Does one iteration. Inputs that are not `accepting` stay where they are.
+    ///
+    /// The clock is read after the inputs have arrived, as [`Clock`] requires: no input is newer
+    /// than the reading, even if the process was suspended in between.
+    ///
+    /// # Errors
+    /// The member has ended. Call [`Self::fail_pending`] then, and nothing else.
+    ///
+    /// # Panics
+    /// If the state machine panics, and the replica cannot go on without it.
+    pub fn turn<D: Driver<L, S>>(
+        &mut self,
+        accepting: Accepting,
+        inputs: &mut Inputs<L::Message, S, D::Request>,
+        driver: &mut D,
+    ) -> Result<(), End> {
+        let mut clock = driver.io().clock();
+        let has_requests = accepting.requests && !inputs.requests.is_empty();
+        self.take_inputs(clock, accepting, inputs, driver);
+        self.hold_requests(clock.now, has_requests && !driver.io().is_alone());
+        self.tick_if_due(clock, driver);
+        self.follow_pressure(clock.now, driver.io());
+        self.replica.flush(clock, &mut self.effects);
+        self.perform_and_flush(clock, driver);
+        // Reads that have waited for this commit only go on with the next flush.
+        let resumes = self.report_inline_durable(&mut clock, driver) && self.replica.open().2 > 0;
+        let more = self.apply(clock.now, driver.io());
+        self.perform_and_flush(clock, driver);
+        if let Some(halted) = self.replica.halted() {
+            return Err(End::Halted(halted));
+        }
+        let settled = self.report_inline_durable(&mut clock, driver);
+        self.is_busy = more || resumes || settled || !self.effects.is_empty();
+        self.now = clock.now;
+        self.hold_requests(clock.now, false);
+        if let Some(by) = self.replica.disproved_by() {
+            return Err(End::Disproved(by));
+        }
+        self.stop_if_done(driver)
+    }
+
+    /// Returns the time for the next iteration, unless an input comes first.
+    pub fn wake_at(&mut self) -> Option<Instant> {
+        let stopping = match self.stopping {
+            Stopping::Until(until) => Some(until),
+            Stopping::No | Stopping::Asked => None,
+        };
+        let own = [stopping, self.snapshot_failed_at, self.sharing.holds_until];
+        let deadline = own.into_iter().chain([self.replica.deadline()]);
+        self.shared_wake(deadline.flatten().min())
+    }
+
+    /// Lets the following iterations finish the pending requests, and then return [`End::Stopped`].
+    /// The driver adds no further requests.
+    pub fn stop(&mut self) {
+        if self.stopping == Stopping::No {
+            (self.stopping, self.is_busy) = (Stopping::Asked, true);
+        }
+    }
+
+    /// Fails all requests that the replica has taken.
+    pub fn fail_pending(&mut self, driver: &mut impl Driver<L, S>) {
+        self.effects.clear();
+        self.replica.fail_pending(&mut self.effects);
+        self.perform_effects(driver.io().clock(), driver);
+    }
+
+    fn step(&mut self, clock: Clock, event: Event<L::Message>, driver: &mut impl Driver<L, S>) {
+        driver.observe_event(&event);
+        self.replica.step(clock, event, &mut self.effects);
+    }
+
+    fn tick_if_due(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
+        let failed = self.snapshot_failed_at.take_if(|at| *at <= clock.now);
+        if failed.is_some() {
+            self.step(clock, Event::SnapshotFailed, driver);
+        }
+        if self.replica.deadline().is_some_and(|at| at <= clock.now) {
+            self.step(clock, Event::Tick, driver);
+        }
+    }
+
+    /// Tells the replica which records became durable within this iteration. Returns `true` if
+    /// there were any.
+    ///
+    /// These are the records that were synced inline or, without a journal, all of them.
+    fn report_inline_durable(&mut self, clock: &mut Clock, driver: &mut impl Driver<L, S>) -> bool {
+        let Some(upto) = self.journal.take_inline_durable() else {
+            return false;
+        };
+        if self.journal.is_on_disk() {
+            // The sync took time, and the replica measures its disk by the clock.
+            *clock = driver.io().clock();
+        }
+        self.step(*clock, Event::Durable { upto }, driver);
+        self.perform_and_flush(*clock, driver);
+        true
+    }
+
+    /// Applies committed commands. Returns `true` if there are more.
+    ///
+    /// After a panic, the member goes on without its state machine. If it cannot, the panic ends it.
+    fn apply(&mut self, now: Instant, io: &mut dyn Io) -> bool {
+        let most = self.config.limits.apply_bytes_per_turn;
+        let bytes_max = self.apply_pace.bytes(most);
+        let waiting = self.replica.backlog_bytes();
+        let (replica, effects) = (&mut self.replica, &mut self.effects);
+        let mut applied = Ok(false);
+        io.apply(now, self.apply_pace.is_slow(), &mut || {
+            // After a panic, the replica replaces everything that can be half changed.
+            applied = catch_unwind(AssertUnwindSafe(|| replica.apply(bytes_max, effects)));
+        });
+        let panic = match applied {
+            Ok(more) => {
+                if waiting > 0 {
+                    let bytes = waiting.saturating_sub(replica.backlog_bytes());
+                    self.apply_pace.on_applied(bytes, io.now().since(now), more);
+                }
+                return more;
+            }
+            Err(panic) => panic,
+        };
+        if !replica.on_panic(now, message(&*panic), effects) {
+            resume_unwind(panic);
+        }
+        report_panic(replica.failed_command(), io);
+        true
+    }
+
+    fn stop_if_done(&mut self, driver: &impl Driver<L, S>) -> Result<(), End> {
+        if self.stopping == Stopping::Asked {
+            self.stopping = Stopping::Until(self.now + self.config.limits.stop_grace);
+            self.is_busy = true;
+            // The next start continues here.
+            self.replica.request_save();
+        }
+        let Stopping::Until(until) = self.stopping else {
+            return Ok(());
+        };
+        let is_idle = !self.is_busy && !self.replica.is_saving();
+        if until <= self.now || (is_idle && !driver.owes_answers(&self.replica)) {
+            return Err(End::Stopped);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the message of a panic.
+fn message(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("no message")
+}
+
+fn report_panic(command: Option<&Halted>, io: &mut dyn Io) {
+    if let Some(error) = command {
+        tracing::error!(
+            %error,
+            "this member keeps its log, but serves only local reads of the state before that command: \
+             restart it with a program that can apply the command"
+        );
+    }
+    io.on_update(Update::FailedCommand(command.cloned()));
+}

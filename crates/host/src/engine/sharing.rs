@@ -1,0 +1,96 @@
+//! Work of a log that shares memory, timers and a journal with others.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Clock, Instant, ReplicatedLog, SessionCall, SessionId, StateMachine, Ticket};
+
+use super::{Engine, Io, Shares};
+use crate::{Pressure, on_grid};
+
+/// Time for which a log compacts as early as it can, after one of its records was found damaged.
+const REPLACING: Duration = Duration::from_secs(5);
+/// Longest time for which requests wait for the commands before them, while other logs are busy.
+const HOLD: Duration = Duration::from_millis(5);
+/// Ticket of the entry that the engine proposes by itself. No driver counts this far.
+pub(super) const FILLER: Ticket = Ticket(u64::MAX >> 1);
+
+/// State of a log among others.
+pub(super) struct Sharing {
+    /// `false` while the log holds too much memory for further entries.
+    pub(super) takes_entries: bool,
+    /// Time until which requests wait in their queue.
+    pub(super) holds_until: Option<Instant>,
+    replacing_until: Instant,
+    /// Last deadline of the event loop.
+    deadline: Instant,
+    /// Time at which it wakes for that.
+    wake: Instant,
+}
+
+impl Sharing {
+    pub(super) const fn new() -> Self {
+        Self {
+            takes_entries: true,
+            holds_until: None,
+            replacing_until: Instant::ZERO,
+            deadline: Instant::ZERO,
+            wake: Instant::ZERO,
+        }
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
+    /// Reports the memory of this log, and gives way if it holds too much.
+    pub(super) fn follow_pressure(&mut self, now: Instant, io: &mut dyn Io) {
+        if self.config.shares == Shares::Nothing {
+            return;
+        }
+        let pressure = io.pressure(Pressure::held_by(&self.replica));
+        self.sharing.takes_entries = pressure.takes_entries(&self.replica);
+        let is_replacing = now < self.sharing.replacing_until;
+        if let Some(bytes) = is_replacing.then_some(0).or(pressure.shrinks) {
+            self.replica.shrink_log(now, bytes, &mut self.effects);
+        }
+    }
+
+    /// Lets further requests wait in their queue until the pending commands are answered. The wait
+    /// `begins` when requests were taken while other logs are busy.
+    ///
+    /// The clients of a host spread over its logs, so each gets them one by one. Every batch costs
+    /// a record and four messages.
+    pub(super) fn hold_requests(&mut self, now: Instant, begins: bool) {
+        let has_commands = self.replica.open().0 > 0;
+        self.sharing.holds_until = (begins.then(|| now + HOLD))
+            .or(self.sharing.holds_until)
+            .filter(|until| has_commands && *until > now);
+    }
+
+    /// Makes all present records of this log needless.
+    pub(super) fn replace_records(&mut self, clock: Clock) {
+        self.sharing.replacing_until = clock.now + REPLACING;
+        // A log without a new entry has nothing to compact. No session has this id, so this one
+        // changes nothing.
+        let session = SessionId::ZERO;
+        let call = SessionCall::Close { session };
+        self.replica
+            .call(clock, FILLER, call, Bytes::new(), &mut self.effects);
+    }
+
+    /// Returns the time at which a log with this `deadline` wakes.
+    pub(super) fn shared_wake(&mut self, deadline: Option<Instant>) -> Option<Instant> {
+        if self.config.shares == Shares::Nothing {
+            return deadline;
+        }
+        let latest = self.now + Pressure::INTERVAL;
+        let deadline = deadline.map_or(latest, |deadline| deadline.min(latest));
+        if self.config.shares == Shares::Memory {
+            return Some(deadline);
+        }
+        if self.sharing.deadline != deadline {
+            self.sharing.deadline = deadline;
+            self.sharing.wake = on_grid(&self.replica, self.now, deadline);
+        }
+        Some(self.sharing.wake)
+    }
+}

@@ -1,0 +1,394 @@
+//! Work on snapshots: writing the own ones, reading chunks for other members, storing the
+//! snapshots they send, and loading a state.
+//!
+//! A large state takes long to write. Other tasks run between its chunks, so that members that are
+//! catching up need not wait.
+
+use bytes::Bytes;
+use quorate_core::{
+    Effect, Epoch, MalformedSnapshot, NodeId, Position, ReplicatedLog, Restored, SnapshotMeta,
+    SnapshotSource, SnapshotStream, StateMachine,
+};
+use quorate_journal::{
+    Disk, SnapshotChunks, SnapshotError, SnapshotReceiver, SnapshotStore, SnapshotWriter,
+};
+
+use super::Notice;
+use crate::RecoveryError;
+
+/// Task for a [`SnapshotWorker`].
+#[non_exhaustive]
+pub enum SnapshotTask<P> {
+    /// Begins to write a state to a new snapshot.
+    Take {
+        /// Last log index in the snapshot.
+        position: Position,
+        /// Epoch of the entry at that index.
+        epoch: Epoch,
+        /// Content.
+        image: SnapshotStream<P>,
+        /// Older snapshots that other members are fetching.
+        held: Vec<SnapshotMeta>,
+    },
+    /// Reads a chunk for another member.
+    Read {
+        /// Member that asked for it.
+        to: NodeId,
+        /// Its snapshot.
+        snapshot: SnapshotMeta,
+        /// Its offset in bytes.
+        offset: u64,
+        /// Its largest length in bytes.
+        length: u32,
+    },
+    /// Prepares to receive a snapshot of another member.
+    Receive {
+        /// That snapshot.
+        snapshot: SnapshotMeta,
+    },
+    /// Stores a received chunk.
+    Write {
+        /// Its snapshot.
+        snapshot: SnapshotMeta,
+        /// Its offset in bytes.
+        offset: u64,
+        /// Its content.
+        data: Bytes,
+    },
+    /// Loads a snapshot as the new state.
+    Load {
+        /// That snapshot.
+        snapshot: SnapshotMeta,
+    },
+}
+
+impl<P> SnapshotTask<P> {
+    pub(super) fn of<L, S>(effect: Effect<L, S>) -> Self
+    where
+        L: ReplicatedLog,
+        S: StateMachine<Snapshot = P>,
+    {
+        match effect {
+            Effect::TakeSnapshot {
+                position,
+                epoch,
+                image,
+                held,
+            } => Self::Take {
+                position,
+                epoch,
+                image,
+                held,
+            },
+            Effect::ReadChunk {
+                to,
+                snapshot,
+                offset,
+                length,
+            } => Self::Read {
+                to,
+                snapshot,
+                offset,
+                length,
+            },
+            Effect::Receive { snapshot } => Self::Receive { snapshot },
+            Effect::WriteChunk {
+                snapshot,
+                offset,
+                data,
+            } => Self::Write {
+                snapshot,
+                offset,
+                data,
+            },
+            Effect::Load { snapshot } => Self::Load { snapshot },
+            _ => unreachable!("the caller passes only effects on snapshots"),
+        }
+    }
+}
+
+/// Failure that ends a member.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum SnapshotFailure {
+    /// The disk has failed, or a snapshot that the member needs cannot be read.
+    Disk(SnapshotError),
+    /// This snapshot is intact, but the state machine cannot read it.
+    Malformed(SnapshotMeta, MalformedSnapshot),
+}
+
+impl From<SnapshotError> for SnapshotFailure {
+    fn from(error: SnapshotError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<SnapshotFailure> for RecoveryError {
+    fn from(failure: SnapshotFailure) -> Self {
+        match failure {
+            SnapshotFailure::Disk(error) => Self::Snapshots(error),
+            SnapshotFailure::Malformed(snapshot, why) => Self::MalformedSnapshot(snapshot, why),
+        }
+    }
+}
+
+/// State from a snapshot, unless the disk or the state machine could not read it.
+type Loaded<S> = Result<Result<Restored<S>, MalformedSnapshot>, SnapshotError>;
+
+/// Parts of the work on snapshots for which a driver may use threads and clocks.
+pub trait SnapshotIo<D: Disk, S> {
+    /// Loads a stored snapshot, as [`load_snapshot`] does.
+    fn load(&mut self, store: &SnapshotStore<D>, snapshot: SnapshotMeta) -> Loaded<S>;
+
+    /// Notes that a snapshot of the own state begins.
+    fn on_writing(&mut self) {}
+
+    /// Notes that a chunk of it was written. Returns `true` if it is to be synced up to there.
+    fn on_written(&mut self, _bytes: usize) -> bool {
+        false
+    }
+
+    /// Notes that this snapshot is about to arrive from its first byte on.
+    fn on_receiving(&mut self, _snapshot: SnapshotMeta) {}
+
+    /// Notes that a chunk of it was stored.
+    fn on_received(&mut self, _offset: u64, _chunk: Bytes) {}
+}
+
+/// Snapshots of a running member, and those that it is writing. Each call blocks on the disk, and
+/// may return a notice for the engine.
+pub struct SnapshotWorker<D: Disk, S: StateMachine> {
+    store: SnapshotStore<D>,
+    own: Option<Own<D, S::Snapshot>>,
+    incoming: Option<SnapshotReceiver<D>>,
+}
+
+/// Snapshot of this member's state that is being written.
+struct Own<D: Disk, P> {
+    writer: SnapshotWriter<D>,
+    image: SnapshotStream<P>,
+}
+
+type Step<S> = Result<Option<Notice<S>>, SnapshotFailure>;
+
+impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
+    /// Creates the worker for these snapshots.
+    pub const fn new(store: SnapshotStore<D>) -> Self {
+        Self {
+            store,
+            own: None,
+            incoming: None,
+        }
+    }
+
+    /// Returns the snapshots.
+    pub const fn store(&self) -> &SnapshotStore<D> {
+        &self.store
+    }
+
+    /// Returns `true` while [`Self::write_on`] has work.
+    pub const fn is_writing(&self) -> bool {
+        self.own.is_some()
+    }
+
+    /// Does a task. [`SnapshotTask::Take`] only begins its snapshot.
+    pub fn execute(
+        &mut self,
+        task: SnapshotTask<S::Snapshot>,
+        io: &mut dyn SnapshotIo<D, S>,
+    ) -> Step<S> {
+        match task {
+            SnapshotTask::Take {
+                position,
+                epoch,
+                image,
+                held,
+            } => {
+                self.store.hold(held);
+                self.begin(position, epoch, image, io)
+            }
+            SnapshotTask::Read {
+                to,
+                snapshot,
+                offset,
+                length,
+            } => Ok(Some(Notice::ChunkRead {
+                to,
+                snapshot,
+                offset,
+                data: self.read(&snapshot, offset, length)?,
+            })),
+            SnapshotTask::Receive { snapshot } => self.receive(snapshot, io),
+            SnapshotTask::Write {
+                snapshot,
+                offset,
+                data,
+            } => self.write_received(snapshot, offset, data, io),
+            SnapshotTask::Load { snapshot } => {
+                let loaded = io.load(&self.store, snapshot)?;
+                let state = loaded.map_err(|why| SnapshotFailure::Malformed(snapshot, why))?;
+                tracing::info!(position = %snapshot.position, "state replaced by a snapshot");
+                Ok(Some(Notice::Loaded(Box::new(state))))
+            }
+        }
+    }
+
+    /// Writes the next chunk of this member's snapshot, of about `chunk_bytes`, or finishes it.
+    pub fn write_on(&mut self, chunk_bytes: usize, io: &mut dyn SnapshotIo<D, S>) -> Step<S> {
+        let Some(mut own) = self.own.take() else {
+            return Ok(None);
+        };
+        let Some(chunk) = own.image.next_chunk(chunk_bytes) else {
+            return own.writer.finish().map_or_else(not_taken, |snapshot| {
+                let (position, bytes) = (snapshot.position, snapshot.bytes);
+                tracing::info!(%position, bytes, "snapshot taken");
+                Ok(Some(Notice::SnapshotStored(snapshot)))
+            });
+        };
+        let mut written = own.writer.write(&chunk);
+        if written.is_ok() && io.on_written(chunk.len()) {
+            written = own.writer.verify();
+        }
+        written.map_or_else(not_taken, |()| {
+            self.own = Some(own);
+            Ok(None)
+        })
+    }
+
+    fn begin(
+        &mut self,
+        position: Position,
+        epoch: Epoch,
+        mut image: SnapshotStream<S::Snapshot>,
+        io: &mut dyn SnapshotIo<D, S>,
+    ) -> Step<S> {
+        if let Err(error) = image.prepare() {
+            tracing::error!(%error, "snapshot not taken, so the log will fill up");
+            return Ok(Some(Notice::Undecodable));
+        }
+        tracing::debug!(%position, "writing a snapshot");
+        let follows = image.follows();
+        let begun = self.store.write_after(follows.as_ref(), position, epoch);
+        begun.map_or_else(not_taken, |writer| {
+            io.on_writing();
+            self.own = Some(Own { writer, image });
+            Ok(None)
+        })
+    }
+
+    fn read(
+        &self,
+        snapshot: &SnapshotMeta,
+        offset: u64,
+        length: u32,
+    ) -> Result<Option<Bytes>, SnapshotError> {
+        match self.store.read_chunk(snapshot, offset, length as usize) {
+            Ok(data) => Ok(Some(data)),
+            Err(error) if error.is_fatal() => Err(error),
+            Err(SnapshotError::Gone(_)) => Ok(None),
+            Err(error) => {
+                tracing::error!(%error, "cannot read a snapshot for another member");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Prepares to receive `snapshot`. Chunks received earlier are kept.
+    fn receive(&mut self, snapshot: SnapshotMeta, io: &mut dyn SnapshotIo<D, S>) -> Step<S> {
+        let known = self.incoming.take();
+        let known = known.filter(|incoming| incoming.meta() == snapshot);
+        let incoming = match known.map_or_else(|| self.store.receive(snapshot), Ok) {
+            Ok(incoming) => incoming,
+            Err(error) => return not_received(snapshot, error),
+        };
+        let upto = incoming.received_upto();
+        self.incoming = Some(incoming);
+        if upto == 0 {
+            io.on_receiving(snapshot);
+        }
+        Ok(Some(Notice::Received { snapshot, upto }))
+    }
+
+    fn write_received(
+        &mut self,
+        snapshot: SnapshotMeta,
+        offset: u64,
+        data: Bytes,
+        io: &mut dyn SnapshotIo<D, S>,
+    ) -> Step<S> {
+        // The chunk may belong to a snapshot that was replaced by another one.
+        let Some(mut incoming) = self.incoming.take_if(|one| one.meta() == snapshot) else {
+            return Ok(None);
+        };
+        let upto = match incoming.write(offset, &data) {
+            Ok(upto) => upto,
+            Err(error) => return not_received(snapshot, error),
+        };
+        io.on_received(offset, data);
+        if !incoming.is_complete() {
+            self.incoming = Some(incoming);
+            return Ok(Some(Notice::Received { snapshot, upto }));
+        }
+        if let Err(error) = incoming.finish() {
+            return not_received(snapshot, error);
+        }
+        let (position, bytes) = (snapshot.position, snapshot.bytes);
+        tracing::info!(%position, bytes, "snapshot fetched");
+        Ok(Some(Notice::Fetched(snapshot)))
+    }
+}
+
+/// Reports that this member's snapshot could not be written. It is tried again later, unless the
+/// disk failed.
+fn not_taken<S>(error: SnapshotError) -> Step<S> {
+    if error.is_fatal() {
+        return Err(error.into());
+    }
+    tracing::warn!(%error, "snapshot not taken: trying again later");
+    Ok(Some(Notice::SnapshotFailed))
+}
+
+/// Reports that a received snapshot could not be stored. The leader offers one again, unless the
+/// disk failed.
+fn not_received<S>(snapshot: SnapshotMeta, error: SnapshotError) -> Step<S> {
+    if error.is_fatal() {
+        return Err(error.into());
+    }
+    tracing::warn!(%error, "received snapshot not stored: waiting for another offer");
+    Ok(Some(Notice::FetchFailed(snapshot)))
+}
+
+/// Loads a snapshot as a state, with those that it continues.
+///
+/// `restore` reads the complete snapshot, as [`Restored::read_with`] does. `read` returns the chunks
+/// of a file as they are, or as another thread has read them ahead.
+pub fn load_snapshot<D: Disk, S: StateMachine, C>(
+    store: &SnapshotStore<D>,
+    snapshot: SnapshotMeta,
+    restore: impl Fn(
+        SnapshotMeta,
+        &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<Restored<S>, MalformedSnapshot>,
+    read: impl Fn(SnapshotChunks<D>) -> C,
+) -> Loaded<S>
+where
+    C: Iterator<Item = Result<Bytes, SnapshotError>>,
+{
+    let mut state = None;
+    for part in store.read_parts(&snapshot) {
+        let ((part, chunks), mut failed) = (part?, None);
+        let mut chunks =
+            read(chunks).map_while(|chunk| chunk.map_err(|error| failed = Some(error)).ok());
+        let restored = match state.take() {
+            None => restore(part, &mut chunks),
+            Some(state) => Restored::extend(state, part, &mut chunks),
+        };
+        drop(chunks);
+        match (failed, restored) {
+            (Some(error), _) => return Err(error),
+            (None, Ok(restored)) => state = Some(restored),
+            (None, malformed) => return Ok(malformed),
+        }
+    }
+    state.map(Ok).ok_or(SnapshotError::Gone(snapshot))
+}

@@ -1,0 +1,95 @@
+//! A full disk, in two steps.
+//!
+//! The current segment has just been begun when no further one fits on the disk. The member reports
+//! a full disk then, but goes on. Half of that segment is the reserve for commands under way, and a
+//! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
+//! stops taking entries, which leaves the rest to records in its queue and to votes.
+
+use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
+
+use super::{Driver, Engine};
+
+/// Space on this member's disk.
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+pub(super) struct Space {
+    /// Set while no further segment fits.
+    pub(super) no_room: bool,
+    /// Set while the log fills up, because the type of the state cannot decode its snapshots.
+    pub(super) is_unstorable: bool,
+    /// Set while the log takes no entries.
+    is_stopped: bool,
+    is_full: bool,
+    /// Set if the last snapshot could not be written.
+    snapshot_failed: Option<Failed>,
+    /// Set if the last snapshot was not written, because its type could not decode it.
+    undecodable: Option<Failed>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Failed {
+    newest: Option<SnapshotMeta>,
+}
+
+impl Space {
+    /// Records that no snapshot could be written behind `newest`.
+    pub(super) const fn on_snapshot_failed(
+        &mut self,
+        newest: Option<SnapshotMeta>,
+        is_undecodable: bool,
+    ) {
+        if is_undecodable {
+            self.undecodable = Some(Failed { newest });
+        } else {
+            self.snapshot_failed = Some(Failed { newest });
+        }
+    }
+
+    /// Decides if the disk counts as full. Returns that only if it has changed.
+    fn follow_full(&mut self, newest: Option<SnapshotMeta>, is_half_full: bool) -> Option<bool> {
+        self.snapshot_failed
+            .take_if(|failed| failed.newest != newest);
+        self.undecodable.take_if(|failed| failed.newest != newest);
+        self.is_unstorable = self.undecodable.is_some() && is_half_full;
+        // Without a snapshot the log fills up, and then refuses deletes, too.
+        let is_full = self.no_room || (self.snapshot_failed.is_some() && is_half_full);
+        if std::mem::replace(&mut self.is_full, is_full) == is_full {
+            return None;
+        }
+        if is_full {
+            tracing::error!("disk full: add space, or remove data while the log takes entries");
+        } else {
+            tracing::info!("the disk has space again: entries are accepted");
+        }
+        Some(is_full)
+    }
+
+    /// Notes if the journal takes entries. Returns `true` if that is new.
+    fn follow_available(&mut self, available: bool) -> bool {
+        let is_new = std::mem::replace(&mut self.is_stopped, !available) == available;
+        if is_new && !available {
+            tracing::error!("disk full: no entries are accepted until there is space");
+        }
+        is_new
+    }
+}
+
+impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
+    /// Tells the replica and the operator about changes.
+    pub(super) fn follow_space(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
+        let spare_bytes = driver.io().spare_bytes();
+        self.space.no_room = spare_bytes.is_none();
+        if let Some(bytes) = spare_bytes.filter(|bytes| *bytes < u64::MAX) {
+            self.replica.set_disk_reserve(bytes / 2);
+        }
+        let is_half_full = self.replica.status().bytes > self.config.budget.log / 2;
+        let newest = self.replica.snapshot();
+        if let Some(is_full) = self.space.follow_full(newest, is_half_full) {
+            self.replica.set_disk_full(is_full);
+        }
+        let available = !self.space.no_room || driver.io().has_reserve();
+        if self.space.follow_available(available) {
+            self.step(clock, Event::Room { available }, driver);
+        }
+    }
+}
