@@ -96,7 +96,7 @@ pub use history_file::HistoryFile;
 pub use host_mark::{create_marker, mark_beside_logs};
 pub use inspect::{Inspection, Row, SegmentItem, inspect, inspect_remains, read_payload};
 pub use journal::Journal;
-pub use mem::{DiskFault, MemDisk, MemFile};
+pub use mem::{DiskFault, MemDisk, MemFile, UnsyncedPart};
 pub use peer_disks::{PeerDiskCheck, PeerDisks};
 pub use quorate_core::{Durability, UnknownDurability};
 pub use records::{RecordLocation, Records};

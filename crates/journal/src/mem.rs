@@ -26,6 +26,16 @@ pub enum DiskFault {
     Crash,
 }
 
+/// Owner of the changes that [`MemDisk::power_loss_with`] asks about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnsyncedPart {
+    /// Creations, renames and removals. The first one that is lost takes all later ones with it.
+    Directory,
+    /// Lengths and sectors of one file.
+    File,
+}
+
 /// Directory in memory.
 ///
 /// Clones are handles to the same directory; [`fork`](Self::fork) copies it.
@@ -61,6 +71,12 @@ impl MemDisk {
     /// well.
     pub fn set_copy_on_write(&self, copies: bool) {
         self.lock().copies = copies;
+    }
+
+    /// Makes the new length of a file a change apart from the write that extends the file. A power
+    /// failure can then leave zeros at the end.
+    pub fn set_separate_lengths(&self, separate: bool) {
+        self.lock().separate_lengths = separate;
     }
 
     /// Makes reads return fewer bytes than requested.
@@ -100,7 +116,22 @@ impl MemDisk {
     /// `survives` is called once for every unsynced change. Directory changes come first, in order, up to the first
     /// that does not survive. Open files become invalid, and planned faults are removed.
     pub fn power_loss(&self, mut survives: impl FnMut() -> bool) {
-        self.lock().power_loss(&mut survives);
+        self.power_loss_with(|part, changes| {
+            for change in changes {
+                *change = survives();
+                if !*change && part == UnsyncedPart::Directory {
+                    break;
+                }
+            }
+        });
+    }
+
+    /// Simulates a power failure, as [`power_loss`](Self::power_loss) does.
+    ///
+    /// `choose` is called for the directory, and then for each file that has anything to lose. It
+    /// gets a flag for each unsynced change, oldest first, and sets the flags of those that survive.
+    pub fn power_loss_with(&self, mut choose: impl FnMut(UnsyncedPart, &mut [bool])) {
+        self.lock().power_loss(&mut choose);
     }
 
     /// Returns an independent copy, with unsynced changes but without planned faults.
@@ -118,6 +149,27 @@ impl MemDisk {
         let state = self.lock();
         let inode = *state.names.get(name)?;
         Some(state.inodes[inode].cached.clone())
+    }
+
+    /// Returns the size of the files whose names `counts` accepts, in bytes.
+    pub fn used_by(&self, counts: impl Fn(&str) -> bool) -> u64 {
+        self.lock().used_by(counts)
+    }
+
+    /// Returns the files whose names survive any power failure, sorted by these names.
+    pub fn durable_files(&self) -> Vec<(String, MemFile)> {
+        let state = self.lock();
+        let files = state.durable_names.iter();
+        files
+            .map(|(name, inode)| (name.clone(), self.file(&state, *inode)))
+            .collect()
+    }
+
+    /// Removes a name durably, as damage to the directory does.
+    pub fn lose(&self, name: &str) {
+        let mut state = self.lock();
+        state.names.remove(name);
+        state.durable_names.remove(name);
     }
 
     /// Replaces or creates a file durably.
@@ -142,6 +194,14 @@ impl MemDisk {
         let mut state = self.lock();
         let inode = *state.names.get(name).expect("a file to flip a bit of");
         state.inodes[inode].flip((bit / 8) as usize, 1 << (bit % 8));
+    }
+
+    fn file(&self, state: &State, inode: usize) -> MemFile {
+        MemFile {
+            disk: self.clone(),
+            inode,
+            boot: state.boot,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -169,22 +229,14 @@ impl Disk for MemDisk {
         fate.before()?;
         let inode = state.create(name, bytes)?;
         fate.after()?;
-        Ok(MemFile {
-            disk: self.clone(),
-            inode,
-            boot: state.boot,
-        })
+        Ok(self.file(&state, inode))
     }
 
     fn open(&self, name: &str) -> io::Result<MemFile> {
         let mut state = self.lock();
         state.call()?.always()?;
         let inode = *state.names.get(name).ok_or(io::ErrorKind::NotFound)?;
-        Ok(MemFile {
-            disk: self.clone(),
-            inode,
-            boot: state.boot,
-        })
+        Ok(self.file(&state, inode))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -218,6 +270,29 @@ impl Disk for MemDisk {
 }
 
 impl MemFile {
+    /// Returns a number that no other file of this disk has had. A fork keeps it.
+    pub const fn number(&self) -> usize {
+        self.inode
+    }
+
+    /// Shows the content as a read returns it. This is no call that could fail.
+    pub fn with_cached<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
+        look(&self.disk.lock().inodes[self.inode].cached)
+    }
+
+    /// Shows the content that survives any power failure. This is no call that could fail.
+    pub fn with_durable<R>(&self, look: impl FnOnce(&[u8]) -> R) -> R {
+        look(&self.disk.lock().inodes[self.inode].durable)
+    }
+
+    /// Changes the content on the medium, and drops the cache with all unsynced writes.
+    pub fn corrupt(&self, change: impl FnOnce(&mut Vec<u8>)) {
+        let inode = &mut self.disk.lock().inodes[self.inode];
+        change(&mut inode.durable);
+        inode.changes.clear();
+        inode.forget();
+    }
+
     /// Locks the state. Fails if the file became invalid in a power failure.
     fn live(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.disk.lock();
@@ -247,15 +322,17 @@ impl DiskFile for MemFile {
     fn write_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let mut state = self.live()?;
         let fate = state.call()?;
-        let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let mut bytes = Vec::with_capacity(parts.iter().map(|part| part.len()).sum());
+        for part in parts {
+            bytes.extend_from_slice(part);
+        }
         if fate.fault() == Some(DiskFault::Io) {
             bytes.truncate(bytes.len() / 2);
-            state.write(self.inode, offset, bytes)?;
+        } else {
+            fate.before()?;
         }
-        fate.before()?;
-        let bytes = parts.iter().flat_map(|part| part.iter().copied()).collect();
         state.write(self.inode, offset, bytes)?;
-        fate.after()
+        fate.always()
     }
 
     fn sync(&self) -> io::Result<()> {

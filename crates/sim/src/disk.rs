@@ -1,7 +1,8 @@
 //! Simulated disk that loses unsynced data, fills up, fails on command and gets corrupted.
+//!
+//! A [`MemDisk`] holds the files. This adds the end of processes, and draws what is lost.
 
 mod decay;
-mod medium;
 
 use std::cell::RefCell;
 use std::fmt;
@@ -10,10 +11,40 @@ use std::rc::Rc;
 
 use quorate_core::Rng;
 use quorate_host::LogDisk;
-use quorate_journal::{Disk, DiskFile};
+use quorate_journal::{Disk, DiskFault, DiskFile, MemDisk, MemFile, UnsyncedPart};
 
-pub use medium::Survival;
-use medium::{Fate, Medium};
+use decay::WriteHistory;
+
+/// Unsynced data that survives a loss of power.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Survival {
+    /// Nothing.
+    Nothing,
+    /// Everything.
+    Everything,
+    /// The first writes, up to a random one.
+    Prefix,
+    /// Random sectors, as after torn writes.
+    Sectors,
+}
+
+impl Survival {
+    /// Sets the flags of the changes that survive.
+    fn choose(self, part: UnsyncedPart, survivors: &mut [bool], rng: &mut Rng) {
+        let is_file = part == UnsyncedPart::File;
+        let is_random = matches!(self, Self::Prefix | Self::Sectors);
+        let count = survivors.len() as u64;
+        let prefix = (is_file || is_random).then(|| rng.below(count + 1) as usize);
+        for (index, survives) in survivors.iter_mut().enumerate() {
+            *survives = match self {
+                Self::Nothing => false,
+                Self::Everything => true,
+                Self::Sectors if is_file => rng.one_in(2),
+                Self::Prefix | Self::Sectors => Some(index) < prefix,
+            };
+        }
+    }
+}
 
 /// Fault during one disk call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,26 +97,107 @@ impl Rot {
 /// creations, renames and removals since the last sync of the directory.
 #[derive(Clone)]
 pub(crate) struct SimDisk {
-    medium: Rc<RefCell<Medium>>,
+    state: Rc<RefCell<State>>,
     /// Set if this shows only the files of one log of a host.
     view: Option<Rc<LogDisk<Self>>>,
 }
 
-/// Content of a disk at some time.
-pub(crate) struct DiskCopy(Medium);
+/// Part of a disk that a copy takes along.
+#[derive(Clone)]
+pub(crate) struct DiskCopy {
+    files: MemDisk,
+    history: WriteHistory,
+    /// `true` if files can bypass the cache.
+    direct: bool,
+    rng: Rng,
+}
 
-/// An open file. It fails after a loss of power.
+struct State {
+    content: DiskCopy,
+    /// Number of the process that uses the disk. Files that an earlier one has opened are invalid.
+    process: u64,
+    calls: u64,
+    /// Faults by the number of their call. They stay planned through a loss of power.
+    planned: Vec<(u64, CallFault)>,
+    capacity: Option<u64>,
+    short_reads: bool,
+    /// Fault that ended the host or the process.
+    ended: Option<CallFault>,
+}
+
+/// An open file. It fails after the end of its process.
 #[derive(Clone)]
 pub(crate) struct SimFile {
-    medium: Rc<RefCell<Medium>>,
-    inode: usize,
-    boot: u64,
+    state: Rc<RefCell<State>>,
+    file: MemFile,
+    process: u64,
+}
+
+impl DiskCopy {
+    fn power_loss(&mut self, survival: Survival) {
+        let rng = &mut self.rng;
+        self.files
+            .power_loss_with(|part, survivors| survival.choose(part, survivors, rng));
+        self.history.on_power_loss();
+    }
+}
+
+impl State {
+    fn new(rng: Rng, process: u64) -> Self {
+        let files = MemDisk::new();
+        files.set_separate_lengths(true);
+        Self {
+            content: DiskCopy {
+                files,
+                history: WriteHistory::default(),
+                direct: false,
+                rng,
+            },
+            process,
+            calls: 0,
+            planned: Vec::new(),
+            capacity: None,
+            short_reads: false,
+            ended: None,
+        }
+    }
+
+    /// Counts a call. If a fault is due, injects it into the next call of the files and returns it.
+    fn call(&mut self) -> io::Result<Option<CallFault>> {
+        if self.ended.is_some() {
+            return Err(io::Error::other(
+                "the machine has no power, or the process is dead",
+            ));
+        }
+        self.calls += 1;
+        let Some(due) = self.planned.iter().position(|(at, _)| *at <= self.calls) else {
+            return Ok(None);
+        };
+        let (_, fault) = self.planned.remove(due);
+        self.ended = (fault != CallFault::Io).then_some(fault);
+        let injected = self.ended.map_or(DiskFault::Io, |_| DiskFault::Crash);
+        self.content.files.fail_call(1, injected);
+        Ok(Some(fault))
+    }
+
+    /// Lets a new process use the files, with the limits that are in force.
+    fn restart(&mut self) {
+        self.process += 1;
+        self.ended = None;
+        self.content.files.thaw();
+        self.apply_limits();
+    }
+
+    fn apply_limits(&self) {
+        self.content.files.set_capacity(self.capacity);
+        self.content.files.set_short_reads(self.short_reads);
+    }
 }
 
 impl SimDisk {
     pub(crate) fn new(rng: Rng) -> Self {
         Self {
-            medium: Rc::new(RefCell::new(Medium::new(rng))),
+            state: Rc::new(RefCell::new(State::new(rng, 0))),
             view: None,
         }
     }
@@ -94,127 +206,116 @@ impl SimDisk {
     #[allow(dead_code, reason = "unused without the protocols")]
     pub(crate) fn showing(&self, view: LogDisk<Self>) -> Self {
         Self {
-            medium: Rc::clone(&self.medium),
+            state: Rc::clone(&self.state),
             view: Some(Rc::new(view)),
         }
     }
 
     /// Injects `fault` into the `n`th call from now on, once. The next call is 1.
     pub(crate) fn plan(&self, n: u64, fault: CallFault) {
-        let mut medium = self.medium.borrow_mut();
-        let at = medium.calls + n.max(1);
-        medium.planned.push((at, fault));
+        let mut state = self.state.borrow_mut();
+        let at = state.calls + n.max(1);
+        state.planned.push((at, fault));
     }
 
     /// Removes all planned faults.
     pub(crate) fn repair(&self) {
-        let mut medium = self.medium.borrow_mut();
-        medium.planned.clear();
-        medium.capacity = None;
-        medium.short_reads = false;
+        let mut state = self.state.borrow_mut();
+        state.planned.clear();
+        state.capacity = None;
+        state.short_reads = false;
+        state.apply_limits();
     }
 
     /// Limits the space to what is in use plus `spare` bytes. `None` removes the limit.
     ///
     /// If `spare` is odd, overwriting takes new space, too, as on a copy-on-write file system.
     pub(crate) fn limit(&self, spare: Option<u64>) {
-        let mut medium = self.medium.borrow_mut();
-        medium.copies = spare.is_some_and(|spare| spare % 2 == 1);
-        medium.capacity = spare.map(|spare| medium.used() + spare);
+        let capacity = spare.map(|spare| self.used() + spare);
+        let mut state = self.state.borrow_mut();
+        let copies = spare.is_some_and(|spare| spare % 2 == 1);
+        state.content.files.set_copy_on_write(copies);
+        state.capacity = capacity;
+        state.apply_limits();
     }
 
     pub(crate) fn short_reads(&self, short: bool) {
-        self.medium.borrow_mut().short_reads = short;
+        let mut state = self.state.borrow_mut();
+        state.short_reads = short;
+        state.apply_limits();
     }
 
     /// Lets files bypass the cache, so that the journal writes its last page again and again. Writes still need a sync.
     pub(crate) fn allow_direct(&self, direct: bool) {
-        self.medium.borrow_mut().direct = direct;
+        self.state.borrow_mut().content.direct = direct;
     }
 
     /// Returns `true` if a [`CallFault::Crash`] or [`CallFault::Kill`] ended the host or the process.
     pub(crate) fn is_dead(&self) -> bool {
-        self.medium.borrow().ended.is_some()
+        self.state.borrow().ended.is_some()
     }
 
     /// Lets the next process use the disk after a [`CallFault::Kill`]. Returns `false` if there was none.
     pub(crate) fn outlive(&self) -> bool {
-        self.medium.borrow_mut().outlive()
+        let mut state = self.state.borrow_mut();
+        let was_killed = state.ended == Some(CallFault::Kill);
+        if was_killed {
+            state.restart();
+        }
+        was_killed
     }
 
     /// Simulates a loss of power and a restart.
     pub(crate) fn power_loss(&self, survival: Survival) {
-        self.medium.borrow_mut().power_loss(survival);
+        let mut state = self.state.borrow_mut();
+        state.content.power_loss(survival);
+        state.restart();
     }
 
     /// Returns the size of all files in bytes.
     pub(crate) fn used(&self) -> u64 {
-        self.medium.borrow().used()
+        self.used_by("", "")
     }
 
     /// Returns the size of the files whose names begin and end so, in bytes.
-    #[allow(dead_code, reason = "unused without the protocols")]
     pub(crate) fn used_by(&self, prefix: &str, suffix: &str) -> u64 {
-        let medium = self.medium.borrow();
-        let names = medium.names.iter();
-        let chosen = names.filter(|(name, _)| name.starts_with(prefix) && name.ends_with(suffix));
-        chosen
-            .map(|(_, inode)| medium.cached(*inode).len() as u64)
-            .sum()
-    }
-
-    /// Corrupts any file and returns a description. `None` if no file is old enough.
-    ///
-    /// The second half of a segment and its last write stay intact.
-    pub(crate) fn rot(&self, rot: Rot, rng: &mut Rng) -> Option<String> {
-        self.rot_in("", rot, rng)
-    }
-
-    /// Corrupts a file whose name begins with `prefix`, as [`Self::rot`] does.
-    pub(crate) fn rot_in(&self, prefix: &str, rot: Rot, rng: &mut Rng) -> Option<String> {
-        self.medium.borrow_mut().rot(prefix, rot, rng)
-    }
-
-    /// Notes where the next records are written, for [`Self::rot_watched`].
-    pub(crate) fn watch_writes(&self) {
-        for file in &mut self.medium.borrow_mut().inodes {
-            file.unwatched = file.writes.len();
-        }
-    }
-
-    /// Corrupts the first one to three writes to a segment since [`Self::watch_writes`], and returns a description. `None` if there
-    /// were too few.
-    pub(crate) fn rot_watched(&self, rng: &mut Rng) -> Option<String> {
-        self.medium.borrow_mut().rot_watched(rng)
-    }
-
-    /// Flips a bit of a file at this offset, or else in its middle.
-    pub(crate) fn flip(&self, name: &str, offset: Option<u64>) {
-        self.medium.borrow_mut().flip(name, offset);
+        let files = &self.state.borrow().content.files;
+        files.used_by(|name| name.starts_with(prefix) && name.ends_with(suffix))
     }
 
     /// Returns a copy of what the disk would hold after a loss of power now.
     pub(crate) fn image(&self) -> DiskCopy {
-        let mut medium = self.medium.borrow().clone();
-        medium.power_loss(Survival::Prefix);
-        DiskCopy(medium)
+        let mut copy = self.state.borrow().content.clone();
+        copy.files = copy.files.fork();
+        copy.power_loss(Survival::Prefix);
+        copy
     }
 
-    /// Restores the content of `image`.
+    /// Restores the content of `image`. Planned faults stay.
     pub(crate) fn go_back(&self, image: DiskCopy) {
-        self.medium.borrow_mut().go_back(image.0);
+        let mut state = self.state.borrow_mut();
+        state.content = image;
+        state.restart();
     }
 
     /// Deletes everything, as if the disk had been replaced.
     pub(crate) fn wipe(&self) {
-        self.medium.borrow_mut().wipe();
+        let mut state = self.state.borrow_mut();
+        *state = State::new(state.content.rng.fork(), state.process + 1);
     }
 
-    fn file(&self, inode: usize) -> SimFile {
+    /// Makes one call of the files, with the fault that is due.
+    fn call<R>(&self, call: impl FnOnce(&MemDisk) -> io::Result<R>) -> io::Result<R> {
+        let mut state = self.state.borrow_mut();
+        state.call()?;
+        call(&state.content.files)
+    }
+
+    fn file(&self, file: MemFile) -> SimFile {
         SimFile {
-            medium: Rc::clone(&self.medium),
-            inode,
-            boot: self.medium.borrow().boot,
+            state: Rc::clone(&self.state),
+            file,
+            process: self.state.borrow().process,
         }
     }
 }
@@ -231,130 +332,111 @@ impl Disk for SimDisk {
     type File = SimFile;
 
     fn create(&self, name: &str, bytes: u64) -> io::Result<SimFile> {
-        if let Some(view) = &self.view {
-            return view.create(name, bytes);
+        match &self.view {
+            Some(view) => view.create(name, bytes),
+            None => Ok(self.file(self.call(|files| files.create(name, bytes))?)),
         }
-        let mut medium = self.medium.borrow_mut();
-        let fate = medium.call()?;
-        fate.before()?;
-        let inode = medium.create(name, bytes)?;
-        fate.after()?;
-        drop(medium);
-        Ok(self.file(inode))
     }
 
     fn open(&self, name: &str) -> io::Result<SimFile> {
-        if let Some(view) = &self.view {
-            return view.open(name);
+        match &self.view {
+            Some(view) => view.open(name),
+            None => Ok(self.file(self.call(|files| files.open(name))?)),
         }
-        let mut medium = self.medium.borrow_mut();
-        medium.call()?.always()?;
-        let inode = medium.inode(name)?;
-        drop(medium);
-        Ok(self.file(inode))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        if let Some(view) = &self.view {
-            return view.list();
+        match &self.view {
+            Some(view) => view.list(),
+            None => self.call(MemDisk::list),
         }
-        let mut medium = self.medium.borrow_mut();
-        medium.call()?.always()?;
-        Ok(medium.names())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        if let Some(view) = &self.view {
-            return view.rename(from, to);
+        match &self.view {
+            Some(view) => view.rename(from, to),
+            None => self.call(|files| files.rename(from, to)),
         }
-        let mut medium = self.medium.borrow_mut();
-        let fate = medium.call()?;
-        fate.before()?;
-        medium.rename(from, to)?;
-        fate.after()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        if let Some(view) = &self.view {
-            return view.remove(name);
+        match &self.view {
+            Some(view) => view.remove(name),
+            None => self.call(|files| files.remove(name)),
         }
-        let mut medium = self.medium.borrow_mut();
-        let fate = medium.call()?;
-        fate.before()?;
-        medium.remove(name)?;
-        fate.after()
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        let mut medium = self.medium.borrow_mut();
-        medium.call()?.always()?;
-        medium.sync_names();
+        self.call(MemDisk::sync_dir)?;
+        let content = &mut self.state.borrow_mut().content;
+        content.history.forget_removed(&content.files);
         Ok(())
     }
 }
 
 impl SimFile {
-    fn call(&self) -> io::Result<(std::cell::RefMut<'_, Medium>, Fate)> {
-        let mut medium = self.medium.borrow_mut();
-        if medium.boot != self.boot {
+    /// Counts a call, as [`State::call`] does.
+    fn call(&self) -> io::Result<Option<CallFault>> {
+        let mut state = self.state.borrow_mut();
+        if state.process != self.process {
             return Err(io::Error::other("the machine was restarted"));
         }
-        let fate = medium.call()?;
-        Ok((medium, fate))
+        state.call()
     }
 }
 
 impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let (medium, fate) = self.call()?;
-        fate.always()?;
-        let cached = medium.cached(self.inode);
-        let rest = cached.get(offset as usize..).unwrap_or_default();
-        let mut count = rest.len().min(buffer.len());
-        if medium.short_reads && count > 1 {
-            count /= 2;
-        }
-        buffer[..count].copy_from_slice(&rest[..count]);
-        Ok(count)
+        self.call()?;
+        self.file.read_at(offset, buffer)
     }
 
     fn write_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        let (mut medium, fate) = self.call()?;
+        let fault = self.call()?;
         let whole: usize = parts.iter().map(|part| part.len()).sum();
-        let arrives = if fate.is(CallFault::Io) {
+        let arrives = if fault == Some(CallFault::Io) {
             whole / 2
         } else {
             whole
         };
-        medium.write(self.inode, offset, parts, arrives)?;
-        fate.always()
+        let (content, from) = (&mut self.state.borrow_mut().content, offset as usize);
+        // Whole pages begin with records that were written before.
+        let repeated = if content.direct {
+            decay::repeated(&self.file, from, parts).min(arrives)
+        } else {
+            0
+        };
+        let result = self.file.write_at(offset, parts);
+        if !matches!(&result, Err(error) if error.kind() == io::ErrorKind::StorageFull) {
+            content.history.on_write(&self.file, from, from + repeated);
+        }
+        result
     }
 
     fn sync(&self) -> io::Result<()> {
-        let (mut medium, fate) = self.call()?;
-        if fate.is(CallFault::Io) {
-            medium.forget_changes(self.inode);
+        let fault = self.call()?;
+        let result = self.file.sync();
+        let history = &mut self.state.borrow_mut().content.history;
+        match fault {
+            None => history.on_sync(&self.file),
+            Some(CallFault::Io) => history.on_writes_lost(&self.file),
+            Some(CallFault::Crash | CallFault::Kill) => {}
         }
-        fate.always()?;
-        medium.sync(self.inode);
-        Ok(())
+        result
     }
 
     fn bytes(&self) -> io::Result<u64> {
-        let (medium, fate) = self.call()?;
-        fate.always()?;
-        Ok(medium.cached(self.inode).len() as u64)
+        self.call()?;
+        self.file.bytes()
     }
 
     fn forget_cached(&self) -> io::Result<()> {
-        let (mut medium, fate) = self.call()?;
-        fate.always()?;
-        medium.forget_cached(self.inode);
-        Ok(())
+        self.call()?;
+        self.file.forget_cached()
     }
 
     fn bypass_cache(&self) -> bool {
-        self.medium.borrow().direct
+        self.state.borrow().content.direct
     }
 }
 

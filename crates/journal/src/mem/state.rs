@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::DiskFault;
+use super::{DiskFault, UnsyncedPart};
 
 /// Size that a medium writes completely or not at all, in bytes.
 const SECTOR: u64 = 512;
 
 #[derive(Clone, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(super) struct State {
     pub(super) inodes: Vec<Inode>,
     pub(super) names: BTreeMap<String, usize>,
@@ -23,6 +24,8 @@ pub(super) struct State {
     pub(super) capacity: Option<u64>,
     /// Set if overwriting uses new space.
     pub(super) copies: bool,
+    /// Set if a write that extends a file changes its length first.
+    pub(super) separate_lengths: bool,
     pub(super) short_reads: bool,
 }
 
@@ -137,20 +140,26 @@ impl State {
         let length = self.inodes[inode].cached.len() as u64;
         let grows = end.saturating_sub(length);
         self.ensure_room(if self.copies { end - offset } else { grows })?;
+        let inode = &mut self.inodes[inode];
+        if grows > 0 && self.separate_lengths {
+            inode.changes.push(Change::Length(end as usize));
+        }
         let change = Change::Write { offset, bytes };
-        change.apply(&mut self.inodes[inode].cached);
-        self.inodes[inode].changes.push(change);
+        change.apply(&mut inode.cached);
+        inode.changes.push(change);
         Ok(())
     }
 
+    pub(super) fn used_by(&self, counts: impl Fn(&str) -> bool) -> u64 {
+        let files = self.names.iter().filter(|(name, _)| counts(name));
+        files
+            .map(|(_, inode)| self.inodes[*inode].cached.len() as u64)
+            .sum()
+    }
+
     fn ensure_room(&self, more: u64) -> io::Result<()> {
-        let used: usize = self
-            .names
-            .values()
-            .map(|inode| self.inodes[*inode].cached.len())
-            .sum();
         match self.capacity {
-            Some(capacity) if more > 0 && used as u64 + more > capacity => {
+            Some(capacity) if more > 0 && self.used_by(|_| true) + more > capacity => {
                 Err(io::ErrorKind::StorageFull.into())
             }
             _ => Ok(()),
@@ -158,11 +167,18 @@ impl State {
     }
 
     pub(super) fn sync_dir(&mut self) {
-        self.durable_names = self.names.clone();
-        self.moves.clear();
-        let used: Vec<usize> = self.names.values().copied().collect();
+        if !self.moves.is_empty() {
+            self.moves.clear();
+            self.durable_names.clone_from(&self.names);
+            self.release();
+        }
+    }
+
+    /// Frees the files without a name. All names must be durable.
+    fn release(&mut self) {
         for (number, inode) in self.inodes.iter_mut().enumerate() {
-            if !used.contains(&number) {
+            let is_free = inode.cached.is_empty() && inode.changes.is_empty();
+            if !is_free && !self.names.values().any(|named| *named == number) {
                 *inode = Inode::default();
             }
         }
@@ -173,22 +189,34 @@ impl State {
         self.moves.len() + changes.map(|change| change.pieces().count()).sum::<usize>()
     }
 
-    pub(super) fn power_loss(&mut self, survives: &mut dyn FnMut() -> bool) {
-        for change in std::mem::take(&mut self.moves) {
-            if !survives() {
-                break;
-            }
+    pub(super) fn power_loss(&mut self, choose: &mut dyn FnMut(UnsyncedPart, &mut [bool])) {
+        let mut survivors = |part, count| {
+            let mut flags = vec![false; count];
+            choose(part, &mut flags);
+            flags
+        };
+        let flags = survivors(UnsyncedPart::Directory, self.moves.len());
+        let kept = flags.iter().take_while(|survives| **survives).count();
+        for change in self.moves.drain(..).take(kept) {
             change.apply(&mut self.durable_names);
         }
         for inode in &mut self.inodes {
-            for change in std::mem::take(&mut inode.changes) {
-                for piece in change.pieces().filter(|_| survives()) {
-                    piece.apply(&mut inode.durable);
-                }
+            // After a failed sync, the cache differs although no change is left.
+            if inode.changes.is_empty() && inode.cached == inode.durable {
+                continue;
             }
-            inode.cached.clone_from(&inode.durable);
+            let pieces: Vec<Change> = inode.changes.iter().flat_map(Change::pieces).collect();
+            let flags = survivors(UnsyncedPart::File, pieces.len());
+            let kept = pieces
+                .into_iter()
+                .zip(flags)
+                .filter(|(_, survives)| *survives);
+            inode.changes = kept.map(|(piece, _)| piece).collect();
+            inode.sync();
+            inode.forget();
         }
-        self.names = self.durable_names.clone();
+        self.names.clone_from(&self.durable_names);
+        self.release();
         self.boot += 1;
         self.plan = None;
         self.frozen = false;
@@ -197,7 +225,7 @@ impl State {
 
 impl Inode {
     pub(super) fn sync(&mut self) {
-        for change in std::mem::take(&mut self.changes) {
+        for change in self.changes.drain(..) {
             change.apply(&mut self.durable);
         }
     }
@@ -208,9 +236,7 @@ impl Inode {
             change.apply(&mut self.cached);
         }
     }
-}
 
-impl Inode {
     /// Flips bits of a byte in all copies of the content.
     pub(super) fn flip(&mut self, byte: usize, bits: u8) {
         self.cached[byte] ^= bits;

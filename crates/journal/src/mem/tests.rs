@@ -47,6 +47,25 @@ fn any_sector_of_an_unsynced_write_may_be_lost() {
 }
 
 #[test]
+fn a_separate_length_can_survive_without_its_write() {
+    let (disk, file) = disk(0);
+    disk.set_separate_lengths(true);
+    write(&file, 0, b"lost").expect("write");
+    let mut asked = Vec::new();
+    disk.power_loss_with(|part, survivors| {
+        asked.push((part, survivors.len()));
+        if let Some(length) = survivors.first_mut() {
+            *length = true;
+        }
+    });
+    assert_eq!(
+        asked,
+        [(UnsyncedPart::Directory, 0), (UnsyncedPart::File, 2)]
+    );
+    assert_eq!(disk.contents("x"), Some(vec![0; 4]));
+}
+
+#[test]
 fn directory_changes_survive_in_order() {
     let (disk, _) = disk(1);
     disk.rename("x", "y").expect("rename");
