@@ -27,10 +27,16 @@
 pub mod catalog;
 #[cfg(feature = "server")]
 pub mod config;
+pub mod reconciler;
 #[cfg(feature = "server")]
 pub mod server;
-pub mod shards;
 pub mod store;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `reconciler`")]
+pub mod shards {
+    pub use crate::reconciler::*;
+}
 
 #[doc(hidden)]
 pub use store::CommandError as Refusal;

@@ -14,6 +14,8 @@ fn former_names_mean_the_same() {
     };
     let members: &InitialMembers = &founding;
     assert!(members.voters.is_empty());
+    let peers: Vec<quorate_kv::reconciler::Peer> = Vec::<quorate_kv::shards::Peer>::new();
+    assert!(peers.is_empty());
     assert_eq!(Only::Absent, SetCondition::Absent);
     assert_eq!(OnlyExpiry::Later, ExpireCondition::Later);
     assert_eq!(Since::Now, ExpireBase::Now);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::ReadLevel;
 use quorate_kv::catalog::{Catalog, ShardId};
-use quorate_kv::shards::Logs;
+use quorate_kv::reconciler::Logs;
 use quorate_kv::store::{
     Expiry, NOT_SERVED, Outcome, Outcomes, Raw, SetCondition, Step, Transaction, Update,
 };

@@ -9,7 +9,7 @@ use quorate_core::{
     Change, Configuration, Epoch, Instant, NodeId, Position, ReadLevel, RequestError,
 };
 use quorate_kv::catalog::{Shard, ShardId};
-use quorate_kv::shards::{LogState, Logs, Peer, keep_logs, lead};
+use quorate_kv::reconciler::{LogState, Logs, Peer, keep_logs, lead};
 use quorate_kv::{KvStore, Reply};
 
 use crate::log::{Answer, Log, Replica, Request, State};

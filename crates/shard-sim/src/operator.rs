@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_core::{NodeId, Policy, ReadLevel};
 use quorate_kv::Reply;
 use quorate_kv::catalog::{Catalog, Goal, Order, ShardId};
-use quorate_kv::shards::Logs;
+use quorate_kv::reconciler::Logs;
 use quorate_kv::store::{ShardCommand, Slots};
 
 use crate::clients::DATA_SETS;

@@ -1,7 +1,7 @@
 //! Catalog of a cluster: its data sets, their shards, and the changes to them.
 //!
 //! The catalog is part of the state of the first log, of which every host is a member. It says what should be, and
-//! [`shards`](crate::shards) makes the logs of each host follow it. It decides every change: an entry of the catalog
+//! [`reconciler`](crate::reconciler) makes the logs of each host follow it. It decides every change: an entry of the catalog
 //! completes or undoes it, and only then do the shards get their slots.
 //!
 //! The types are stored in snapshots and commands, so their fields and variants never change.

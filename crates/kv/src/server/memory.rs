@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::shard::node::Backing;
 use super::shard::router::Router;
-use super::shared::lock;
+use super::support::lock;
 use crate::KvStore;
 
 /// Time between two looks at the resident memory. The writes of this time can exceed the limit.
@@ -79,9 +79,8 @@ pub(super) async fn keep_limit(limit: Option<u64>, router: &Router<Backing>) -> 
 }
 
 fn each_log(router: &Router<Backing>, mut visit: impl FnMut(&Node<KvStore>)) {
-    match &*router.map.borrow() {
-        Some(map) => map.routes.values().for_each(|it| visit(&it.member.node)),
-        None => visit(&router.first.member.node),
+    for route in router.map().routes.values() {
+        visit(&route.member.node);
     }
 }
 

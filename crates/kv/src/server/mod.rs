@@ -4,15 +4,16 @@
 //! consecutive writes without waiting in between, sends consecutive reads as one request, and waits between writes and
 //! reads. Then it writes all answers in order. So a read sees the earlier writes of its pipeline and no later ones.
 //!
+//! Each folder imports only those below it:
+//!
 //! | folder | job |
 //! |---|---|
-//! | `connection` | sockets, logins, and the order of a pipeline |
-//! | `commands` | the table of commands, their parsers, and what they do with a state |
-//! | `script` | `EVAL` and its Lua |
-//! | `shard` | the router, the way to the log, and what all connections share about it |
-//! | `cluster` | data sets and shards: the logs of this host, orders about them, and `CLUSTER` |
+//! | `connection` | sockets, logins, the order of a pipeline, and the routing of each request |
+//! | `cluster` | the logs of the shards on this host, which follow the catalog |
+//! | `admin` | status, health, metrics, members, users, orders about shards, `CLUSTER` and Sentinel |
+//! | `shard` | the map, the way to each log, and what all connections share about it |
 //! | `events` | subscriptions to changes of keys |
-//! | `admin` | status, health, metrics, members, users and Sentinel |
+//! | `commands` | the table of commands, their parsers, what they do with a state, and Lua |
 //!
 //! To embed the server:
 //! ```
@@ -59,14 +60,14 @@ mod config;
 mod connection;
 mod events;
 mod memory;
-mod script;
 mod shard;
-mod shared;
+mod support;
 #[cfg(test)]
 mod tests;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,22 +80,21 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::KvStore;
+use admin::member::{Admin, Member};
 pub use admin::metrics::ServerMetrics;
-use admin::shards::Failures;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
-use cluster::host::{Arrival, ShardHost};
+use cluster::host::{Arrival, ShardHost, on_accept_error};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
 use connection::budget::Budget;
 use connection::clients::Clients;
 pub use connection::descriptors::raise_descriptor_limit;
 use connection::encryption::ServerTls;
-use connection::routing::Entrance;
 use connection::stream::Stream;
-use connection::{Connection, descriptors, encryption};
-use shard::Member;
+use connection::{Connection, Shared, descriptors, encryption};
+use shard::address::Entrance;
+use shard::node::Backing;
 use shard::router::{Route, Router};
-use shared::{Shared, closed};
 
 /// A server that listens for clients.
 #[derive(Debug)]
@@ -108,7 +108,6 @@ pub struct Server {
     unread_max: Duration,
     answer_max: Duration,
     shards: Option<Shards>,
-    failures: Failures,
     memory_max: Option<u64>,
 }
 
@@ -151,7 +150,6 @@ impl Server {
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
             shards: None,
-            failures: Failures::default(),
             memory_max: None,
         })
     }
@@ -221,32 +219,36 @@ impl Server {
 
     /// Serves clients until `closing` is `true` or its sender is dropped. Then every connection finishes its requests
     /// in progress, within [`CLOSE_GRACE`].
-    pub async fn serve(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
+    pub async fn serve(self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
+        self.serve_boxed(node, closing).await;
+    }
+
+    /// Hides the type of the future. Otherwise each program that awaits it would compile the whole
+    /// server again.
+    #[inline(never)]
+    fn serve_boxed(
+        self,
+        node: Node<KvStore>,
+        closing: watch::Receiver<bool>,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.serve_node(node, closing))
+    }
+
+    async fn serve_node(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         let address = self.local_addr().ok();
         if let Some(address) = address {
             node.set_contact(address.to_string()).await;
         }
-        let leadership = node.leadership();
-        let backing = shard::node::Backing::new(node.clone(), &self.config, self.disk.clone());
-        let following = backing.leaderless.clone().follow(leadership);
-        let router = Arc::new(Router::new(backing, &self.config, self.shards.is_some()));
-        let host = self
-            .shards
-            .take()
-            .zip(address)
-            .map(|(Shards(host, log), address)| {
-                ShardHost::new(
-                    (host, log),
-                    Arc::clone(&router),
-                    self.config.clone(),
-                    address,
-                    Arc::clone(&self.failures),
-                )
-            });
+        let first = Backing::new(node.clone(), self.config.policy, self.disk.clone());
+        let following = first.leaderless.clone().follow(node.leadership());
+        let has_host = self.shards.is_some();
+        let router = Arc::new(Router::new(first.id(), first, &self.config, has_host));
         let (arrivals, arrived) = mpsc::channel(1);
         // A task of its own, so that a connection that is accepted does not poll all of it.
         let mut shards = JoinSet::new();
-        host.map(|host| shards.spawn(host.run(arrivals)));
+        if let Some((Shards(host, log), address)) = self.shards.take().zip(address) {
+            shards.spawn(ShardHost::new(host, log, Arc::clone(&router), address).run(arrivals));
+        }
         tokio::select! {
             () = following => {}
             never = admin::health::log_fetches(&node) => match never {},
@@ -258,7 +260,7 @@ impl Server {
 
     #[cfg(test)]
     async fn serve_member<M: Member>(self, member: M, closing: watch::Receiver<bool>) {
-        let router = Arc::new(Router::new(member, &self.config, false));
+        let router = Arc::new(Router::new(member.id(), member, &self.config, false));
         self.serve_router(router, mpsc::channel(1).1, closing).await;
     }
 
@@ -278,7 +280,6 @@ impl Server {
         } = &router.first;
         let shared = Arc::new(Shared {
             metrics: self.metrics,
-            failures: self.failures,
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
             config: self.config,
             admission: AdmissionQueue::new(),
@@ -292,7 +293,7 @@ impl Server {
         tokio::select! {
             never = shared.admission.attend() => match never {},
             never = state.stay_attached(member) => match never {},
-            never = state.events.deliver(|| router.is_leaderless(0)) => match never {},
+            never = state.events.deliver(|| router.map().is_leaderless(0)) => match never {},
             never = admin::sentinel::announce_leaders(&state.events, member) => match never {},
             never = evaluator.serve(member.clone()) => match never {},
             () = take_all((&self.listener, arrived, self.tls), &router, &shared, closing) => {}
@@ -308,16 +309,17 @@ async fn take_all<M: Member>(
     mut closing: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
-    let (mut last_id, mut maps) = (0, router.map.subscribe());
+    let (mut last_id, mut maps) = (0, router.maps.subscribe());
     maps.mark_changed();
     let wanted = shared.config.limits.connections_max;
     let (mut ports, mut connections_max) = (0, wanted);
     loop {
         let (stream, address, entrance) = tokio::select! {
-            () = closed(&mut closing) => break,
+            // An error means that the sender is gone, so the server closes as well.
+            () = async { drop(closing.wait_for(|closing| *closing).await) } => break,
             Some(_) = connections.join_next() => continue,
             Ok(()) = maps.changed() => {
-                let now = maps.borrow_and_update().as_ref().map_or(0, |map| map.ports());
+                let now = maps.borrow_and_update().ports();
                 if std::mem::replace(&mut ports, now) != now {
                     connections_max = descriptors::clients_max(wanted, ports);
                     shared.clients.keep_oldest(connections_max);
@@ -345,7 +347,7 @@ async fn take_all<M: Member>(
         }
         let (router, shared) = (router.clone(), shared.clone());
         let connection =
-            move |stream| Connection::new(stream, last_id, (address, entrance), router, shared);
+            move |stream| Connection::new(stream, last_id, address, entrance, router, shared);
         let Some(tls) = tls.clone() else {
             connections.spawn(connection(Stream::new(stream, None)).run());
             continue;
@@ -386,17 +388,5 @@ fn on_tls_error(address: SocketAddr, error: &io::Error) {
         tracing::debug!(%address, "a client left before it was encrypted");
     } else {
         tracing::warn!(%address, %error, "no encrypted connection with a client");
-    }
-}
-
-/// Waits a moment if a connection could not be accepted, because file descriptors may be used up. There is no need to
-/// wait if the client has already left.
-async fn on_accept_error(error: &io::Error) {
-    tracing::warn!(%error, "cannot accept a client");
-    if !matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
-    ) {
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -6,23 +6,30 @@ use std::fmt::Write;
 use bytes::Bytes;
 use quorate_core::{Policy, RoleKind, WriteAck};
 
+use super::member::Member;
 use super::status::{Status, StoreStatus};
+use crate::catalog::ShardId;
 use crate::server::commands::answer::Answer;
 use crate::server::memory::resident;
-use crate::server::shared::Shared;
+use crate::server::shard::router::{Map, Router};
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
 
-pub(super) const fn mode(is_cluster: bool) -> &'static str {
+pub(crate) const fn mode(is_cluster: bool) -> &'static str {
     if is_cluster { "cluster" } else { "standalone" }
 }
 
-/// Keys on this host, by data set.
-pub(super) type Keyspace = BTreeMap<u16, StoreStatus>;
+/// Figures of the process that `INFO` shows.
+pub(crate) struct Process {
+    /// Number of connected clients.
+    pub(crate) clients: usize,
+    /// Limit for its memory, in bytes.
+    pub(crate) memory_max: Option<u64>,
+}
 
 /// Returns `true` if the arguments of `INFO` ask for this section.
-pub(super) fn is_wanted(sections: &[Bytes], name: &str) -> bool {
+fn is_wanted(sections: &[Bytes], name: &str) -> bool {
     let names = [name, "default", "all", "everything"];
     let is = |section: &Bytes, name: &str| section.eq_ignore_ascii_case(name.as_bytes());
     sections.is_empty()
@@ -31,27 +38,47 @@ pub(super) fn is_wanted(sections: &[Bytes], name: &str) -> bool {
             .any(|it| names.iter().any(|name| is(it, name)))
 }
 
-/// Returns the requested sections of `INFO`.
-pub(super) fn info(
+/// Returns the lines of `INFO` that count the keys in the shards that this host serves.
+async fn keyspace<M: Member>(map: &Map<M>) -> String {
+    let mut sums = BTreeMap::<u16, StoreStatus>::new();
+    for (id, shard) in map.catalog.serving() {
+        if let Some(route) = map.routes.get(&id).filter(|_| map.holds(shard))
+            && let Some(store) = route.member.store().await
+        {
+            let sum = sums.entry(shard.data_set).or_default();
+            sum.keys += store.keys;
+            sum.expiring += store.expiring;
+        }
+    }
+    let mut lines = String::new();
+    for (database, sum) in sums.iter().filter(|(_, sum)| sum.keys > 0) {
+        let (keys, expires) = (sum.keys, sum.expiring);
+        write!(
+            lines,
+            "db{database}:keys={keys},expires={expires},avg_ttl=0\r\n"
+        )
+        .expect("a string takes all");
+    }
+    lines
+}
+
+/// Answers `INFO` for a client that has selected `database`.
+pub(crate) async fn info<M: Member>(
+    router: &Router<M>,
     sections: &[Bytes],
-    status: &Status,
-    keyspace: &Keyspace,
-    shared: &Shared,
-    is_cluster: bool,
+    database: u16,
+    process: Process,
 ) -> Answer {
+    let (status, map) = (router.first.member.status().await, router.map());
+    let is_cluster = map.is_cluster(database);
     let role = if status.node.log.role == RoleKind::Leader {
         "master"
     } else {
         "slave"
     };
     let mut keys = String::new();
-    for (database, store) in keyspace.iter().filter(|(_, store)| store.keys > 0) {
-        let (count, expires) = (store.keys, store.expiring);
-        write!(
-            keys,
-            "db{database}:keys={count},expires={expires},avg_ttl=0\r\n"
-        )
-        .expect("a string takes all");
+    if is_wanted(sections, "keyspace") {
+        keys = keyspace(&map).await;
     }
     let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
     for (name, value) in status.fields() {
@@ -71,14 +98,14 @@ pub(super) fn info(
         ),
         (
             "Clients",
-            format!("connected_clients:{}\r\n", shared.clients.count()),
+            format!("connected_clients:{}\r\n", process.clients),
         ),
         (
             "Memory",
             format!(
                 "used_memory:{}\r\nmaxmemory:{}\r\n",
                 resident().unwrap_or(0),
-                shared.memory_max.unwrap_or(0)
+                process.memory_max.unwrap_or(0)
             ),
         ),
         ("Persistence", "loading:0\r\n".to_owned()),
@@ -124,12 +151,19 @@ pub(crate) fn role(status: &Status) -> Answer {
     ])
 }
 
-/// Returns the number of voters besides the leader that have each acknowledged write, for `WAIT`. No
-/// write is acknowledged earlier.
-pub(super) fn acknowledged(policy: Policy, voters: usize) -> u64 {
-    (match policy.write_ack {
+/// Answers `WAIT` with the number of voters besides the leader that have each acknowledged write,
+/// in every shard of a data set. No write is acknowledged earlier.
+pub(crate) async fn acknowledged<M: Member>(router: &Router<M>, database: u16) -> Answer {
+    let count = |policy: Policy, voters: usize| match policy.write_ack {
         WriteAck::Quorum => voters / 2,
         WriteAck::All => voters.saturating_sub(1),
         _ => 0,
-    }) as u64
+    };
+    let (status, map) = (router.first.member.status().await, router.map());
+    let first = count(status.policy, status.node.configuration.voters().len());
+    let counts = map.shards(database).map(|(id, shard)| match id {
+        ShardId::FIRST => first,
+        _ => count(shard.policy, shard.hosts.len()),
+    });
+    Answer::count(counts.min().unwrap_or(first) as u64)
 }

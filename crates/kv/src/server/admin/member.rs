@@ -1,18 +1,26 @@
 //! Requests of operators to a member.
 
-use std::fmt;
 use std::future::Future;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_core::{NodeId, RequestError};
+use quorate_core::{NodeId, ReadLevel, RequestError};
 use quorate_node::{Backup, FoundingError, Leadership, OrderError, Promoted};
+use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::sync::watch;
 
 use super::members::{MemberOrder, Ordered};
 use super::order::{DirectOrder, PromoteOrder};
+use super::overview::client_address;
 use super::status::{Status, StoreStatus};
+use crate::server::shard::Shard;
+use crate::server::shard::address::ClientAddress;
+use crate::server::shard::node::Backing;
 use crate::store::KvSnapshot;
+
+/// Member that executes the requests of clients and operators.
+pub(crate) trait Member: Shard + Admin {}
+
+impl<M: Shard + Admin> Member for M {}
 
 /// Status and control of a member. Tests have their own.
 pub(crate) trait Admin {
@@ -55,39 +63,6 @@ pub(crate) trait Admin {
     fn fault(&self, order: &FaultOrder);
 }
 
-/// Host and port at which a member takes clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientAddress {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-}
-
-impl ClientAddress {
-    /// Returns the address of the port of a data set.
-    pub(crate) fn with_offset(&self, offset: u16) -> Self {
-        let (host, port) = (self.host.clone(), self.port.saturating_add(offset));
-        Self { host, port }
-    }
-}
-
-impl From<SocketAddr> for ClientAddress {
-    fn from(address: SocketAddr) -> Self {
-        let (host, port) = (address.ip().to_string(), address.port());
-        Self { host, port }
-    }
-}
-
-impl fmt::Display for ClientAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, port } = self;
-        if host.contains(':') {
-            write!(f, "[{host}]:{port}")
-        } else {
-            write!(f, "{host}:{port}")
-        }
-    }
-}
-
 /// Order to inject a fault, or to end it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum FaultOrder {
@@ -116,4 +91,101 @@ pub(crate) enum FaultKind {
     Drop(f64),
     Delay(Duration),
     Clear,
+}
+
+impl Admin for Backing {
+    fn id(&self) -> NodeId {
+        self.node.status().borrow().id
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.node.leadership()
+    }
+
+    fn client_address(&self, id: NodeId) -> Option<ClientAddress> {
+        client_address(&self.node, id)
+    }
+
+    async fn status(&self) -> Status {
+        Status::of(&self.node, self.policy).await
+    }
+
+    async fn store(&self) -> Option<StoreStatus> {
+        StoreStatus::of(&self.node).await
+    }
+
+    fn direct(&self, order: DirectOrder) -> Result<(), RequestError> {
+        self.node.set_replication_mode(order.peer, order.direction)
+    }
+
+    async fn found(&self) -> Result<(), FoundingError> {
+        self.node.found().await
+    }
+
+    async fn promote(&self, order: PromoteOrder) -> Result<Promoted, OrderError> {
+        self.node.promote(order.round, order.force).await
+    }
+
+    async fn order(&self, order: MemberOrder) -> Result<Ordered, OrderError> {
+        match order {
+            MemberOrder::Change(change) => {
+                self.node.reconfigure(change).await.map(Ordered::Changed)
+            }
+            MemberOrder::Transfer(to) => self.node.transfer(to).await.map(Ordered::Transferred),
+            MemberOrder::Snapshot => self.node.snapshot().await.map(Ordered::Taken),
+        }
+    }
+
+    async fn backup(&self) -> Result<Backup<KvSnapshot>, RequestError> {
+        self.node.backup().await
+    }
+
+    fn peers(&self) -> Vec<NodeId> {
+        let mut peers: Vec<_> = self.node.links().iter().map(|link| link.peer).collect();
+        peers.sort_unstable();
+        peers.dedup();
+        peers
+    }
+
+    fn fault(&self, order: &FaultOrder) {
+        match order {
+            FaultOrder::Links(order) => self.fault_links(order),
+            FaultOrder::Disk(delay) => self.disk.set(*delay),
+            FaultOrder::State => {
+                let damaged = self
+                    .node
+                    .read(ReadLevel::Local, |store, _| store.damage_next());
+                tokio::spawn(damaged);
+            }
+        }
+    }
+}
+
+impl Backing {
+    fn fault_links(&self, order: &LinkFaultOrder) {
+        let ways = [
+            (order.inwards, TrafficDirection::In),
+            (order.outwards, TrafficDirection::Out),
+        ];
+        let faults = self.node.faults();
+        for peer in &order.peers {
+            for (_, way) in ways.iter().filter(|(wanted, _)| *wanted) {
+                match fault(order.kind) {
+                    Some(fault) => faults.set(*peer, *way, fault),
+                    None => faults.clear(*peer, *way),
+                }
+            }
+        }
+    }
+}
+
+/// Returns the fault for the transport. `None` ends it.
+fn fault(kind: FaultKind) -> Option<LinkFault> {
+    Some(match kind {
+        FaultKind::Cut => LinkFault::cut(),
+        FaultKind::Hold => LinkFault::hold(),
+        FaultKind::Drop(share) => LinkFault::loss(share),
+        FaultKind::Delay(by) => LinkFault::delay(by),
+        FaultKind::Clear => return None,
+    })
 }

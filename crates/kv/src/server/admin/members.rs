@@ -5,6 +5,7 @@ use bytes::Bytes;
 use quorate_core::{AutoPromotion, Change, Member, NodeId, Position, SnapshotMeta};
 use quorate_node::{OrderError, Transferred};
 
+use super::usage;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::integer;
 
@@ -28,11 +29,10 @@ pub(crate) enum Ordered {
     Taken(SnapshotMeta),
 }
 
-/// Parses an order. Returns `None` if the first word is no command about members.
-pub(crate) fn parse(words: &[Bytes]) -> Option<Result<MemberOrder, Answer>> {
-    let (verb, rest) = words.split_first()?;
+/// Parses an order. Returns `None` if `verb`, in lower case, is no command about members.
+pub(crate) fn parse(verb: &[u8], rest: &[Bytes]) -> Option<Result<MemberOrder, Answer>> {
     let change = |change: Result<Change, Answer>| change.map(MemberOrder::Change);
-    Some(match &verb.to_ascii_lowercase()[..] {
+    Some(match verb {
         b"add" => change(add(rest)),
         b"voter" => change(one(rest, "VOTER <id>").map(Change::Promote)),
         b"learner" => change(one(rest, "LEARNER <id>").map(Change::Demote)),
@@ -48,10 +48,6 @@ pub(crate) fn parse(words: &[Bytes]) -> Option<Result<MemberOrder, Answer>> {
         b"snapshot" => Err(usage("SNAPSHOT")),
         _ => return None,
     })
-}
-
-fn usage(how: &str) -> Answer {
-    Answer::err(format_args!("usage: QUORATE {how}"))
 }
 
 fn id(word: &Bytes) -> Result<NodeId, Answer> {
@@ -231,7 +227,7 @@ mod tests {
     fn change(text: &str) -> Option<Change> {
         let words = text.split_whitespace();
         let words: Vec<_> = words.map(|word| Bytes::from(word.to_owned())).collect();
-        match parse(&words).expect("a verb of these") {
+        match parse(&words[0].to_ascii_lowercase(), &words[1..]).expect("a verb of these") {
             Ok(MemberOrder::Change(change)) => Some(change),
             Ok(other) => panic!("{other:?}"),
             Err(_) => None,
@@ -302,8 +298,7 @@ mod tests {
         ] {
             assert_eq!(change(text), None, "{text}");
         }
-        let status = Bytes::from_static(b"status");
-        assert!(parse(&[status]).is_none(), "not one of these");
+        assert!(parse(b"status", &[]).is_none(), "not one of these");
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use quorate_core::{AutoPromotion, Member, NodeId, Position, VotingRole};
 use quorate_node::Node;
 
-use super::member::ClientAddress;
 use super::status::{Fields, Status, joined, or, yes_no};
 use crate::KvStore;
+use crate::server::shard::address::ClientAddress;
 
 impl Status {
     /// Returns the fields of each member, for `QUORATE MEMBERS`.

@@ -8,10 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::member::{Admin, ClientAddress};
+use super::member::Admin;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::wrong_number;
 use crate::server::events::Events;
+use crate::server::shard::address::ClientAddress;
 
 /// Name of the service, by which some clients look for it.
 const NAME: &str = "mymaster";

@@ -12,10 +12,10 @@ use quorate_node::{
 use quorate_transport::LaneStatus;
 
 use super::health::{Health, describe_fetch};
-use super::member::ClientAddress;
 use super::overview::{client_address, peer_address};
 use crate::KvStore;
 use crate::catalog::ShardId;
+use crate::server::shard::address::ClientAddress;
 
 /// Names and values in display order.
 pub(crate) type Fields = Vec<(&'static str, String)>;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::spawn_blocking;
 
-use crate::server::shared::lock;
+use crate::server::support::lock;
 
 /// Maximum number of simultaneous password checks. Each takes about 20 ms and 19 MiB.
 const CHECKS_MAX: usize = 2;

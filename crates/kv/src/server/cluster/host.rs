@@ -17,19 +17,17 @@ use tokio::time::{Instant, sleep, timeout};
 use super::MakeLog;
 use crate::KvStore;
 use crate::catalog::{Catalog, Shard, ShardId};
+use crate::reconciler::{keep_logs, lead};
 use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, peer_address};
-use crate::server::admin::shards::Failures;
 use crate::server::config::ServerConfig;
-use crate::server::connection::routing::Entrance;
-use crate::server::on_accept_error;
+use crate::server::shard::address::Entrance;
 use crate::server::shard::joining::Joining;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::{KnownHost, Map, Route, Router};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
 use crate::server::shard::{Shard as _, ShardState};
-use crate::server::shared::lock;
-use crate::shards::{keep_logs, lead};
+use crate::server::support::lock;
 use crate::store::{Observer, Slots};
 
 /// Time between two looks at the addresses and links of the other hosts.
@@ -47,9 +45,7 @@ pub(crate) struct ShardHost {
     pub(super) host: Host,
     pub(super) make_log: Arc<MakeLog>,
     pub(super) router: Arc<Router<Backing>>,
-    pub(super) config: ServerConfig,
     pub(super) began: Instant,
-    pub(super) failures: Failures,
     /// Address of the client port.
     address: SocketAddr,
     open: Mutex<BTreeMap<ShardId, WithTask<Route<Backing>>>>,
@@ -58,21 +54,17 @@ pub(crate) struct ShardHost {
 
 impl ShardHost {
     pub(crate) fn new(
-        (host, make_log): (Host, Arc<MakeLog>),
+        host: Host,
+        make_log: Arc<MakeLog>,
         router: Arc<Router<Backing>>,
-        config: ServerConfig,
         address: SocketAddr,
-        failures: Failures,
     ) -> Arc<Self> {
-        let id = router.first.member.node.status().borrow().id;
         Arc::new(Self {
-            id,
+            id: router.map().own,
             host,
             make_log,
             router,
-            config,
             began: Instant::now(),
-            failures,
             address,
             open: Mutex::default(),
             data_sets: Mutex::default(),
@@ -128,9 +120,14 @@ impl ShardHost {
 
     /// Serves a log that was opened.
     pub(super) fn adopt(self: &Arc<Self>, id: ShardId, shard: &Shard, node: Node<KvStore>) {
-        let member = self.router.first.member.beside(node, shard.policy);
-        let state = self.state_of(shard.data_set);
-        let route = self.router.route((id, shard.policy), member, state);
+        let (first, policy) = (&self.router.first, shard.policy);
+        let member = Backing::new(node, policy, first.member.disk.clone());
+        let config = ServerConfig {
+            policy,
+            ..self.router.config.clone()
+        };
+        let scripts = Arc::clone(&first.evaluator.scripts);
+        let route = Route::new(id, member, self.state_of(shard.data_set), config, scripts);
         // Queued before any command of a client.
         let joining = Joining::new(Arc::clone(&route.state), shard.hosts.contains(&self.id));
         let observer = Arc::clone(&joining);
@@ -149,7 +146,7 @@ impl ShardHost {
             this.forget(id);
         });
         open.insert(id, (route, task));
-        lock(&self.failures).remove(&id);
+        lock(&self.router.failures).remove(&id);
         self.router.news().send_replace(());
     }
 
@@ -175,11 +172,8 @@ impl ShardHost {
     /// Lets subscribers hear of a shard once this host serves it.
     async fn await_own_turn(&self, id: ShardId, joining: &Joining) -> Infallible {
         let holds = |map: &Map<_>| map.catalog.shards.get(&id).is_some_and(|it| map.holds(it));
-        let mut maps = self.router.map.subscribe();
-        let _ = maps
-            .wait_for(|map| map.as_deref().is_some_and(holds))
-            .await
-            .map(drop);
+        let mut maps = self.router.maps.subscribe();
+        let _ = maps.wait_for(|map| holds(map)).await.map(drop);
         joining.begin_to_serve();
         std::future::pending().await
     }
@@ -193,7 +187,7 @@ impl ShardHost {
 
     pub(super) fn on_failure(&self, id: ShardId, why: &dyn Display) {
         let why = crate::config::with_flags(&why.to_string());
-        let before = lock(&self.failures).insert(id, (Instant::now(), why.clone()));
+        let before = lock(&self.router.failures).insert(id, (Instant::now(), why.clone()));
         if before.is_none_or(|(_, before)| before != why) {
             tracing::error!(shard = %id, why, "the log of a shard does not run; it is tried again");
         }
@@ -211,7 +205,10 @@ impl ShardHost {
             ));
             let (own, router, mut task) = (state.clone(), self.router.clone(), JoinSet::new());
             task.spawn(async move {
-                match own.events.deliver(|| router.is_leaderless(database)).await {}
+                match own
+                    .events
+                    .deliver(|| router.map().is_leaderless(database))
+                    .await {}
             });
             (state, task)
         });
@@ -247,46 +244,34 @@ impl ShardHost {
             }
         }
         let open = lock(&self.open);
-        let routes = || open.values().map(|(route, _)| route).chain([first]);
-        let former = self.router.map.borrow().clone();
-        let is_same = former.as_ref().is_some_and(|map| {
-            let has = |route: &Route<_>| {
-                (map.routes.get(&route.id))
-                    .is_some_and(|it| Arc::ptr_eq(&it.evaluator, &route.evaluator))
-            };
-            Arc::ptr_eq(&map.catalog, &catalog)
-                && map.hosts == hosts
-                && map.routes.len() == open.len() + 1
-                && routes().all(has)
-        });
-        if is_same {
+        let others: Vec<_> = open.values().map(|(route, _)| route).collect();
+        let former = self.router.map();
+        let has = |route: &&Route<_>| {
+            let known = former.routes.get(&route.id);
+            known.is_some_and(|it| Arc::ptr_eq(&it.evaluator, &route.evaluator))
+        };
+        if Arc::ptr_eq(&former.catalog, &catalog)
+            && former.hosts == hosts
+            && former.routes.len() == others.len() + 1
+            && others.iter().all(has)
+        {
             return;
         }
-        let routes = routes().map(|route| (route.id, route.clone())).collect();
-        let map = Arc::new(Map::new(self.id, catalog, hosts, routes));
+        let map = Arc::new(Map::new(self.id, Some(catalog), hosts, first, &others));
         drop(open);
         // First, because a new subscriber checks the map after it has subscribed.
-        self.router.map.send_replace(Some(Arc::clone(&map)));
-        let first_shard = map.catalog.shards.get(&ShardId::FIRST);
-        if let Some(former) = former {
-            end_subscriptions(&former, &map);
-        } else if first_shard.is_none_or(|it| it.slots != Slots::ALL) {
-            // Without a map, subscribers have counted on the first log for all keys.
-            first.state.events.changes.on_gap();
-        }
+        self.router.maps.send_replace(Arc::clone(&map));
+        end_subscriptions(&former, &map);
         self.router.news().send_replace(());
     }
 
     /// Listens at the port of each data set that has one.
     async fn keep_ports(&self, arrivals: mpsc::Sender<Arrival>) -> Infallible {
         let (mut ports, mut failed) = (BTreeMap::new(), BTreeSet::new());
-        let mut maps = self.router.map.subscribe();
+        let mut maps = self.router.maps.subscribe();
         loop {
-            let catalog = maps
-                .borrow_and_update()
-                .as_ref()
-                .map(|map| map.catalog.clone());
-            let all = catalog.iter().flat_map(|catalog| &catalog.data_sets);
+            let catalog = Arc::clone(&maps.borrow_and_update().catalog);
+            let all = catalog.data_sets.iter();
             let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
             ports.retain(|port, _| wanted.contains(port));
             for (database, offset) in wanted {
@@ -332,6 +317,18 @@ async fn listen(
         }
     });
     Ok(task)
+}
+
+/// Waits a moment if a connection could not be accepted, because file descriptors may be used up. There is no need to
+/// wait if the client has already left.
+pub(crate) async fn on_accept_error(error: &std::io::Error) {
+    tracing::warn!(%error, "cannot accept a client");
+    if !matches!(
+        error.kind(),
+        std::io::ErrorKind::ConnectionAborted | std::io::ErrorKind::ConnectionReset
+    ) {
+        sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Observes the new state of a log that was repaired. Its leader changes before it serves.

@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 
 use super::host::ShardHost;
 use crate::catalog::{Shard, ShardId};
-use crate::server::shared::lock;
-use crate::shards::{LogState, Logs, Peer};
+use crate::reconciler::{LogState, Logs, Peer};
+use crate::server::support::lock;
 use crate::store::{KvStore, Reply};
 
 /// Time before a log that has failed is opened again.
@@ -51,7 +51,7 @@ impl Logs for Arc<ShardHost> {
     }
 
     fn chunk_bytes_max(&self) -> usize {
-        CHUNK_BYTES_MAX.min(self.config.limits.request_bytes_max)
+        CHUNK_BYTES_MAX.min(self.router.config.limits.request_bytes_max)
     }
 
     async fn sleep(&self, time: Duration) {
@@ -146,7 +146,9 @@ impl Logs for Arc<ShardHost> {
     }
 
     async fn open(&self, log: ShardId, shard: &Shard, founds: bool) {
-        let failed = lock(&self.failures).get(&log).map(|(at, _)| at.elapsed());
+        let failed = lock(&self.router.failures)
+            .get(&log)
+            .map(|(at, _)| at.elapsed());
         if failed.is_some_and(|since| since < REOPEN_AFTER) {
             return;
         }
@@ -184,7 +186,7 @@ impl Logs for Arc<ShardHost> {
 
     async fn remove(&self, log: ShardId) {
         self.forget(log);
-        lock(&self.failures).remove(&log);
+        lock(&self.router.failures).remove(&log);
         let removed = self.host.remove(&name(log)).await;
         // Otherwise a file would stay for each shard that has left this host.
         match removed.and(self.host.clear_mark(&name(log)).await) {

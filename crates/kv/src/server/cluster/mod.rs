@@ -1,10 +1,7 @@
-//! Data sets and shards in the server.
+//! Logs of the shards on this host, which follow the catalog.
 
 pub(crate) mod host;
-mod listing;
 mod logs;
-mod orders;
-mod redis_cluster;
 
 use quorate_core::{NodeId, Policy};
 use quorate_node::LogConfig;

@@ -10,8 +10,8 @@ use super::arguments::Sizes;
 use super::block::Block;
 use super::change::Change;
 use super::read::{Read, Work};
+use super::script::{Call, Scripts};
 use super::{Request, Write};
-use crate::server::script::{Call, Scripts};
 use crate::store::{Command, CommandError, NotTried, Trial};
 
 /// Time limit of a script, and of a transaction that is evaluated or only reads.

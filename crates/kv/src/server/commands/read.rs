@@ -11,7 +11,7 @@ use super::lcs::Lcs;
 use super::level::Terms;
 use super::range::Part;
 use super::{Parsed, Request};
-use crate::server::shared::random;
+use crate::server::support::random;
 use crate::store::{
     Entry, KeysError, KvStore, Lifetime, Matcher, parse_integer, scan_position, value_digest,
 };

@@ -9,10 +9,9 @@ use super::answer::Answer;
 use super::arguments::{Arguments, integer};
 use super::lcs::Lcs;
 use super::read::Query;
+use super::subscription::Topic::{Channel, Pattern};
 use super::subscription::{subscribe, unsubscribe};
-use super::{Alone, Parsed, Request, change, range, read, set, write};
-use crate::server::events::Topic::{Channel, Pattern};
-use crate::server::{admin, script};
+use super::{Alone, Parsed, Request, change, describe, range, read, script, set, write};
 use crate::store::ExpireBase::{Epoch, Now};
 
 /// Description of a command.
@@ -126,7 +125,7 @@ pub(crate) static COMMANDS: [CommandSpec; 87] = [
         "connection", "Lists and ends connections, and names this one."),
     spec("cluster", 1..=MANY, Server, Keys::None, |a| alone(Alone::Cluster(a.words.to_vec())),
         "cluster", "Tells which hosts serve which hash slots."),
-    spec("command", 0..=MANY, Server, Keys::None, |a| ready(admin::command(a)),
+    spec("command", 0..=MANY, Server, Keys::None, |a| ready(describe::command(a)),
         "server", "Describes the commands of this server."),
     spec("config", 1..=MANY, Server, Keys::None, |a| alone(Alone::Config(a.words.to_vec())),
         "server", "Returns settings."),
@@ -270,7 +269,7 @@ pub(crate) static COMMANDS: [CommandSpec; 87] = [
         "pubsub", "Tells changes to keys."),
     spec("substr", 3..=3, Read, Keys::First, range::getrange,
         "string", "Returns a part of a value."),
-    spec("time", 0..=0, Server, Keys::None, |_| ready(admin::time()),
+    spec("time", 0..=0, Server, Keys::None, |_| ready(describe::time()),
         "server", "Returns the clock of this member."),
     spec("touch", 1..=MANY, Read, Keys::All, |a| Ok(a.read(Query::Exists)),
         "generic", "Counts which of these keys are there."),

@@ -10,11 +10,11 @@ use quorate_core::{ReadLevel, RequestError};
 use super::Connection;
 use super::reads::Asking;
 use super::routing::HOPS_MAX;
+use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, MOVING, refused};
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Request, Write};
-use crate::server::shard::Member;
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
 const OLD_MAP: &str = "CLUSTERDOWN other hosts lead shards that you may expect here: nothing was done. \
@@ -37,8 +37,8 @@ impl<M: Member> Connection<M> {
 
     /// Returns `true` if this host has led other slots than its `own` when the client connected, or last asked for all keys.
     fn has_lost_slots(&mut self, own: &[Slots]) -> bool {
-        let Some(map) = &self.map else { return false };
-        let Some(former) = self.listed.replace(Arc::clone(&map.catalog)) else {
+        let map = &self.routing.map;
+        let Some(former) = self.routing.listed.replace(Arc::clone(&map.catalog)) else {
             return false;
         };
         let is_kept = |old: Slots| {
@@ -48,7 +48,7 @@ impl<M: Member> Connection<M> {
             own.iter().map(common).sum::<u16>() == old.len()
         };
         former.serving().any(|(_, shard)| {
-            shard.data_set == self.database
+            shard.data_set == self.routing.database
                 && shard.leader == Some(map.own)
                 && !is_kept(shard.slots)
         })
@@ -56,24 +56,27 @@ impl<M: Member> Connection<M> {
 
     /// Returns the slots of each shard that clients expect here.
     fn own_slots(&self) -> Vec<Slots> {
-        let Some(map) = &self.map else {
-            return Vec::new();
-        };
-        let own = map.shards(self.database).filter(|(_, shard)| {
+        let map = &self.routing.map;
+        let own = map.shards(self.routing.database).filter(|(_, shard)| {
             (map.servers(shard).first()).is_some_and(|(id, _)| *id == map.own)
         });
         own.map(|(_, shard)| shard.slots).collect()
     }
 
-    /// Returns `true` if the shard in use has not been split since the map gave it these slots.
+    /// Returns `true` if a shard has not been split since the map gave it these slots. Otherwise
+    /// waits for the map with the split.
     async fn still_owns(&mut self, slots: Slots) -> bool {
-        let owns = move |store: &KvStore, _| store.ownership().owned == slots;
-        let read = self.read(ReadLevel::Local.into(), owns).await;
-        let owns = read.is_ok_and(|(owns, _)| owns);
-        if !owns {
-            let _ = self.follow(slots.end() - 1).await;
+        if let Ok(Some(route)) = self.routing.find(slots.start()) {
+            let owns = move |store: &KvStore, _| store.ownership().owned == slots;
+            if let Ok((true, _)) = self.calls.read(route, ReadLevel::Local.into(), owns).await {
+                return true;
+            }
         }
-        owns
+        let _ = self
+            .routing
+            .route(slots.end() - 1, 1, self.calls.deadline)
+            .await;
+        false
     }
 
     async fn read_all(&mut self, read: &Read, terms: Terms) -> Answer {
@@ -83,11 +86,8 @@ impl<M: Member> Connection<M> {
         'again: for _ in 0..HOPS_MAX {
             let mut answers = Vec::new();
             for slots in self.own_slots() {
-                if let Err(refusal) = self.enter(slots.start()).await {
-                    return without_redirection(refusal);
-                }
                 let reads = [read.clone()].into();
-                for answer in self.ask(&mut Asking { terms, reads }).await {
+                for answer in self.ask(slots.start(), &mut Asking { terms, reads }).await {
                     match answer {
                         Answer::Error(_) => return without_redirection(answer),
                         answer => answers.push(answer),
@@ -134,14 +134,18 @@ impl<M: Member> Connection<M> {
 
     /// Empties the shard with the first of these slots. Returns the end of its slots, or `None` if it has refused.
     async fn flush_from(&mut self, write: &Write, slots: Slots) -> Result<Option<u16>, Answer> {
-        self.follow(slots.start()).await?;
-        let outcome = self.route.member.propose(None, write.command.clone());
-        if self.applied(self.place, outcome).await.map_err(refused)? == NOT_SERVED {
+        // As after a refusal, so that it waits until the shard serves.
+        let route = self
+            .routing
+            .route(slots.start(), 1, self.calls.deadline)
+            .await?;
+        let reply = self.calls.write(route, write.command.clone()).await;
+        if reply.map_err(refused)? == NOT_SERVED {
             return Ok(None);
         }
         // It may have been split since the map was made. If that was after the flush, the rest is flushed twice.
         let end = |store: &KvStore, _| store.ownership().owned.end();
-        let end = self.read(ReadLevel::Local.into(), end).await;
+        let end = self.calls.read(route, ReadLevel::Local.into(), end).await;
         let end = end.map_err(|_| refused(RequestError::Unknown))?.0;
         Ok(Some(end).filter(|end| *end > slots.start()))
     }

@@ -1,34 +1,32 @@
 //! Requests that wait for all earlier ones of their connection: about the connection or the member.
 
+use std::convert::identity;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::caller::Caller;
+use super::calls::LogIndex;
 use super::{Connection, End};
-use crate::catalog::ShardId;
-use crate::server::admin::{self, Caller, fault, info, members, order, sentinel};
+use crate::server::admin::log::LogCommand;
+use crate::server::admin::member::Member;
+use crate::server::admin::{self, backup, catalog, info, redis_cluster, sentinel};
 use crate::server::commands::Alone;
-use crate::server::commands::answer::{Answer, failure};
-use crate::server::commands::arguments::{integer, is_one_of};
+use crate::server::commands::answer::{Answer, NO_DATABASE, failure};
 use crate::server::commands::session::{self, SessionOrder};
-use crate::server::shard::Member;
-
-/// Subcommands of `QUORATE` that each shard takes. The catalog decides on its members.
-const OF_SHARDS: [&str; 10] = [
-    "status", "members", "policy", "found", "promote", "transfer", "snapshot", "backup", "session",
-    "fault",
-];
+use crate::server::shard::router::Map;
 
 impl<M: Member> Connection<M> {
     /// Answers a request about the connection or the member.
-    pub(crate) async fn attend(&mut self, alone: Alone) -> io::Result<Option<End>> {
-        if !matches!(alone, Alone::Watch(_)) {
-            self.switch(ShardId::FIRST);
-        }
+    pub(super) async fn attend(&mut self, alone: Alone) -> io::Result<Option<End>> {
+        let (router, database) = (&*self.routing.router, self.routing.database);
         let answer = match alone {
             Alone::Select(database) => return self.select(database).await,
-            Alone::Cluster(words) => self.cluster(&words).await,
+            Alone::Cluster(words) => {
+                let (offset, deadline) = (self.routing.entrance.offset, self.calls.deadline);
+                redis_cluster::answer(router, &words, database, offset, deadline).await
+            }
             Alone::Hello(words) => {
                 let answer = self.hello(words).await;
                 self.describe();
@@ -41,25 +39,23 @@ impl<M: Member> Connection<M> {
                 answer
             }
             Alone::Config(words) => admin::config(&words, &self.shared.config),
-            Alone::Info(sections) => self.info(&sections).await,
-            Alone::Role => info::role(&self.route.member.status().await),
-            Alone::Wait => self.acknowledged().await,
-            Alone::Quorate(words) => Box::pin(self.quorate(&words)).await,
-            Alone::Watch(keys) => self.watch(keys).await,
+            Alone::Info(sections) => info::info(router, &sections, database, self.process()).await,
+            Alone::Role => info::role(&router.first.member.status().await),
+            Alone::Wait => info::acknowledged(router, database).await,
+            Alone::Quorate(words) => Box::pin(self.quorate(&words))
+                .await
+                .unwrap_or_else(identity),
             Alone::Script(words) => {
-                let scripts = Arc::clone(&self.route.evaluator.scripts);
-                self.on_thread(move || scripts.order(&words)).await
+                let scripts = Arc::clone(&router.first.evaluator.scripts);
+                self.calls.on_thread(move || scripts.order(&words)).await
             }
             Alone::Sentinel(words) => {
                 let own = self.stream.local_addr().ok();
-                sentinel::answer(&words, &self.route.member, own).await
+                sentinel::answer(&words, &router.first.member, own).await
             }
-            Alone::Subscribe(order) => {
-                self.subscribe(order).await?;
-                return Ok(None);
-            }
-            Alone::Multi | Alone::Discard | Alone::Unwatch | Alone::Exec => {
-                unreachable!("they wait for nothing, or take their place among the writes")
+            Alone::Subscribe(order) => return self.subscribe(order).await.map(|()| None),
+            Alone::Multi | Alone::Discard | Alone::Unwatch | Alone::Exec | Alone::Watch(_) => {
+                unreachable!("they wait for nothing, or go to the shard of their keys")
             }
             Alone::Http => {
                 tracing::warn!(
@@ -73,136 +69,96 @@ impl<M: Member> Connection<M> {
                 self.multi.end(&self.shared.large_requests);
                 self.unsubscribe().await;
                 self.caller.reset();
-                self.database = self.entrance.database;
+                self.routing.database = self.routing.entrance.database;
                 self.describe();
                 Answer::Simple("RESET")
             }
-            Alone::Quit => {
-                self.say(Answer::OK)?;
-                return Ok(Some(End::Asked));
-            }
+            Alone::Quit => return self.say(Answer::OK).map(|()| Some(End::Asked)),
         };
+        // The next request should see what this one has ordered or learnt.
+        self.routing.refresh();
         self.reply(answer).await?;
         Ok(None)
     }
 
-    /// Handles `QUORATE` commands. `SHARD <n>` before one about a log chooses another than the first.
-    async fn quorate(&mut self, words: &[Bytes]) -> Answer {
-        if let Some(answer) = self.about_shards(words).await {
-            return answer;
-        } else if !words[0].eq_ignore_ascii_case(b"shard") {
-            return self.about_log(words, false).await;
+    /// Answers `SELECT`.
+    ///
+    /// Redis refuses it only for a database that does not exist, so clients such as ioredis go on
+    /// after an error. If this host cannot tell now, the connection ends before their commands run
+    /// in the former data set.
+    async fn select(&mut self, database: u16) -> io::Result<Option<End>> {
+        let exists = |map: &Map<M>| map.catalog.data_sets.contains_key(&database);
+        if self.listening.is_some() {
+            let refusal = Answer::err("events are those of one database: unsubscribe first");
+            return self.reply(refusal).await.map(|()| None);
         }
-        let number = |word| integer(word).ok().and_then(|it| u32::try_from(it).ok());
-        let (Some(id), Some(verb)) = (words.get(1).and_then(number), words.get(2)) else {
-            return Answer::err("usage: QUORATE SHARD <n> <subcommand …>");
-        };
-        if !is_one_of(verb, &OF_SHARDS) {
-            let all = OF_SHARDS.join(", ").to_uppercase();
-            return Answer::err(format_args!("a shard takes SPLIT, HOSTS, {all}"));
-        } else if !self.switch(ShardId::new(id)) {
-            return self.not_running(ShardId::new(id));
+        let router = &self.routing.router;
+        if let Err(refusal) = router.map_with(exists, self.calls.deadline).await {
+            return self.say(refusal).map(|()| Some(End::Unselected));
         }
-        self.about_log(&words[2..], true).await
+        self.routing.refresh();
+        if !exists(&self.routing.map) {
+            return self.reply(Answer::err(NO_DATABASE)).await.map(|()| None);
+        }
+        // A token means nothing in another log.
+        if self.multi.watches() {
+            self.multi.break_watch();
+        }
+        self.routing.database = database;
+        self.describe();
+        self.reply(Answer::OK).await.map(|()| None)
     }
 
-    /// Handles those about the log in use, which the client has `chosen` or not.
-    async fn about_log(&mut self, words: &[Bytes], chosen: bool) -> Answer {
-        let rest = &words[1..];
-        match &words[0].to_ascii_lowercase()[..] {
-            b"backup" => self.back_up(words, chosen).await,
-            b"status" if rest.is_empty() => self.status().await,
-            b"policy" if rest.is_empty() => {
-                admin::map(self.route.member.status().await.policy_fields())
-            }
-            b"policy" => match order::parse_direct(rest, &self.route.member.peers()) {
-                Ok(order) => match self.route.member.direct(order) {
-                    Ok(()) => Answer::OK,
-                    Err(refused) => failure(refused),
-                },
-                Err(refusal) => refusal,
-            },
-            b"found" if rest.is_empty() => order::founded(self.route.member.found().await),
-            b"promote" => match order::parse_promote(rest) {
-                Ok(order) => {
-                    tracing::warn!(?order, "promotion ordered by a client");
-                    order::promoted(self.route.member.promote(order).await)
+    /// Answers `QUORATE …`.
+    async fn quorate(&mut self, words: &[Bytes]) -> Result<Answer, Answer> {
+        let (router, deadline) = (&*self.routing.router, self.calls.deadline);
+        if let Some(answer) = catalog::answer(router, words, deadline).await? {
+            return Ok(answer);
+        }
+        let command = LogCommand::parse(router, words)?;
+        match (&command.verb[..], command.rest) {
+            (b"index", []) => Ok(Answer::count(self.calls.seen.index)),
+            (b"session", _) => self.session(&command).await,
+            (b"backup", rest) => {
+                let answer = backup::answer(router, &command, &mut self.backup, deadline).await?;
+                if let (Some(backup), []) = (&self.backup, rest) {
+                    self.calls
+                        .note(LogIndex::base(&command.route).plus(backup.position()));
                 }
-                Err(refusal) => refusal,
-            },
-            b"session" => match session::parse_order(rest) {
-                Ok(order) => self
-                    .session(order, chosen)
-                    .await
-                    .unwrap_or_else(|refusal| refusal),
-                Err(refusal) => refusal,
-            },
-            b"fault" if !self.shared.config.allow_faults => {
-                Answer::err("faults are off: start this member with --allow-faults")
+                Ok(answer)
             }
-            b"fault" => match fault::parse(rest, &self.route.member.peers()) {
-                Ok(order) => {
-                    tracing::warn!(?order, "fault ordered by a client");
-                    self.route.member.fault(&order);
-                    Answer::OK
-                }
-                Err(refusal) => refusal,
-            },
-            b"index" if rest.is_empty() => Answer::count(self.seen.index),
-            b"members" if rest.is_empty() => Answer::Array(
-                self.route
-                    .member
-                    .status()
-                    .await
-                    .members()
-                    .map(admin::map)
-                    .collect(),
-            ),
-            b"help" => members::help(),
-            _ => self.order(words).await,
+            _ => command.execute(router, deadline).await,
         }
     }
 
-    /// Answers `QUORATE ADD …` and the other commands about members.
-    async fn order(&mut self, words: &[Bytes]) -> Answer {
-        match members::parse(words) {
-            Some(Ok(order)) => {
-                if let Err(refusal) = self.check_removal(&order).await {
-                    return refusal;
-                }
-                tracing::warn!(?order, "ordered by a client");
-                members::ordered(self.route.member.order(order).await)
+    /// Opens or closes a session.
+    async fn session(&mut self, command: &LogCommand<'_, M>) -> Result<Answer, Answer> {
+        let (routing, deadline) = (&mut self.routing, self.calls.deadline);
+        let (route, ttl) = match session::parse_order(command.rest)? {
+            SessionOrder::Close(shard, id) => {
+                let route = routing.route_session(shard, None, deadline).await?;
+                route.member.close_session(id).await.map_err(failure)?;
+                return Ok(Answer::OK);
             }
-            Some(Err(refusal)) => refusal,
-            None => Answer::err("unknown subcommand of 'quorate', try QUORATE HELP"),
-        }
-    }
-
-    async fn session(&mut self, order: SessionOrder, chosen: bool) -> Result<Answer, Answer> {
-        match order {
+            SessionOrder::Open(ttl) if command.is_chosen => (&*command.route, ttl),
             SessionOrder::Open(ttl) => {
-                if !chosen {
-                    self.await_first_map().await?;
-                }
-                let shards = self
-                    .map
-                    .as_ref()
-                    .map_or(1, |map| map.shards(self.database).count());
-                if !chosen && shards > 1 {
+                routing.await_catalog(deadline).await?;
+                if routing.map.shards(routing.database).count() > 1 {
                     return Err(Answer::err(
                         "a session belongs to one shard: say QUORATE SHARD <n> SESSION OPEN",
                     ));
-                } else if !chosen {
-                    self.enter(0).await?;
                 }
-                let id = self.route.member.open_session(ttl).await.map_err(failure)?;
-                Ok(session::name(self.route.id, id))
+                (routing.route(0, 0, deadline).await?, ttl)
             }
-            SessionOrder::Close(shard, id) => {
-                self.enter_session(shard, None).await?;
-                self.route.member.close_session(id).await.map_err(failure)?;
-                Ok(Answer::OK)
-            }
+        };
+        let id = route.member.open_session(ttl).await.map_err(failure)?;
+        Ok(session::name(route.id, id))
+    }
+
+    fn process(&self) -> info::Process {
+        info::Process {
+            clients: self.shared.clients.count(),
+            memory_max: self.shared.memory_max,
         }
     }
 
@@ -213,6 +169,6 @@ impl<M: Member> Connection<M> {
         } = &self.caller;
         self.shared
             .clients
-            .describe(*id, name, (*protocol, self.database));
+            .describe(*id, name, (*protocol, self.routing.database));
     }
 }

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::RequestError;
 use tokio::time::{Instant, sleep};
 
+use super::Shared;
 use super::admission::AdmissionResult;
 use super::wire::{Frame, ProtocolError, Scanner};
 use crate::server::admin::metrics::ServerMetrics;
@@ -14,7 +15,6 @@ use crate::server::commands::arguments::Sizes;
 use crate::server::commands::table::{Access, COMMANDS, index_of};
 use crate::server::commands::{Request, Write, parse_as};
 use crate::server::config::Limits;
-use crate::server::shared::Shared;
 
 /// Maximum number of requests in a round.
 const ROUND_REQUESTS_MAX: usize = 1024;

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::Connection;
+use crate::server::admin::member::Member;
 use crate::server::admin::users::Right;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::syntax_error;
 use crate::server::commands::{Alone, Request};
-use crate::server::shard::Member;
 
 impl<M: Member> Connection<M> {
     /// Replaces a request that this client may not make by a rejected one.
@@ -53,7 +53,7 @@ impl<M: Member> Connection<M> {
                 let begun = Instant::now();
                 let is_right = users.check(name, password).await;
                 // Later requests get their full time.
-                self.deadline += begun.elapsed();
+                self.calls.deadline.at += begun.elapsed();
                 is_right
             }
         };
@@ -80,7 +80,7 @@ impl<M: Member> Connection<M> {
         if self.shared.users.is_some() && self.caller.user.is_none() {
             return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
         }
-        self.caller.hello(&words, self.is_cluster())
+        self.caller.hello(&words, self.routing.is_cluster())
     }
 }
 

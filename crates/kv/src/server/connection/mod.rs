@@ -1,26 +1,29 @@
 //! Connection of one client.
 
-pub(crate) mod admission;
+pub(super) mod admission;
 mod all_keys;
-pub(crate) mod budget;
-pub(crate) mod clients;
-pub(crate) mod descriptors;
-pub(crate) mod dispatch;
+pub(super) mod budget;
+mod caller;
+mod calls;
+pub(super) mod clients;
+pub(super) mod descriptors;
+mod dispatch;
 #[cfg_attr(not(feature = "tls"), path = "no_encryption.rs")]
-pub(crate) mod encryption;
-pub(crate) mod input;
-pub(crate) mod login;
-pub(crate) mod output;
-pub(crate) mod pipeline;
+pub(super) mod encryption;
+mod input;
+mod login;
+mod multi;
+mod output;
+mod pipeline;
 mod reads;
 mod redirect;
-pub(crate) mod routing;
+mod routing;
 mod settle;
-pub(crate) mod stream;
-pub(crate) mod subscribe;
+pub(super) mod stream;
+mod subscribe;
 mod timer;
 mod transactions;
-pub(crate) mod wire;
+pub(super) mod wire;
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,25 +32,31 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_node::Backup;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::coop::consume_budget;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
 
+use self::admission::AdmissionQueue;
+use self::budget::Budget;
+use self::caller::Caller;
+use self::calls::Calls;
+use self::clients::Clients;
 use self::input::Input;
+use self::multi::Multi;
 use self::output::Output;
-use self::routing::{Entrance, Place, Seen};
+use self::routing::Routing;
 use self::stream::Stream;
-use self::subscribe::woken;
-use self::timer::Timer;
+use self::subscribe::{Listening, woken};
 use self::wire::ProtocolError;
-use crate::server::admin::Caller;
+use crate::server::admin::member::Member;
+use crate::server::admin::metrics::ServerMetrics;
+use crate::server::admin::users::Users;
 use crate::server::commands::answer::Answer;
-use crate::server::commands::multi::Multi;
-use crate::server::events::Subscriber;
-use crate::server::shard::router::{Map, Route, Router};
-use crate::server::shard::{Member, ShardState};
-use crate::server::shared::Shared;
+use crate::server::config::ServerConfig;
+use crate::server::shard::address::Entrance;
+use crate::server::shard::router::Router;
+use crate::server::support::Deadline;
 use crate::store::KvSnapshot;
 
 /// Bytes of discarded input that are read at once.
@@ -62,47 +71,49 @@ const ANSWER_BYTES: usize = 128;
 const UNREAD: &str = "OVERLOADED answers are not read: this request and all behind it were not carried out. \
                       Read answers while sending, or send less at once";
 
+/// State that all connections share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) config: ServerConfig,
+    pub(crate) large_requests: Budget,
+    pub(crate) admission: AdmissionQueue,
+    /// A permit for each thread that may answer slow reads.
+    pub(crate) slow_reads: Arc<Semaphore>,
+    pub(crate) clients: Clients,
+    pub(crate) metrics: ServerMetrics,
+    /// `None` if every client may do everything.
+    pub(crate) users: Option<Users>,
+    /// Limit for the memory of the process, in bytes.
+    pub(crate) memory_max: Option<u64>,
+    pub(crate) unread_max: Duration,
+    pub(crate) answer_max: Duration,
+}
+
 /// Connection of one client.
 pub(crate) struct Connection<M> {
-    pub(crate) stream: Stream,
-    pub(crate) router: Arc<Router<M>>,
-    /// The shard in use.
-    pub(crate) route: Route<M>,
-    place: Place,
-    /// Slot of the last request.
-    slot: u16,
-    /// `None` as long as the first log serves everything.
-    pub(crate) map: Option<Arc<Map<M>>>,
-    maps: watch::Receiver<Option<Arc<Map<M>>>>,
-    /// Catalog that the client is taken to know when it asks for all keys.
-    listed: Option<Arc<crate::catalog::Catalog>>,
-    pub(crate) database: u16,
-    pub(crate) entrance: Entrance,
-    pub(crate) shared: Arc<Shared>,
+    stream: Stream,
+    routing: Routing<M>,
+    calls: Calls,
+    shared: Arc<Shared>,
     /// Resolves when the server closes, or another client ends this connection.
     ended: oneshot::Receiver<()>,
-    pub(crate) caller: Caller,
-    seen: Seen,
-    pub(crate) multi: Multi,
+    caller: Caller,
+    multi: Multi,
     /// Events for the client, if it listens.
-    pub(crate) subscriber: Option<Subscriber>,
-    subscribed_at: Option<Arc<ShardState>>,
+    listening: Option<Listening>,
     /// Copy of the state that the client is fetching.
-    pub(crate) backup: Option<Backup<KvSnapshot>>,
-    /// Latest time for the answers of this round.
-    pub(crate) deadline: Instant,
-    timer: Timer,
+    backup: Option<Backup<KvSnapshot>>,
     /// Size of the answers since other tasks could last run, in bytes.
     worked: usize,
     /// Size of the last read from the socket and of the answers since, in bytes.
     recent_bytes: usize,
     input: Input,
-    pub(crate) output: Output,
+    output: Output,
 }
 
 /// Reason for which a connection ends, except socket errors.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+enum End {
     Asked,
     /// This member has no leader, and others may have one.
     Leaderless,
@@ -117,7 +128,8 @@ impl<M: Member> Connection<M> {
     pub(crate) fn new(
         stream: Stream,
         id: u64,
-        (address, entrance): (SocketAddr, Entrance),
+        address: SocketAddr,
+        entrance: Entrance,
         router: Arc<Router<M>>,
         shared: Arc<Shared>,
     ) -> Self {
@@ -125,31 +137,18 @@ impl<M: Member> Connection<M> {
         let address = address.to_string();
         let ended = shared.clients.join(id, &address);
         shared.metrics.on_connected();
-        let mut maps = router.map.subscribe();
-        maps.mark_changed();
         Self {
             stream,
-            route: router.first.clone(),
-            router,
-            place: Place::default(),
-            slot: 0,
-            map: None,
-            maps,
-            listed: None,
-            database: entrance.database,
-            entrance,
+            routing: Routing::new(router, entrance),
+            calls: Calls::new(Arc::clone(&shared)),
             caller: Caller::new(id, address),
             shared,
             ended,
-            seen: Seen::default(),
             multi: Multi::default(),
-            subscriber: None,
-            subscribed_at: None,
+            listening: None,
             worked: 0,
             recent_bytes: 0,
             backup: None,
-            deadline: Instant::now(),
-            timer: Timer::new(),
             input,
             output: Output::default(),
         }
@@ -171,7 +170,7 @@ impl<M: Member> Connection<M> {
 
     async fn rounds(&mut self) -> io::Result<()> {
         self.stream.set_nodelay()?;
-        if self.database > 0 {
+        if self.routing.database > 0 {
             self.describe();
         }
         loop {
@@ -182,8 +181,8 @@ impl<M: Member> Connection<M> {
                 }
                 continue;
             }
-            self.deadline = Instant::now() + self.shared.answer_max;
-            self.refresh_map();
+            self.calls.deadline = Deadline::after(self.shared.answer_max);
+            self.routing.refresh();
             let mut end = if self.make_way().await? {
                 self.execute(requests).await?
             } else {
@@ -219,7 +218,7 @@ impl<M: Member> Connection<M> {
     }
 
     /// Waits until there is room for further answers. Returns `false` if the client reads none.
-    pub(crate) async fn make_way(&mut self) -> io::Result<bool> {
+    async fn make_way(&mut self) -> io::Result<bool> {
         while !self.output.charge(&self.shared.large_requests) {
             let begun = Instant::now();
             let writable = self.output.writable(&self.stream);
@@ -229,7 +228,7 @@ impl<M: Member> Connection<M> {
             }
             self.output.send(&mut self.stream)?;
             // The time that the client takes does not count.
-            self.deadline += begun.elapsed();
+            self.calls.deadline.at += begun.elapsed();
         }
         Ok(true)
     }
@@ -252,7 +251,7 @@ impl<M: Member> Connection<M> {
                     self.output.send(&mut self.stream)?;
                     continue;
                 }
-                () = woken(self.subscriber.as_ref()) => continue,
+                () = woken(self.listening.as_ref()) => continue,
             }
             let (asks_for_data, recent_bytes) = (self.input.asks_for_data, self.recent_bytes);
             self.input.admitted = self
@@ -278,7 +277,7 @@ impl<M: Member> Connection<M> {
     }
 
     /// Queues an answer.
-    pub(crate) fn say(&mut self, mut answer: Answer) -> io::Result<()> {
+    fn say(&mut self, mut answer: Answer) -> io::Result<()> {
         if let Answer::Error(text) = &mut answer {
             self.shared.metrics.on_error(text);
             // A member that takes no entries falls behind and cannot lead.
@@ -290,7 +289,10 @@ impl<M: Member> Connection<M> {
                 "STALE ",
                 "UNKNOWN ",
             ];
-            if stalls.iter().any(|word| text.starts_with(word)) && self.route.member.is_disk_full()
+            // All logs of a host are on one disk.
+            let mut routes = self.routing.map.routes.values();
+            if stalls.iter().any(|word| text.starts_with(word))
+                && routes.any(|route| route.member.is_disk_full())
             {
                 text.push_str(". This member has no room on disk");
             }
@@ -300,7 +302,7 @@ impl<M: Member> Connection<M> {
     }
 
     /// Queues an answer, and lets other tasks run after much work. Another thread encodes a large one.
-    pub(crate) async fn reply(&mut self, answer: Answer) -> io::Result<()> {
+    async fn reply(&mut self, answer: Answer) -> io::Result<()> {
         let (weight, protocol) = (answer.weight(), self.caller.protocol);
         self.recent_bytes += weight + ANSWER_BYTES;
         if weight > 2 * WORK_BYTES {

@@ -8,12 +8,13 @@
 use std::io;
 
 use bytes::Bytes;
-use quorate_core::{Position, ReadLevel};
+use quorate_core::ReadLevel;
 use tokio::time::Instant;
 
-use super::redirect::Sent;
-use super::settle::{Open, Slot, Then};
+use super::settle::{Open, Pending, Then};
 use super::{Connection, End};
+use crate::catalog::ShardId;
+use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, LATE};
 use crate::server::commands::block::{Block, Plan};
 use crate::server::commands::item::Item;
@@ -21,8 +22,8 @@ use crate::server::commands::keys::Aim;
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Alone, Request, Write};
-use crate::server::shard::Member;
-use crate::store::{Command, PAGE_BYTES};
+use crate::server::shard::router::Route;
+use crate::store::PAGE_BYTES;
 
 /// Largest number of reads for each write at which reads are proposed. If there are more, waiting
 /// for the writes costs less.
@@ -35,6 +36,17 @@ enum Step {
     Answer(Answer),
     /// Rejected, because this member has no leader.
     Leaderless,
+    /// Work for the shard of a slot.
+    Shard(u16, Work),
+    /// `WATCH` for keys in a slot.
+    Watch(u16, Vec<Bytes>),
+    /// Request about all keys of several shards.
+    AllKeys(Box<Request>),
+    Attend(Alone),
+}
+
+/// Request for one shard.
+enum Work {
     Write(Write),
     /// Transaction, or a single read if `is_exec` is `false`, that is one command of the log.
     Propose {
@@ -45,51 +57,24 @@ enum Step {
     Evaluate(Item),
     /// Transaction that only reads.
     ReadBlock(Block),
-    /// Request about all keys of several shards.
-    AllKeys(Box<Request>),
-    Attend(Alone),
 }
 
 /// Way in which the requests of a round are carried out.
 #[derive(Clone, Copy)]
 struct Mode {
+    /// `true` if the first log had no leader when the round began.
     leaderless: bool,
     proposes_reads: bool,
     /// `true` if a job is open that small reads and writes may join.
     joins: bool,
 }
 
-impl<F> Open<F> {
-    /// Returns `true` if these requests have to be answered before `step`.
-    fn blocks(&self, step: &Step) -> bool {
-        // Reads must not see later writes, and those of one request share their options.
-        let reads = !self.asking.reads.is_empty();
-        match step {
-            Step::Answer(_) | Step::Leaderless => false,
-            Step::Write(_) | Step::Propose { .. } => reads || !self.items.is_empty(),
-            Step::Ask(_, terms) => reads && *terms != self.asking.terms,
-            Step::Evaluate(_) => reads,
-            Step::ReadBlock(_) | Step::AllKeys(_) | Step::Attend(_) => true,
+impl Mode {
+    fn lacks_leader(self, route: &Route<impl Member>) -> bool {
+        match route.id {
+            ShardId::FIRST => self.leaderless,
+            _ => route.member.is_leaderless(),
         }
-    }
-
-    /// Returns `true` if some of them are only sent to their shard when they are settled.
-    fn has_unsent(&self) -> bool {
-        !self.asking.reads.is_empty() || !self.items.is_empty()
-    }
-}
-
-impl Step {
-    const fn is_in_session(&self) -> bool {
-        matches!(self, Self::Write(Write { place: Some(_), .. }))
-    }
-
-    /// Returns `true` if one shard has to carry it out.
-    const fn needs_shard(&self) -> bool {
-        !matches!(
-            self,
-            Self::Answer(_) | Self::Leaderless | Self::AllKeys(_) | Self::Attend(_)
-        ) || matches!(self, Self::Attend(Alone::Watch(_)))
     }
 }
 
@@ -116,10 +101,21 @@ fn mixes_reads_and_writes(requests: &[Request], mut queued: bool) -> bool {
     reads > 0 && writes > 0 && reads <= READS_PER_WRITE_MAX * writes
 }
 
+/// Returns `true` if a shard can only answer with a leader. Commands for operators always work.
+fn needs_leader<M>(request: &Request, route: &Route<M>) -> bool {
+    match request {
+        Request::Write(write) => write.place.is_none(),
+        Request::Read(_, terms) => terms.is_plain() && route.policy.read_level != ReadLevel::Local,
+        Request::Alone(Alone::Subscribe(order)) => !order.ends,
+        Request::Alone(Alone::Exec | Alone::Watch(_)) | Request::Evaluate(_) => true,
+        Request::Ready(_) | Request::Unfit(_) | Request::Alone(_) => false,
+    }
+}
+
 impl<M: Member> Connection<M> {
     /// Executes the requests of a round and writes the answers in order.
-    pub(crate) async fn execute(&mut self, requests: Vec<Request>) -> io::Result<Option<End>> {
-        let mut open = Open::with_capacity(requests.len());
+    pub(super) async fn execute(&mut self, requests: Vec<Request>) -> io::Result<Option<End>> {
+        let mut open = Open::new(requests.len(), M::propose);
         let mut mode = self.mode(&requests).await;
         let (mut sent_away, mut late) = (false, false);
         for request in requests {
@@ -128,59 +124,35 @@ impl<M: Member> Connection<M> {
             {
                 return Ok(Some(End::Unread));
             }
-            mode.joins = !open.items.is_empty() && self.route.state.version.has_updates();
-            let (mut step, aim) = self.prepare(request, mode);
-            // The session of a shard may come before the first map.
-            let is_routed = self.map.is_some() || step.is_in_session();
-            let slot = (is_routed && step.needs_shard()).then(|| self.slot_for(aim));
-            if open.blocks(&step) || (open.has_unsent() && slot.is_some_and(|it| !self.is_at(it))) {
+            mode.joins = !open.items.is_empty() && self.has_updates();
+            let step = self.prepare(request, mode);
+            if self.has_to_wait(&step, &open) {
                 if !self.settle(&mut open).await? {
                     return Ok(Some(End::Unread));
                 }
                 late = !self.go_on()?;
             }
-            if let Some(slot) = slot {
-                step = self.route_step(step, slot).await;
-            }
-            let slot = match step {
-                Step::Answer(answer) => Slot::Ready(answer),
+            let pending = match step {
+                Step::Answer(answer) => Pending::Ready(answer),
                 Step::Leaderless => {
                     sent_away = true;
-                    Slot::Ready(Answer::Error(NO_LEADER.into()))
+                    Pending::Ready(Answer::Error(NO_LEADER.into()))
+                }
+                Step::Shard(slot, work) => {
+                    let started = self.start(slot, work, late, &mut open).await;
+                    started.unwrap_or_else(Pending::Ready)
+                }
+                Step::Watch(slot, keys) => Pending::Ready(self.watch(slot, keys).await),
+                Step::AllKeys(_) if late => Pending::Ready(Answer::Error(LATE.into())),
+                Step::AllKeys(request) => {
+                    Pending::Ready(Box::pin(self.on_all_keys(*request)).await)
                 }
                 Step::Attend(alone) => match self.attend(alone).await? {
                     Some(end) => return Ok(Some(end)),
                     None => continue,
                 },
-                _ if late => Slot::Ready(Answer::Error(LATE.into())),
-                Step::Write(write) => {
-                    self.before_write(&write).await;
-                    let in_session = write.place.is_some();
-                    self.note_sent(&mut open, Some(&write.command).filter(|_| !in_session));
-                    let outcome = self.route.member.propose(write.place, write.command);
-                    Slot::Proposed(outcome, Then::Write(write.shape, in_session))
-                }
-                Step::Propose { block, is_exec } => match self.encode(block).await {
-                    Ok((command, block)) => {
-                        self.note_sent(&mut open, Some(&command));
-                        let outcome = self.route.member.propose(None, command);
-                        Slot::Proposed(outcome, Then::Block(Box::new(block), is_exec))
-                    }
-                    Err(refusal) => Slot::Ready(refusal),
-                },
-                Step::AllKeys(request) => Slot::Ready(Box::pin(self.on_all_keys(*request)).await),
-                Step::Ask(read, terms) => {
-                    open.asking.terms = terms;
-                    open.asking.reads.push_back(read);
-                    Slot::Read
-                }
-                Step::Evaluate(item) => {
-                    open.items.push(item);
-                    Slot::Evaluated
-                }
-                Step::ReadBlock(block) => Slot::Ready(self.read_block(block).await),
             };
-            open.slots.push(slot);
+            open.pending.push(pending);
         }
         Ok(match (self.settle(&mut open).await?, sent_away) {
             (false, _) => Some(End::Unread),
@@ -189,171 +161,221 @@ impl<M: Member> Connection<M> {
         })
     }
 
-    fn note_sent<F>(&self, open: &mut Open<F>, command: Option<&Bytes>) {
-        if self.map.is_some() {
-            open.sent.push(Sent {
-                index: open.slots.len(),
-                place: self.place,
-                slot: self.slot,
-                position: Position::ZERO,
-                command: command.cloned(),
-            });
+    /// Routes a request, and sends it to its shard or adds it to those that are sent together.
+    ///
+    /// # Errors
+    /// The answer to the request, also if it is too `late` to start one.
+    async fn start<F>(
+        &mut self,
+        slot: u16,
+        work: Work,
+        late: bool,
+        open: &mut Open<M, F>,
+    ) -> Result<Pending<F>, Answer> {
+        let (routing, deadline) = (&mut self.routing, self.calls.deadline);
+        let route = match &work {
+            Work::Write(write) if write.place.is_some() => {
+                routing
+                    .route_session(write.session_shard, Some(slot), deadline)
+                    .await?
+            }
+            _ => routing.route(slot, 0, deadline).await?,
+        };
+        if late {
+            return Err(Answer::Error(LATE.into()));
+        }
+        open.slot = slot;
+        Ok(match work {
+            Work::Write(write) => {
+                self.calls.before_write(route, &write.command).await;
+                let then = Then::Write(write.shape, write.place.is_some());
+                Pending::Proposed(open.propose(route, write.place, write.command), then)
+            }
+            Work::Propose { block, is_exec } => {
+                let (command, block) = self.calls.encode(route, block).await?;
+                let then = Then::Block(Box::new(block), is_exec);
+                Pending::Proposed(open.propose(route, None, command), then)
+            }
+            Work::Ask(read, terms) => {
+                open.asking.terms = terms;
+                open.asking.reads.push_back(read);
+                Pending::Read
+            }
+            Work::Evaluate(item) => {
+                open.items.push(item);
+                Pending::Evaluated
+            }
+            Work::ReadBlock(block) => Pending::Ready(self.read_block(slot, block).await?),
+        })
+    }
+
+    /// Returns `true` if the `open` requests have to be answered before `step`.
+    fn has_to_wait<F>(&self, step: &Step, open: &Open<M, F>) -> bool {
+        let (slot, work) = match step {
+            Step::Answer(_) | Step::Leaderless => return false,
+            Step::Watch(..) | Step::AllKeys(_) | Step::Attend(_) => return true,
+            Step::Shard(slot, work) => (*slot, work),
+        };
+        // These are only sent when they are settled, and all to one shard.
+        let reads = !open.asking.reads.is_empty();
+        let unsent = reads || !open.items.is_empty();
+        if unsent && slot != open.slot && self.routing.owner(slot) != self.routing.owner(open.slot)
+        {
+            return true;
+        }
+        // Reads must not see later writes, and those of one request share their options.
+        match work {
+            Work::Write(_) | Work::Propose { .. } => unsent,
+            Work::Ask(_, terms) => reads && *terms != open.asking.terms,
+            Work::Evaluate(_) => reads,
+            Work::ReadBlock(_) => true,
         }
     }
 
-    /// Uses the shard of a step from now on, or returns the step that refuses it.
-    async fn route_step(&mut self, step: Step, slot: u16) -> Step {
-        let entered = match &step {
-            Step::Write(write) if write.place.is_some() => {
-                self.slot = slot;
-                let entered = self.enter_session(write.session_shard, Some(slot)).await;
-                return entered.map_or_else(Step::Answer, |()| step);
-            }
-            _ => self.enter(slot).await,
-        };
-        let is_local = self.route.policy.read_level == ReadLevel::Local;
-        match (entered, &step) {
-            (Err(refusal), Step::Attend(_)) => {
-                self.multi.break_watch();
-                Step::Answer(refusal)
-            }
-            (Err(refusal), _) => Step::Answer(refusal),
-            (Ok(()), Step::Ask(_, terms)) if is_local || !terms.is_plain() => step,
-            (Ok(()), _) if self.route.member.is_leaderless() => Step::Leaderless,
-            (Ok(()), _) => step,
-        }
+    /// Returns `true` if updates may be proposed. The first log tells for all: once it has a catalog,
+    /// every member knows them.
+    pub(super) fn has_updates(&self) -> bool {
+        self.routing.router.first.state.version.has_updates()
     }
 
     async fn mode(&mut self, requests: &[Request]) -> Mode {
-        // With shards, that depends on the request.
-        let leaderless = self.map.is_none() && self.route.member.is_leaderless();
+        let first = &self.routing.router.first;
+        let leaderless = first.member.is_leaderless();
         let mixes = !leaderless && mixes_reads_and_writes(requests, self.multi.is_open());
-        let proposes_reads = mixes && self.ask_version().await > 1;
         Mode {
             leaderless,
-            proposes_reads,
+            proposes_reads: mixes && self.calls.ask_version(first).await > 1,
             joins: false,
         }
     }
 
     /// Queues a request if a transaction is open. Otherwise returns the next step for it.
-    fn prepare(&mut self, request: Request, mode: Mode) -> (Step, Aim) {
+    fn prepare(&mut self, request: Request, mode: Mode) -> Step {
         if let Some(answer) = self.while_listening(&request) {
-            return (Step::Answer(answer), Aim::Nothing);
+            return Step::Answer(answer);
         }
-        let request = match self.permitted(request) {
-            Request::Alone(Alone::Select(it)) if it == self.database => Request::Ready(Answer::OK),
+        let mut request = match self.permitted(request) {
+            Request::Alone(Alone::Select(it)) if it == self.routing.database => {
+                Request::Ready(Answer::OK)
+            }
             request => request,
         };
-        let (request, aim) = self.aim(request);
-        let step = match self.multi.queue(request, &self.shared.large_requests) {
-            Ok(queued) => Step::Answer(queued),
-            Err(request @ (Request::Read(..) | Request::Write(Write { place: None, .. })))
-                if aim == Aim::AllKeys =>
-            {
-                Step::AllKeys(Box::new(request))
+        let aim = self.aim(&request).unwrap_or_else(|refusal| {
+            self.multi.on_refusal(&request, &self.shared.large_requests);
+            request = Request::Unfit(refusal);
+            Aim::Nothing
+        });
+        match (self.multi.queue(request, &self.shared.large_requests), aim) {
+            (Ok(queued), _) => Step::Answer(queued),
+            (Err(request), Aim::Slot(slot)) => self.plan(request, slot, mode),
+            (
+                Err(request @ (Request::Read(..) | Request::Write(Write { place: None, .. }))),
+                Aim::AllKeys,
+            ) => Step::AllKeys(Box::new(request)),
+            (Err(request), _) => {
+                let slot = self.routing.map.any_slot(self.routing.database);
+                self.plan(request, slot, mode)
             }
-            Err(request) => self.plan(request, mode),
-        };
-        (step, aim)
+        }
     }
 
-    fn plan(&mut self, request: Request, mode: Mode) -> Step {
-        let budget = &self.shared.large_requests;
-        if mode.leaderless && self.needs_leader(&request) {
-            return Step::Leaderless;
+    /// Returns the slot that a request needs, together with the transaction that it belongs to.
+    ///
+    /// # Errors
+    /// `CROSSSLOT`, or `MOVED` for a transaction that is for another host.
+    fn aim(&mut self, request: &Request) -> Result<Aim, Answer> {
+        let is_cluster = self.routing.is_cluster();
+        let aim = Aim::of(request, is_cluster)?;
+        if !self.multi.is_open() && !matches!(request, Request::Alone(Alone::Watch(_))) {
+            return Ok(aim);
         }
-        let has_updates = self.route.state.version.has_updates();
+        let aim = self.multi.aim.with(aim)?;
+        let is_in_session = matches!(request, Request::Write(write) if write.place.is_some());
+        if let (Aim::Slot(slot), false) = (aim, is_in_session) {
+            self.routing.find(slot)?;
+        }
+        if is_cluster {
+            self.multi.aim = aim;
+        }
+        Ok(aim)
+    }
+
+    fn plan(&mut self, request: Request, slot: u16, mut mode: Mode) -> Step {
+        let budget = &self.shared.large_requests;
+        if let Ok(Some(route)) = self.routing.find(slot)
+            && mode.lacks_leader(route)
+        {
+            if needs_leader(&request, route) {
+                // Without shards, the rest of the round is rejected, too, and the connection ends.
+                if route.keys_can_move {
+                    self.multi.on_refusal(&request, budget);
+                }
+                return Step::Leaderless;
+            }
+            (mode.proposes_reads, mode.joins) = (false, false);
+        }
         let is_small = |read: &Read, terms: Terms| {
             terms.is_plain() && (1..=KEYS_MAX).contains(&read.keys().len())
         };
-        match request {
-            Request::Ready(answer) | Request::Unfit(answer) => Step::Answer(answer),
+        let work = match request {
+            Request::Ready(answer) | Request::Unfit(answer) => return Step::Answer(answer),
             Request::Write(Write {
                 command,
                 place: None,
                 shape,
                 ..
             }) if mode.joins && command.len() <= PAGE_BYTES => {
-                Step::Evaluate(Item::Write(command, shape))
+                Work::Evaluate(Item::Write(command, shape))
             }
-            Request::Write(write) => Step::Write(write),
+            Request::Write(write) => Work::Write(write),
             Request::Read(read, terms) if !is_small(&read, terms) || self.multi.compares_keys() => {
-                Step::Ask(read, terms)
+                Work::Ask(read, terms)
             }
-            Request::Read(read, _) if mode.joins => Step::Evaluate(Item::Read(read)),
-            Request::Read(read, _) if mode.proposes_reads => Step::Propose {
+            Request::Read(read, _) if mode.joins => Work::Evaluate(Item::Read(read)),
+            Request::Read(read, _) if mode.proposes_reads => Work::Propose {
                 block: Block::of(read),
                 is_exec: false,
             },
-            Request::Read(read, terms) => Step::Ask(read, terms),
+            Request::Read(read, terms) => Work::Ask(read, terms),
             Request::Evaluate(item) => {
                 // Nothing tells which values of watched keys it shows to the client.
                 if self.multi.compares_keys() {
                     self.multi.break_watch();
                 }
-                Step::Evaluate(item)
+                Work::Evaluate(item)
             }
-            Request::Alone(Alone::Exec) => {
-                match self.multi.exec(budget).map(|it| (it.plan(has_updates), it)) {
-                    Err(answer) => Step::Answer(answer),
-                    Ok((Plan::Read, block)) => Step::ReadBlock(block),
-                    Ok((Plan::Propose, block)) => Step::Propose {
+            Request::Alone(Alone::Exec) => match self.multi.exec(budget) {
+                Err(answer) => return Step::Answer(answer),
+                Ok(block) => match block.plan(self.has_updates()) {
+                    Plan::Read => Work::ReadBlock(block),
+                    Plan::Propose => Work::Propose {
                         block,
                         is_exec: true,
                     },
-                    Ok((Plan::Evaluate, block)) => Step::Evaluate(Item::Exec(block)),
-                }
-            }
+                    Plan::Evaluate => Work::Evaluate(Item::Exec(block)),
+                },
+            },
+            Request::Alone(Alone::Watch(keys)) => return Step::Watch(slot, keys),
             // These only affect later requests of this connection. So many transactions in a row
             // need not wait for each other.
-            Request::Alone(Alone::Multi) => Step::Answer(self.multi.begin()),
-            Request::Alone(Alone::Discard) => Step::Answer(self.multi.discard(budget)),
-            Request::Alone(Alone::Unwatch) => Step::Answer(self.multi.unwatch(budget)),
-            Request::Alone(alone) => Step::Attend(alone),
-        }
-    }
-
-    /// Returns `true` if only a member with a leader can answer. Commands for operators always work.
-    fn needs_leader(&self, request: &Request) -> bool {
-        let local = self.route.policy.read_level == ReadLevel::Local;
-        match request {
-            Request::Write(write) => write.place.is_none(),
-            Request::Read(_, terms) => terms.is_plain() && !local,
-            Request::Alone(Alone::Subscribe(order)) => !order.ends,
-            Request::Alone(Alone::Exec | Alone::Watch(_)) | Request::Evaluate(_) => true,
-            Request::Ready(_) | Request::Unfit(_) | Request::Alone(_) => false,
-        }
-    }
-
-    /// Does what has to precede a write. Most need nothing.
-    async fn before_write(&mut self, write: &Write) {
-        let version = &self.route.state.version;
-        if write.command.len() > PAGE_BYTES {
-            version.on_large_value();
-        }
-        // Before version 3, these hash the whole value on every member.
-        if version.is_costly()
-            && let Some(Command::Append { .. } | Command::Expire { .. } | Command::Persist { .. }) =
-                Command::decode(&write.command)
-        {
-            Box::pin(self.ask_version()).await;
-        }
-        if self.route.state.turns.has_claims() {
-            Box::pin(self.await_turn([&write.command].into_iter())).await;
-        }
+            Request::Alone(Alone::Multi) => return Step::Answer(self.multi.begin()),
+            Request::Alone(Alone::Discard) => return Step::Answer(self.multi.discard(budget)),
+            Request::Alone(Alone::Unwatch) => return Step::Answer(self.multi.unwatch(budget)),
+            Request::Alone(alone) => return Step::Attend(alone),
+        };
+        Step::Shard(slot, work)
     }
 
     /// Starts the time limit again for the remaining requests, because clients wait for each answer
     /// separately. Returns `false` if it is over, so that no further request may start.
     pub(super) fn go_on(&mut self) -> io::Result<bool> {
-        let (now, most) = (Instant::now(), self.shared.answer_max);
-        if now >= self.deadline {
+        let (now, deadline) = (Instant::now(), &mut self.calls.deadline);
+        if now >= deadline.at {
             return Ok(false);
         }
-        if self.deadline - now < most / 4 * 3 {
+        if deadline.at - now < deadline.span / 4 * 3 {
             self.output.send(&mut self.stream)?;
-            self.deadline = now + most;
+            deadline.at = now + deadline.span;
         }
         Ok(true)
     }

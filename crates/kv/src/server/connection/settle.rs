@@ -3,17 +3,17 @@
 use std::collections::VecDeque;
 use std::io;
 
-use quorate_core::RequestError;
-use quorate_node::Applied;
+use bytes::Bytes;
+use quorate_core::{Position, RequestError, SessionId};
 
 use super::Connection;
+use super::calls::{LogIndex, Proposal};
 use super::reads::Asking;
 use super::redirect::Sent;
-use super::routing::Place;
 use super::transactions::Proposed;
+use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, LATE, NO_ANSWER, Shape, failure, refused};
 use crate::server::commands::item::Item;
-use crate::server::shard::Member;
 use crate::server::shard::evaluator::Items;
 use crate::server::shard::router::Route;
 use crate::store::{NOT_SERVED, Reply, slot_of};
@@ -23,7 +23,7 @@ const OTHER_SHARD: &str = "OTHERSHARD the shard of this session does not serve t
     nothing was applied. Send the command with a new number, in a session of the key's shard";
 
 /// Request that waits for its answer.
-pub(super) enum Slot<F> {
+pub(super) enum Pending<F> {
     Ready(Answer),
     Proposed(F, Then),
     /// It waited for its outcome together with the others, because shards may refuse them.
@@ -41,22 +41,49 @@ pub(super) enum Then {
 }
 
 /// Requests of this round that are not answered yet.
-pub(super) struct Open<F> {
-    pub(super) slots: Vec<Slot<F>>,
+pub(super) struct Open<M, F> {
+    pub(super) pending: Vec<Pending<F>>,
     pub(super) asking: Asking,
     pub(super) items: Vec<Item>,
-    /// The proposed ones, if there is a catalog.
-    pub(super) sent: Vec<Sent>,
+    /// Slot of the last request. Reads and items that name no key go to its shard.
+    pub(super) slot: u16,
+    /// The proposed ones, if their keys can move.
+    sent: Vec<Sent>,
+    propose: Propose<M, F>,
 }
 
-impl<F> Open<F> {
-    pub(super) fn with_capacity(requests: usize) -> Self {
+/// [`Shard::propose`](crate::server::shard::Shard::propose), which gives a name to its future.
+type Propose<M, F> = fn(&M, Option<(SessionId, u64)>, Bytes) -> F;
+
+impl<M, F> Open<M, F> {
+    pub(super) fn new(requests: usize, propose: Propose<M, F>) -> Self {
         Self {
-            slots: Vec::with_capacity(requests),
+            pending: Vec::with_capacity(requests),
             asking: Asking::default(),
             items: Vec::new(),
+            slot: 0,
             sent: Vec::new(),
+            propose,
         }
+    }
+
+    /// Proposes the command of the next request, and keeps it if it may have to be repeated.
+    pub(super) fn propose(
+        &mut self,
+        route: &Route<M>,
+        place: Option<(SessionId, u64)>,
+        command: Bytes,
+    ) -> F {
+        if route.keys_can_move {
+            self.sent.push(Sent {
+                index: self.pending.len(),
+                base: LogIndex::base(route),
+                slot: self.slot,
+                position: Position::ZERO,
+                command: place.is_none().then(|| command.clone()),
+            });
+        }
+        (self.propose)(&route.member, place, command)
     }
 }
 
@@ -65,10 +92,7 @@ impl<M: Member> Connection<M> {
     /// before them are applied, so that they see them.
     ///
     /// Returns `false` if the client reads no answers. Then nothing after the last answer was executed.
-    pub(super) async fn settle<F>(&mut self, open: &mut Open<F>) -> io::Result<bool>
-    where
-        F: Future<Output = Result<Applied<Reply>, RequestError>>,
-    {
+    pub(super) async fn settle(&mut self, open: &mut Open<M, impl Proposal>) -> io::Result<bool> {
         let (mut found, mut evaluated) = (VecDeque::new(), VecDeque::new());
         let mut items = (!open.items.is_empty()).then(|| Items {
             all: std::mem::take(&mut open.items).into(),
@@ -78,31 +102,35 @@ impl<M: Member> Connection<M> {
         if !open.sent.is_empty() {
             self.decide(open).await;
         }
-        for slot in open.slots.drain(..) {
-            let answer = match slot {
-                Slot::Ready(answer) => answer,
-                Slot::Proposed(outcome, then) => {
-                    let outcome = self.applied(Place::default(), outcome).await;
+        for pending in open.pending.drain(..) {
+            let answer = match pending {
+                Pending::Ready(answer) => answer,
+                // Only the first log of a cluster without a catalog gets here.
+                Pending::Proposed(proposal, then) => {
+                    let outcome = self.calls.outcome(proposal).await.map(|applied| {
+                        self.calls.note(LogIndex::default().plus(applied.position));
+                        applied.reply
+                    });
                     self.conclude(outcome, then).await
                 }
-                Slot::Decided(outcome, then) => self.conclude(outcome, then).await,
-                Slot::Read => {
+                Pending::Decided(outcome, then) => self.conclude(outcome, then).await,
+                Pending::Read => {
                     if found.is_empty() {
                         if !self.make_way().await? {
                             return Ok(false);
                         }
                         self.go_on()?;
-                        found = self.ask(&mut open.asking).await;
+                        found = self.ask(open.slot, &mut open.asking).await;
                     }
                     found.pop_front().expect("every read is answered")
                 }
-                Slot::Evaluated => {
-                    let items = items.as_mut().expect("each of these slots has an item");
+                Pending::Evaluated => {
+                    let items = items.as_mut().expect("each of these requests has an item");
                     if evaluated.is_empty() {
                         if !self.make_way().await? {
                             return Ok(false);
                         }
-                        evaluated = self.evaluate(items).await?.into();
+                        evaluated = self.evaluate(open.slot, items).await?.into();
                     }
                     evaluated.pop_front().expect("every item is answered")
                 }
@@ -113,18 +141,17 @@ impl<M: Member> Connection<M> {
     }
 
     /// Waits for all commands that were sent to shards.
-    async fn decide<F>(&mut self, open: &mut Open<F>)
-    where
-        F: Future<Output = Result<Applied<Reply>, RequestError>>,
-    {
-        let take = |sent: &Sent| match std::mem::replace(&mut open.slots[sent.index], Slot::Read) {
-            Slot::Proposed(outcome, then) => (outcome, then),
-            _ => unreachable!("it was proposed"),
-        };
+    async fn decide(&mut self, open: &mut Open<M, impl Proposal>) {
+        let take =
+            |sent: &Sent| match std::mem::replace(&mut open.pending[sent.index], Pending::Read) {
+                Pending::Proposed(outcome, then) => (outcome, then),
+                _ => unreachable!("it was proposed"),
+            };
         let (outcomes, thens): (_, Vec<_>) = open.sent.iter().map(take).unzip();
-        let fates = self.fates(&mut open.sent, outcomes).await;
-        for ((sent, fate), then) in open.sent.drain(..).zip(fates).zip(thens) {
-            open.slots[sent.index] = fate.map_or_else(Slot::Ready, |it| Slot::Decided(it, then));
+        let decisions = self.decisions(&mut open.sent, outcomes).await;
+        for ((sent, decision), then) in open.sent.drain(..).zip(decisions).zip(thens) {
+            open.pending[sent.index] =
+                decision.map_or_else(Pending::Ready, |it| Pending::Decided(it, then));
         }
     }
 
@@ -144,56 +171,40 @@ impl<M: Member> Connection<M> {
         }
     }
 
-    /// Answers at least the next of these items.
-    async fn evaluate(&mut self, items: &mut Items) -> io::Result<Vec<Answer>> {
+    /// Answers at least the next of these items. One without keys runs in the shard of `slot`.
+    async fn evaluate(&mut self, mut slot: u16, items: &mut Items) -> io::Result<Vec<Answer>> {
         if !self.go_on()? {
             return Ok(vec![
                 Answer::Error(LATE.into());
                 items.all.len() - items.done
             ]);
         }
-        let mut hops = 0;
+        let mut refusals = 0;
         loop {
-            let Route {
-                evaluator, member, ..
-            } = &self.route;
-            let done = evaluator.evaluate(member, items, self.deadline).await;
-            (items.done, items.is_slow) = (items.done + done.answers.len(), done.is_slow);
-            if !done.answers.is_empty() {
-                self.seen.note(self.place, done.position);
-                return Ok(done.answers);
-            } else if done.has_moved {
-                let mut key = None;
-                items.all[items.done].all_keys(&mut |first| {
-                    key = first.map(slot_of);
+            if self.routing.needs_slots(refusals) {
+                items.all[items.done].all_keys(&mut |key| {
+                    slot = key.map_or(slot, slot_of);
                     key.is_none()
                 });
-                if let Err(refusal) = self.hop(key, &mut hops).await {
+            }
+            let deadline = self.calls.deadline;
+            let route = match self.routing.route(slot, refusals, deadline).await {
+                Ok(route) => route,
+                Err(refusal) => {
                     items.done += 1;
                     return Ok(vec![refusal]);
                 }
+            };
+            let done = route
+                .evaluator
+                .evaluate(&route.member, items, deadline.at)
+                .await;
+            (items.done, items.is_slow) = (items.done + done.answers.len(), done.is_slow);
+            if !done.answers.is_empty() {
+                self.calls.note(LogIndex::base(route).plus(done.position));
+                return Ok(done.answers);
             }
+            refusals += usize::from(done.has_moved);
         }
-    }
-
-    /// Waits for the outcome of a command, but no longer than this round may take.
-    pub(super) async fn applied(
-        &mut self,
-        place: Place,
-        outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
-    ) -> Result<Reply, RequestError> {
-        let applied = self.outcome(outcome).await?;
-        self.seen.note(place, applied.position);
-        Ok(applied.reply)
-    }
-
-    /// Does the same, but leaves it to the caller to note the log index.
-    pub(super) async fn outcome(
-        &mut self,
-        outcome: impl Future<Output = Result<Applied<Reply>, RequestError>>,
-    ) -> Result<Applied<Reply>, RequestError> {
-        // The member answers in time unless it is blocked. Then the outcome is unknown.
-        let outcome = self.timer.limit(self.deadline, outcome).await;
-        outcome.unwrap_or(Err(RequestError::Unknown))
     }
 }

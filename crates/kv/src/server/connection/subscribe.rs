@@ -8,19 +8,26 @@ use tokio::task::yield_now;
 
 use super::Connection;
 use crate::catalog::ShardId;
+use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, Protocol, refused};
-use crate::server::commands::subscription::Subscription;
+use crate::server::commands::subscription::{Subscription, Topic, database_of, slot_of_events};
 use crate::server::commands::{Alone, Request};
-use crate::server::events::{Subscriber, Topic, database_of, slot_of_events};
-use crate::server::shard::{Member, ShardState};
+use crate::server::events::Subscriber;
+use crate::server::shard::ShardState;
 
 /// Number of events that are written before other tasks run.
 const EVENTS_AT_ONCE: usize = 1024;
 
+/// Subscriptions of a client, and the state of the data set that has them.
+pub(super) struct Listening {
+    client: Subscriber,
+    state: Arc<ShardState>,
+}
+
 /// Waits until there are events for the client. Never returns if it has no subscription.
-pub(super) async fn woken(subscriber: Option<&Subscriber>) {
-    match subscriber {
-        Some(subscriber) => subscriber.listener.woken.notified().await,
+pub(super) async fn woken(listening: Option<&Listening>) {
+    match listening {
+        Some(listening) => listening.client.listener.woken.notified().await,
         None => pending().await,
     }
 }
@@ -31,7 +38,7 @@ impl<M: Member> Connection<M> {
         let topic = order.topic;
         let mut databases = order.channels.iter().filter_map(|it| database_of(it));
         let about_keys = topic == Topic::Pattern || databases.clone().next().is_some();
-        if let Some(other) = databases.find(|it| *it != self.database && !order.ends) {
+        if let Some(other) = databases.find(|it| *it != self.routing.database && !order.ends) {
             return self.say(Answer::err(format_args!(
                 "SELECT {other} first to get its events"
             )));
@@ -43,10 +50,12 @@ impl<M: Member> Connection<M> {
                 Err(refusal) => return self.say(refusal),
             }
         }
-        let shard = self.events_state();
-        let events = &shard.events;
-        let id = self.caller.id;
-        let client = self.subscriber.get_or_insert_with(|| events.subscriber(id));
+        let (state, id) = (Arc::clone(self.events_state()), self.caller.id);
+        let Listening { client, state } = self.listening.get_or_insert_with(|| Listening {
+            client: state.events.subscriber(id),
+            state,
+        });
+        let events = &state.events;
         if order.channels.is_empty() {
             order.channels = client.names(topic);
         }
@@ -63,10 +72,10 @@ impl<M: Member> Connection<M> {
         if answers.is_empty() {
             answers.push(order.confirm(None, client.count()));
         }
-        self.subscriber.take_if(|client| client.count() == 0);
+        self.listening.take_if(|it| it.client.count() == 0);
         // A shard that has left this host meanwhile has ended only the earlier subscriptions.
-        self.refresh_map();
-        if let Some(client) = &self.subscriber
+        self.routing.refresh();
+        if let Some(Listening { client, .. }) = &self.listening
             && !held.iter().all(|id| self.is_held(*id))
         {
             client.on_gap();
@@ -83,65 +92,61 @@ impl<M: Member> Connection<M> {
     /// # Errors
     /// The answer to `order`, also if this host would never have an event for one of its names.
     async fn catch_up(&mut self, order: &Subscription) -> Result<Vec<ShardId>, Answer> {
-        self.await_first_map().await?;
-        let mut held = vec![(ShardId::FIRST, 0)];
-        if let Some(map) = &self.map {
-            for name in &order.channels {
-                let slot = slot_of_events(order.topic, name);
-                slot.map(|slot| self.locate(map, slot)).transpose()?;
-            }
-            let shards = map.shards(self.database).filter(|it| map.holds(it.1));
-            held = shards.map(|(id, it)| (id, it.slots.start())).collect();
+        self.routing.await_catalog(self.calls.deadline).await?;
+        for name in &order.channels {
+            let slot = slot_of_events(order.topic, name);
+            slot.map(|slot| self.routing.find(slot)).transpose()?;
         }
+        let map = &self.routing.map;
+        let shards = map
+            .shards(self.routing.database)
+            .filter(|it| map.holds(it.1));
+        let held: Vec<_> = shards.map(|(id, it)| (id, it.slots.start())).collect();
         if held.is_empty() {
             return Err(Answer::err(
                 "this host has no shard of this database, and so no events",
             ));
         }
         for (_, slot) in &held {
-            self.enter(*slot).await?;
-            let level = self.route.policy.read_level;
-            self.read(level.into(), |_, _| ()).await.map_err(refused)?;
+            let route = self.routing.route(*slot, 0, self.calls.deadline).await?;
+            let read = self
+                .calls
+                .read(route, route.policy.read_level.into(), |_, _| ());
+            read.await.map_err(refused)?;
         }
-        if self.events_state().events.database != self.database {
+        if self.events_state().events.database != self.routing.database {
             return Err(Answer::err(
                 "this host has got its shard of this database after the first subscription: unsubscribe first",
             ));
         }
-        let first = &self.router.first;
+        let first = &self.routing.router.first;
         first.state.attach(&first.member).await.map_err(refused)?;
         Ok(held.into_iter().map(|(id, _)| id).collect())
     }
 
     /// Returns `true` if this host serves a shard.
     fn is_held(&self, id: ShardId) -> bool {
-        self.map.as_ref().is_none_or(|map| {
-            let mut shards = map.shards(self.database);
-            map.routes.contains_key(&id) && shards.any(|it| it.0 == id && map.holds(it.1))
-        })
+        let map = &self.routing.map;
+        let mut shards = map.shards(self.routing.database);
+        map.routes.contains_key(&id) && shards.any(|it| it.0 == id && map.holds(it.1))
     }
 
     /// Returns the state that has the client's subscriptions, or is to get them.
-    fn events_state(&mut self) -> Arc<ShardState> {
-        if self.subscriber.is_none() {
-            let mut routes = self.map.iter().flat_map(|map| map.routes.values());
-            let route = routes.find(|route| route.state.events.database == self.database);
-            self.subscribed_at = Some(Arc::clone(&route.unwrap_or(&self.router.first).state));
+    fn events_state(&self) -> &Arc<ShardState> {
+        if let Some(listening) = &self.listening {
+            return &listening.state;
         }
-        Arc::clone(
-            self.subscribed_at
-                .as_ref()
-                .expect("it is set before a subscriber is"),
-        )
+        let mut states = self.routing.map.routes.values().map(|route| &route.state);
+        let own = states.find(|state| state.events.database == self.routing.database);
+        own.unwrap_or(&self.routing.router.first.state)
     }
 
     /// Ends all subscriptions of the client.
     pub(crate) async fn unsubscribe(&mut self) {
-        let shard = self.events_state();
-        if let Some(mut client) = self.subscriber.take() {
+        if let Some(Listening { mut client, state }) = self.listening.take() {
             for topic in [Topic::Channel, Topic::Pattern] {
                 for name in client.names(topic) {
-                    shard.events.unsubscribe(&mut client, topic, &name).await;
+                    state.events.unsubscribe(&mut client, topic, &name).await;
                 }
             }
         }
@@ -149,7 +154,11 @@ impl<M: Member> Connection<M> {
 
     /// Writes waiting events while the client reads them. Returns `false` if the connection has to end.
     pub(crate) async fn say_events(&mut self) -> io::Result<bool> {
-        let Some(listener) = self.subscriber.as_ref().map(|it| Arc::clone(&it.listener)) else {
+        let Some(listener) = self
+            .listening
+            .as_ref()
+            .map(|it| Arc::clone(&it.client.listener))
+        else {
             return Ok(true);
         };
         let mut left = EVENTS_AT_ONCE;
@@ -175,7 +184,7 @@ impl<M: Member> Connection<M> {
     /// Returns the error for commands that a subscribed client of protocol version 2 may not send, because it could not
     /// tell answers from events.
     pub(crate) fn while_listening(&self, request: &Request) -> Option<Answer> {
-        if self.subscriber.is_none() || self.caller.protocol != Protocol::Resp2 {
+        if self.listening.is_none() || self.caller.protocol != Protocol::Resp2 {
             return None;
         }
         let pong = |text| Some(Answer::Array(vec![Answer::text("pong"), text]));

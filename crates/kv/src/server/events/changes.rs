@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use crate::server::shared::lock;
+use crate::server::support::lock;
 use crate::store::{KeyChange, View};
 
 /// Size of the changes that may wait, in bytes. Beyond it, subscribers are disconnected.

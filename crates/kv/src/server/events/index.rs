@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::listener::Listener;
-use super::{Topic, database_of};
+use crate::server::commands::subscription::{Topic, database_of};
 use crate::store::Matcher;
 
 /// Longest anchor, in bytes.

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::{AFTER_DATABASE, KEYEVENT, KEYSPACE};
 use crate::server::commands::answer::Answer;
-use crate::server::shared::lock;
+use crate::server::commands::subscription::{AFTER_DATABASE, KEYEVENT, KEYSPACE};
+use crate::server::support::lock;
 use crate::store::KeyChange;
 
 /// Size of the events that may wait for one client, in bytes.

@@ -26,9 +26,9 @@ use super::{Shard, ShardState};
 use crate::server::commands::answer::{Answer, LATE, NO_ANSWER, refused};
 use crate::server::commands::arguments::Sizes;
 use crate::server::commands::item::{BUSY, Bounds, Exceeded, Item, TIME_MAX};
+use crate::server::commands::script::Scripts;
 use crate::server::config::ServerConfig;
-use crate::server::script::Scripts;
-use crate::server::shared::{lock, random};
+use crate::server::support::{lock, random};
 use crate::store::{Condition, KvStore, Note, Reply, Trial, Update};
 
 /// Time that an item may take in the common lane, and after which a batch takes no further items.

@@ -1,5 +1,6 @@
 //! One replicated store: how commands reach its log, and what this server knows about it.
 
+pub(crate) mod address;
 pub(crate) mod evaluator;
 pub(crate) mod joining;
 pub(crate) mod leaderless;
@@ -25,17 +26,11 @@ use tokio::time::sleep;
 use self::readers::Readers;
 use self::turns::Turns;
 use self::version::KnownVersion;
-use crate::server::admin::member::Admin;
 use crate::server::events::Events;
-use crate::server::shared::lock;
+use crate::server::support::lock;
 use crate::store::{
     Entry, KeyChange, KvStore, Note, Observer, Ownership, Reply, Slots, Update, View,
 };
-
-/// Member that executes the requests of clients and operators.
-pub(crate) trait Member: Shard + Admin {}
-
-impl<M: Shard + Admin> Member for M {}
 
 /// Log and state of a store. Tests have their own.
 pub(crate) trait Shard: Clone + Send + Sync + 'static {

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use crate::server::shared::{lock, random};
+use crate::server::support::{lock, random};
 use crate::store::Entry;
 
 /// The entries for each tag that a connection waits for, one list for each read.

@@ -1,17 +1,27 @@
-//! Choice of the shard that executes a command.
+//! The map, which names the shard of each slot, and the router, which has the latest map.
+//!
+//! There is always a map. A cluster without a catalog has one with a single shard, the first log.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use quorate_core::{NodeId, Policy};
+use quorate_core::{Durability, NodeId, Policy, ReadLevel};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ShardState;
+use super::address::ClientAddress;
 use super::evaluator::Evaluator;
 use crate::catalog::{Catalog, Shard, ShardId};
-use crate::server::admin::member::ClientAddress;
+use crate::server::commands::answer::{Answer, NO_ANSWER, NO_DATABASE, refused};
+use crate::server::commands::script::Scripts;
 use crate::server::config::ServerConfig;
-use crate::server::script::Scripts;
+use crate::server::support::Deadline;
+use crate::store::KvStore;
+
+/// Longest time between two looks at something that [`Router::news`] should announce.
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Everything that a connection needs to execute commands on one shard.
 #[derive(Clone, Debug)]
@@ -22,6 +32,30 @@ pub(crate) struct Route<M> {
     /// That of its data set.
     pub(crate) state: Arc<ShardState>,
     pub(crate) evaluator: Arc<Evaluator>,
+    /// Number that is added to its log indexes for clients. The map sets it.
+    pub(crate) index_base: u64,
+    /// `true` if its keys can move to another shard. The map sets it.
+    pub(crate) keys_can_move: bool,
+}
+
+impl<M> Route<M> {
+    pub(crate) fn new(
+        id: ShardId,
+        member: M,
+        state: Arc<ShardState>,
+        config: ServerConfig,
+        scripts: Arc<Scripts>,
+    ) -> Self {
+        Self {
+            id,
+            policy: config.policy,
+            member,
+            evaluator: Arc::new(Evaluator::new(Arc::clone(&state), config, scripts)),
+            state,
+            index_base: 0,
+            keys_can_move: false,
+        }
+    }
 }
 
 /// Member of the first log, as this host knows it.
@@ -36,34 +70,131 @@ pub(crate) struct KnownHost {
 pub(crate) struct Map<M> {
     pub(crate) own: NodeId,
     pub(crate) catalog: Arc<Catalog>,
+    /// `false` as long as no catalog was read from the first log. Then `hosts` is empty.
+    pub(crate) is_stored: bool,
     pub(crate) hosts: BTreeMap<NodeId, KnownHost>,
     /// Logs that are open on this host.
-    pub(crate) routes: BTreeMap<ShardId, Route<M>>,
-    /// Shards by data set and first slot.
-    starts: BTreeMap<(u16, u16), ShardId>,
+    pub(crate) routes: BTreeMap<ShardId, Arc<Route<M>>>,
+    /// Shards of each data set in the order of their slots, so that a request needs one search.
+    spans: BTreeMap<u16, Vec<Span<M>>>,
 }
 
-impl<M> Map<M> {
+/// Shard that has the slots from `start` to the next span.
+#[derive(Debug)]
+struct Span<M> {
+    start: u16,
+    id: ShardId,
+    is_held: bool,
+    is_led: bool,
+    route: Option<Arc<Route<M>>>,
+}
+
+impl<M: super::Shard> Map<M> {
+    /// Creates the map of host `own`, on which the `first` log and the `others` are open.
     pub(crate) fn new(
         own: NodeId,
-        catalog: Arc<Catalog>,
+        stored: Option<Arc<Catalog>>,
         hosts: BTreeMap<NodeId, KnownHost>,
-        routes: BTreeMap<ShardId, Route<M>>,
+        first: &Route<M>,
+        others: &[&Route<M>],
     ) -> Self {
-        let start = |(id, shard): (_, &Shard)| ((shard.data_set, shard.slots.start()), id);
-        Self {
-            starts: catalog.serving().map(start).collect(),
+        let is_stored = stored.is_some();
+        let catalog = stored.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy)));
+        let routes = others.iter().copied().chain([first]).map(|route| {
+            let route = Route {
+                index_base: catalog.shards.get(&route.id).map_or(0, |it| it.index_base),
+                keys_can_move: is_stored,
+                ..route.clone()
+            };
+            (route.id, Arc::new(route))
+        });
+        let mut map = Self {
             own,
+            routes: routes.collect(),
             catalog,
+            is_stored,
             hosts,
-            routes,
+            spans: BTreeMap::new(),
+        };
+        for (id, shard) in map.catalog.serving() {
+            let span = Span {
+                start: shard.slots.start(),
+                id,
+                is_held: map.holds(shard),
+                is_led: shard.leader == Some(own),
+                route: map.routes.get(&id).cloned(),
+            };
+            let spans = map.spans.entry(shard.data_set).or_default();
+            spans.insert(spans.partition_point(|it| it.start < span.start), span);
         }
+        map
+    }
+
+    /// Returns the way to the shard of a slot, or `None` if its log is not open on this host yet.
+    ///
+    /// # Errors
+    /// `MOVED` if other hosts serve the slot. It names their port at this `offset`.
+    pub(crate) fn route(
+        &self,
+        database: u16,
+        slot: u16,
+        offset: u16,
+    ) -> Result<Option<&Route<M>>, Answer> {
+        match self.span(database, slot) {
+            Some(span) if span.is_held => Ok(span.route.as_deref()),
+            Some(span) => Err(self.moved(span.id, slot, offset)),
+            None => Err(Answer::err(NO_DATABASE)),
+        }
+    }
+
+    /// Returns the answer that sends a request for `slot` to a host of shard `id`.
+    pub(crate) fn moved(&self, id: ShardId, slot: u16, offset: u16) -> Answer {
+        Answer::Error(match self.servers(&self.catalog.shards[&id]).first() {
+            Some((_, address)) => {
+                let address = address.with_offset(offset);
+                format!("MOVED {slot} {}:{}", address.host, address.port)
+            }
+            None => format!("CLUSTERDOWN no host of shard {id} is known: nothing was done"),
+        })
+    }
+
+    fn spans(&self, database: u16) -> &[Span<M>] {
+        self.spans.get(&database).map_or(&[], Vec::as_slice)
+    }
+
+    fn span(&self, database: u16, slot: u16) -> Option<&Span<M>> {
+        let spans = self.spans(database);
+        spans[..spans.partition_point(|it| it.start <= slot)].last()
+    }
+
+    /// Returns the shard of a slot, or `None` if there is no such data set.
+    pub(crate) fn owner(&self, database: u16, slot: u16) -> Option<ShardId> {
+        Some(self.span(database, slot)?.id)
+    }
+
+    /// Returns a slot for a script or a transaction without keys: one of this host, if it has any.
+    pub(crate) fn any_slot(&self, database: u16) -> u16 {
+        let held = || self.spans(database).iter().filter(|it| it.is_held);
+        let best = held().find(|it| it.is_led).or_else(|| held().next());
+        best.map_or(0, |it| it.start)
+    }
+
+    /// Returns the catalog, unless it only stands for the first log.
+    pub(crate) fn stored_catalog(&self) -> Option<&Arc<Catalog>> {
+        self.is_stored.then_some(&self.catalog)
     }
 
     /// Returns `true` if a data set speaks Redis Cluster.
     pub(crate) fn is_cluster(&self, database: u16) -> bool {
         let data_set = self.catalog.data_sets.get(&database);
         data_set.is_some_and(|it| it.is_cluster)
+    }
+
+    /// Returns `true` if this host has a shard of a data set that has heard no leader for long.
+    pub(crate) fn is_leaderless(&self, database: u16) -> bool {
+        let held = self.spans(database).iter().filter(|it| it.is_held);
+        let mut routes = held.filter_map(|it| it.route.as_ref());
+        routes.any(|route| route.member.is_leaderless())
     }
 
     /// Returns the number of data sets that have a port of their own.
@@ -74,14 +205,8 @@ impl<M> Map<M> {
 
     /// Returns the shards of a data set, in the order of their slots.
     pub(crate) fn shards(&self, database: u16) -> impl Iterator<Item = (ShardId, &Shard)> {
-        let ids = self.starts.range((database, 0)..=(database, u16::MAX));
-        ids.map(|(_, id)| (*id, &self.catalog.shards[id]))
-    }
-
-    /// Returns the shard of a slot, or `None` if there is no such data set.
-    pub(crate) fn owner(&self, database: u16, slot: u16) -> Option<(ShardId, &Shard)> {
-        let (_, id) = (self.starts.range((database, 0)..=(database, slot))).next_back()?;
-        Some((*id, &self.catalog.shards[id]))
+        let spans = self.spans(database).iter();
+        spans.map(|it| (it.id, &self.catalog.shards[&it.id]))
     }
 
     /// Returns `true` if this host serves a shard.
@@ -104,69 +229,86 @@ impl<M> Map<M> {
 /// Shards of a server.
 #[derive(Debug)]
 pub(crate) struct Router<M> {
-    /// The first log. It serves everything as long as there is no catalog.
+    /// The first log, which has the catalog.
     pub(crate) first: Route<M>,
-    /// `None` as long as there is no catalog.
-    pub(crate) map: watch::Sender<Option<Arc<Map<M>>>>,
+    pub(crate) maps: watch::Sender<Arc<Map<M>>>,
+    /// Time and reason of the last failure of each log that does not run.
+    pub(crate) failures: Mutex<BTreeMap<ShardId, (Instant, String)>>,
+    pub(crate) config: ServerConfig,
     /// `true` if the server can run further logs.
-    pub(crate) has_host: bool,
-    config: ServerConfig,
+    has_host: bool,
 }
 
-impl<M> Router<M> {
-    pub(crate) fn new(member: M, config: &ServerConfig, has_host: bool) -> Self {
-        let state = Arc::new(ShardState::default());
-        let scripts = Arc::new(Scripts::default());
-        let first = Route {
-            id: ShardId::FIRST,
-            policy: config.policy,
-            member,
-            evaluator: Arc::new(Evaluator::new(state.clone(), config.clone(), scripts)),
-            state,
-        };
+impl<M: super::Shard> Router<M> {
+    pub(crate) fn new(own: NodeId, member: M, config: &ServerConfig, has_host: bool) -> Self {
+        let (state, scripts) = (Arc::default(), Arc::default());
+        let first = Route::new(ShardId::FIRST, member, state, config.clone(), scripts);
+        let map = Map::new(own, None, BTreeMap::new(), &first, &[]);
         Self {
             first,
-            map: watch::Sender::new(None),
-            has_host,
+            maps: watch::Sender::new(Arc::new(map)),
+            failures: Mutex::default(),
             config: config.clone(),
+            has_host,
         }
     }
 
-    /// Returns the route of a further log.
-    pub(crate) fn route(
-        &self,
-        (id, policy): (ShardId, Policy),
-        member: M,
-        state: Arc<ShardState>,
-    ) -> Route<M> {
-        let config = ServerConfig {
-            policy,
-            ..self.config.clone()
-        };
-        let scripts = Arc::clone(&self.first.evaluator.scripts);
-        Route {
-            id,
-            policy,
-            member,
-            evaluator: Arc::new(Evaluator::new(state.clone(), config, scripts)),
-            state,
-        }
+    /// Returns the latest map.
+    pub(crate) fn map(&self) -> Arc<Map<M>> {
+        Arc::clone(&self.maps.borrow())
     }
 
     /// Returns the channel that tells when the map, the catalog or the slots of a store may have changed.
     pub(crate) fn news(&self) -> &watch::Sender<()> {
         &self.first.state.news
     }
-}
 
-impl<M: super::Shard> Router<M> {
-    /// Returns `true` if this host has a shard of a data set that has heard no leader for long.
-    pub(crate) fn is_leaderless(&self, database: u16) -> bool {
-        let Some(map) = &*self.map.borrow() else {
-            return self.first.member.is_leaderless();
-        };
-        let held = map.shards(database).filter(|(_, shard)| map.holds(shard));
-        let mut routes = held.filter_map(|(id, _)| map.routes.get(&id));
-        routes.any(|route| route.member.is_leaderless())
+    /// Fails with the reason if this cluster cannot have data sets.
+    pub(crate) fn can_shard(&self) -> Result<(), Answer> {
+        let policy = self.first.policy;
+        if !policy.protocol.is_consensus() || policy.durability != Durability::Fsync {
+            return Err(Answer::err(
+                "the catalog of data sets is in the first log, which needs raft or paxos, and fsync, for that",
+            ));
+        } else if !self.has_host {
+            return Err(Answer::err(
+                "this server was started without a host for further logs",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the latest map. If that is not `enough`, first makes sure that it is not outdated:
+    /// after a start, the catalog may not have been read yet.
+    pub(crate) async fn map_with(
+        &self,
+        enough: impl FnOnce(&Map<M>) -> bool,
+        deadline: Deadline,
+    ) -> Result<Arc<Map<M>>, Answer> {
+        if !enough(&self.map()) && self.can_shard().is_ok() {
+            self.update_map(deadline).await?;
+        }
+        Ok(self.map())
+    }
+
+    /// Waits until the map has all that was ordered before.
+    pub(crate) async fn update_map(&self, deadline: Deadline) -> Result<(), Answer> {
+        if !self.has_host {
+            return Ok(());
+        }
+        let (mut news, mut level) = (self.news().subscribe(), ReadLevel::Linearizable);
+        let updated = timeout_at(deadline.at, async {
+            loop {
+                let catalog = |store: &KvStore, _| store.catalog().cloned();
+                let (latest, _) = self.first.member.read(level.into(), catalog).await?;
+                if self.map().stored_catalog().map(Arc::as_ptr) == latest.as_ref().map(Arc::as_ptr)
+                {
+                    return Ok(());
+                }
+                let _ = timeout(LOOK_EVERY, news.changed()).await;
+                level = ReadLevel::Local;
+            }
+        });
+        updated.await.unwrap_or(Err(NO_ANSWER)).map_err(refused)
     }
 }

@@ -6,11 +6,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use quorate_core::StateMachine;
 use quorate_node::Node;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::server::admin::status::StoreStatus;
 use crate::{Command, KvStore};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -62,8 +62,8 @@ pub(crate) async fn free_space_of_moved_slots(
 async fn has_shrunk(node: &Node<KvStore>) -> bool {
     let status = node.status().borrow().clone();
     let stored = status.log.bytes + status.snapshot.map_or(0, |snapshot| snapshot.bytes);
-    let store = StoreStatus::of(node).await;
-    store.is_some_and(|store| 2 * store.bytes + GAIN_MIN < stored)
+    let bytes = node.inspect(|store, _| store.snapshot_bytes().unwrap_or_default());
+    bytes.await.is_ok_and(|bytes| 2 * bytes + GAIN_MIN < stored)
 }
 
 /// Takes a snapshot behind the newest one. Returns `false` if that fails.

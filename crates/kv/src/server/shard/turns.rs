@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::server::shared::lock;
+use crate::server::support::lock;
 use crate::store::Condition;
 
 /// Longest time for which a claim lasts, and for which a write waits.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Shard, ShardState};
 use crate::server::commands::answer::NO_ANSWER;
-use crate::server::shared::lock;
+use crate::server::support::lock;
 use crate::store::{Reply, Transaction, Update};
 
 /// Time that transactions wait until all members have told their version. It starts with the first

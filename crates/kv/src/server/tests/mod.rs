@@ -31,11 +31,12 @@ use tokio::task::JoinHandle;
 
 use super::{Limits, Server, ServerConfig};
 use crate::KvStore;
-use crate::server::admin::member::{Admin, ClientAddress, FaultOrder};
+use crate::server::admin::member::{Admin, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::status::{Status, StoreStatus};
 use crate::server::shard::Shard;
+use crate::server::shard::address::ClientAddress;
 use crate::store::{KvSnapshot, Observer, Reply};
 
 /// Member that applies every write at once, but answers only when the test allows it.

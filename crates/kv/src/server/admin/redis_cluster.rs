@@ -8,10 +8,11 @@ use std::fmt::Write;
 use bytes::Bytes;
 use quorate_core::NodeId;
 
-use crate::server::admin::member::ClientAddress;
 use crate::server::commands::answer::Answer;
-use crate::server::connection::Connection;
-use crate::server::shard::Member;
+use crate::server::shard::Shard;
+use crate::server::shard::address::ClientAddress;
+use crate::server::shard::router::{Map, Router};
+use crate::server::support::Deadline;
 use crate::store::{Slots, slot_of};
 
 /// Host to which clients are sent, with its slots, and the hosts that stand for its replicas.
@@ -30,67 +31,69 @@ struct Topology {
     hosts: BTreeMap<NodeId, (ClientAddress, bool)>,
 }
 
-impl<M: Member> Connection<M> {
-    /// Answers `CLUSTER …`.
-    pub(crate) async fn cluster(&mut self, words: &[Bytes]) -> Answer {
-        // After a start, the catalog may not have been read yet.
-        if !self.is_cluster()
-            && self.can_shard().is_ok()
-            && let Err(refusal) = self.update_map().await
-        {
-            return refusal;
-        }
-        let Some(topology) = self.topology() else {
+/// Answers `CLUSTER …` for a client that has selected `database`, at the port with this `offset`.
+pub(crate) async fn answer<M: Shard>(
+    router: &Router<M>,
+    words: &[Bytes],
+    database: u16,
+    offset: u16,
+    deadline: Deadline,
+) -> Answer {
+    let topology = match router
+        .map_with(|map| map.is_cluster(database), deadline)
+        .await
+    {
+        Ok(map) if map.is_cluster(database) => topology(&map, database, offset),
+        Ok(_) => {
             return Answer::err(format_args!(
-                "This instance has cluster support disabled: order QUORATE DATABASE {} CLUSTER",
-                self.database
+                "This instance has cluster support disabled: order QUORATE DATABASE {database} CLUSTER"
             ));
+        }
+        Err(refusal) => return refusal,
+    };
+    match (&words[0].to_ascii_lowercase()[..], &words[1..]) {
+        (b"keyslot", [key]) => Answer::Integer(slot_of(key).into()),
+        (b"myid", []) => Answer::text(name(topology.own)),
+        (b"slots", []) => topology.slots(),
+        (b"shards", []) => topology.shards(),
+        (b"nodes", []) => Answer::text(topology.nodes()),
+        (b"info", []) => Answer::text(topology.info()),
+        _ => Answer::err(
+            "of CLUSTER, only INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS are offered: try QUORATE HELP",
+        ),
+    }
+}
+
+fn topology<M: Shard>(map: &Map<M>, database: u16, offset: u16) -> Topology {
+    let (mut primaries, mut hosts) = (BTreeMap::new(), BTreeMap::new());
+    for (_, shard) in map.shards(database) {
+        let servers = map.servers(shard);
+        let Some((id, _)) = servers.first() else {
+            continue;
         };
-        match (&words[0].to_ascii_lowercase()[..], &words[1..]) {
-            (b"keyslot", [key]) => Answer::Integer(slot_of(key).into()),
-            (b"myid", []) => Answer::text(name(topology.own)),
-            (b"slots", []) => topology.slots(),
-            (b"shards", []) => topology.shards(),
-            (b"nodes", []) => Answer::text(topology.nodes()),
-            (b"info", []) => Answer::text(topology.info()),
-            _ => Answer::err(
-                "of CLUSTER, only INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS are offered: try QUORATE HELP",
-            ),
+        let primary = primaries.entry(*id).or_insert_with(|| Primary {
+            id: *id,
+            slots: Vec::new(),
+            replicas: servers.iter().map(|(id, _)| *id).collect(),
+        });
+        primary.slots.push(shard.slots);
+        // A client may read at a replica, so that has to hold all shards of its primary.
+        (primary.replicas).retain(|id| servers.iter().any(|(other, _)| other == id));
+        for (id, address) in servers {
+            let address = address.with_offset(offset);
+            hosts.insert(id, (address, map.hosts[&id].is_up));
         }
     }
-
-    fn topology(&self) -> Option<Topology> {
-        let map = self.map.as_ref().filter(|_| self.is_cluster())?;
-        let (mut primaries, mut hosts) = (BTreeMap::new(), BTreeMap::new());
-        for (_, shard) in map.shards(self.database) {
-            let servers = map.servers(shard);
-            let Some((id, _)) = servers.first() else {
-                continue;
-            };
-            let primary = primaries.entry(*id).or_insert_with(|| Primary {
-                id: *id,
-                slots: Vec::new(),
-                replicas: servers.iter().map(|(id, _)| *id).collect(),
-            });
-            primary.slots.push(shard.slots);
-            // A client may read at a replica, so that has to hold all shards of its primary.
-            (primary.replicas).retain(|id| servers.iter().any(|(other, _)| other == id));
-            for (id, address) in servers {
-                let address = address.with_offset(self.entrance.offset);
-                hosts.insert(id, (address, map.hosts[&id].is_up));
-            }
-        }
-        let mut named: Vec<_> = primaries.keys().copied().collect();
-        for primary in primaries.values_mut() {
-            (primary.replicas).retain(|id| !named.contains(id) && hosts[id].1);
-            named.extend(&primary.replicas);
-        }
-        Some(Topology {
-            own: map.own,
-            epoch: map.catalog.last_change,
-            primaries: primaries.into_values().collect(),
-            hosts,
-        })
+    let mut named: Vec<_> = primaries.keys().copied().collect();
+    for primary in primaries.values_mut() {
+        (primary.replicas).retain(|id| !named.contains(id) && hosts[id].1);
+        named.extend(&primary.replicas);
+    }
+    Topology {
+        own: map.own,
+        epoch: map.catalog.last_change,
+        primaries: primaries.into_values().collect(),
+        hosts,
     }
 }
 

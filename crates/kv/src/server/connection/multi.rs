@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::answer::Answer;
-use super::block::{Block, Watched};
-use super::item::Item;
-use super::keys::Aim;
-use super::{Alone, Request};
-use crate::server::connection::budget::Budget;
+use super::budget::Budget;
+use crate::server::commands::answer::Answer;
+use crate::server::commands::block::{Block, Watched};
+use crate::server::commands::item::Item;
+use crate::server::commands::keys::Aim;
+use crate::server::commands::{Alone, Request};
 use crate::store::Watch;
 
 /// Maximum number of commands in a transaction.
@@ -29,7 +29,7 @@ pub(crate) struct Multi {
     /// `None` outside a transaction.
     queue: Option<Queue>,
     watched: Watched,
-    /// Slot of the queued commands and the watched keys.
+    /// Slot of the queued commands and the watched keys, in a data set that speaks Redis Cluster.
     pub(crate) aim: Aim,
     /// Set if a watched key is known to have changed, or could not be watched.
     broken: bool,
@@ -168,6 +168,16 @@ impl Multi {
     /// Makes the next `EXEC` answer nil.
     pub(crate) const fn break_watch(&mut self) {
         self.broken = true;
+    }
+
+    /// Notes that no shard gets a request. A client that has sent more behind it relies on its
+    /// transaction being over, and on its watch.
+    pub(crate) fn on_refusal(&mut self, request: &Request, budget: &Budget) {
+        match request {
+            Request::Alone(Alone::Exec) if self.is_open() => self.end(budget),
+            Request::Alone(Alone::Watch(_)) => self.break_watch(),
+            _ => {}
+        }
     }
 
     /// `UNWATCH`

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_core::NodeId;
 
+use super::status::{Fields, joined, or, yes_no};
 use crate::catalog::{Catalog, Change, ShardId, State};
-use crate::server::admin::status::{Fields, joined, or, yes_no};
 
 pub(super) fn databases(catalog: &Catalog) -> Vec<Fields> {
     let fields = |(number, data_set): (&u16, &crate::catalog::DataSet)| {

@@ -6,17 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{AutoPromotion, Change, Durability, NodeId, Policy, ReadLevel, RequestError};
+use quorate_core::{AutoPromotion, Change, NodeId, Policy, ReadLevel, RequestError};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::listing;
+use super::member::Member;
+use super::members::MemberOrder;
+use super::{listing, usage};
 use crate::catalog::{Catalog, Goal, Order, Shard, ShardId};
-use crate::server::admin;
-use crate::server::admin::member::ClientAddress;
-use crate::server::admin::members::MemberOrder;
 use crate::server::commands::answer::{Answer, NO_ANSWER, failure};
-use crate::server::connection::Connection;
-use crate::server::shard::Member;
+use crate::server::commands::arguments::is_one_of;
+use crate::server::shard::address::ClientAddress;
+use crate::server::shard::router::Router;
+use crate::server::support::Deadline;
 use crate::store::{KvStore, Reply, ShardCommand, Slots};
 
 /// Time for which the first order waits until all hosts have told their versions.
@@ -34,12 +35,8 @@ struct Basis {
     voters: Vec<NodeId>,
     /// Hosts to which this one is connected, and itself.
     up: Vec<NodeId>,
-    /// Addresses of the hosts for members, and for clients.
-    addresses: (Vec<String>, Vec<ClientAddress>),
-}
-
-fn usage(how: &str) -> Answer {
-    Answer::err(format_args!("usage: QUORATE {how}"))
+    peer_addresses: Vec<String>,
+    client_addresses: Vec<ClientAddress>,
 }
 
 fn value<T: FromStr<Err: Display>>(what: &str, word: &[u8]) -> Result<T, Answer> {
@@ -50,226 +47,190 @@ fn value<T: FromStr<Err: Display>>(what: &str, word: &[u8]) -> Result<T, Answer>
     parsed.map_err(|error| Answer::err(format_args!("'{shown}' is no {what}: {error}")))
 }
 
-impl<M: Member> Connection<M> {
-    /// Fails with the reason if this cluster cannot have data sets.
-    pub(crate) fn can_shard(&self) -> Result<(), Answer> {
-        let policy = self.router.first.policy;
-        if !policy.protocol.is_consensus() || policy.durability != Durability::Fsync {
-            return Err(Answer::err(
-                "the catalog of data sets is in the first log, which needs raft or paxos, and fsync, for that",
-            ));
-        } else if !self.router.has_host {
-            return Err(Answer::err(
-                "this server was started without a host for further logs",
-            ));
+/// Answers `QUORATE …` if it is about data sets or shards.
+pub(crate) async fn answer<M: Member>(
+    router: &Router<M>,
+    words: &[Bytes],
+    deadline: Deadline,
+) -> Result<Option<Answer>, Answer> {
+    let (verb, rest) = (words[0].to_ascii_lowercase(), &words[1..]);
+    match &verb[..] {
+        b"databases" | b"shards" | b"changes" if rest.is_empty() => {
+            Ok(Some(list(router, &verb).await))
         }
-        Ok(())
+        b"shard"
+            if !rest
+                .get(1)
+                .is_some_and(|it| is_one_of(it, &["split", "hosts"])) =>
+        {
+            Ok(None)
+        }
+        b"database" | b"shard" | b"rebalance" | b"drain" | b"cancel" => {
+            let mut basis = Basis::read(router, deadline).await?;
+            let orders = basis.plan(&verb, rest)?;
+            submit(router, &basis, orders, deadline).await.map(Some)
+        }
+        _ => Ok(None),
     }
+}
 
-    /// Answers `QUORATE …` if it is about data sets or shards.
-    pub(crate) async fn about_shards(&mut self, words: &[Bytes]) -> Option<Answer> {
-        let (verb, rest) = (words[0].to_ascii_lowercase(), &words[1..]);
-        let is = |at: usize, name: &str| {
-            rest.get(at)
-                .is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
-        };
-        let answer = match &verb[..] {
-            b"databases" | b"shards" | b"changes" if rest.is_empty() => Ok(self.list(&verb).await),
-            b"shard" if !is(1, "split") && !is(1, "hosts") => return None,
-            b"database" | b"shard" | b"rebalance" | b"drain" | b"cancel" => {
-                self.reshape(&verb, rest).await
+async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
+    let map = router.map();
+    let rows = match verb {
+        b"databases" => listing::databases(&map.catalog),
+        b"shards" => {
+            let mut hosts: Vec<_> = map.hosts.keys().copied().collect();
+            if hosts.is_empty() {
+                let members = router.first.member.status().await.node.configuration;
+                hosts.extend(members.members().iter().map(|member| member.id));
             }
-            _ => return None,
-        };
-        Some(answer.unwrap_or_else(|refusal| refusal))
-    }
+            listing::shards(&map.catalog, &hosts)
+        }
+        _ => listing::changes(&map.catalog),
+    };
+    Answer::Array(rows.into_iter().map(super::map).collect())
+}
 
-    async fn list(&mut self, verb: &[u8]) -> Answer {
-        self.refresh_map();
-        let (catalog, hosts) = if let Some(map) = &self.map {
-            (
-                Arc::clone(&map.catalog),
-                map.hosts.keys().copied().collect(),
-            )
-        } else {
-            let basis = self.basis_of(None).await;
-            (basis.catalog, basis.hosts)
-        };
-        let rows = match verb {
-            b"databases" => listing::databases(&catalog),
-            b"shards" => listing::shards(&catalog, &hosts),
-            _ => listing::changes(&catalog),
-        };
-        Answer::Array(rows.into_iter().map(admin::map).collect())
+/// Refuses to remove a host that has shards, because it would not learn that they move.
+pub(super) async fn check_removal<M: Member>(
+    router: &Router<M>,
+    order: &MemberOrder,
+    deadline: Deadline,
+) -> Result<(), Answer> {
+    let MemberOrder::Change(change) = order else {
+        return Ok(());
+    };
+    let mut hosts: Vec<_> = router.map().hosts.keys().copied().collect();
+    hosts.retain(|id| match change {
+        Change::Remove(old) | Change::Replace { old, .. } => old == id,
+        Change::Add(new) => new.wish == Some(AutoPromotion::Replace(*id)),
+        Change::Set(all) => all.iter().all(|member| member.id != *id),
+        Change::Promote(_) | Change::Demote(_) | Change::Prefer(..) => false,
+    });
+    if hosts.is_empty() {
+        return Ok(());
     }
-
-    async fn basis(&mut self) -> Result<Basis, Answer> {
-        self.can_shard()?;
-        let catalog = |store: &KvStore, _| store.catalog().cloned();
-        let read = self
-            .router
-            .first
-            .member
-            .read(ReadLevel::Linearizable.into(), catalog);
-        let read = timeout_at(self.deadline, read)
-            .await
-            .unwrap_or(Err(NO_ANSWER));
-        Ok(self.basis_of(read.map_err(failure)?.0).await)
+    let catalog = Basis::read(router, deadline).await?.catalog;
+    match hosts.iter().find(|id| !catalog.logs_of(**id).is_empty()) {
+        Some(id) => Err(Answer::err(format_args!(
+            "host {id} has shards: order QUORATE DRAIN {id}, and wait until QUORATE SHARDS no longer names it"
+        ))),
+        None => Ok(()),
     }
+}
 
-    async fn basis_of(&mut self, catalog: Option<Arc<Catalog>>) -> Basis {
-        let first = &self.router.first;
+/// Proposes orders, and answers with the numbers of the changes if the last opens some.
+async fn submit<M: Member>(
+    router: &Router<M>,
+    basis: &Basis,
+    orders: Vec<Order>,
+    deadline: Deadline,
+) -> Result<Answer, Answer> {
+    // An order that is refused must not make a catalog: older programs could not return.
+    let mut trial = Some(Arc::clone(&basis.catalog));
+    for order in &orders {
+        Catalog::apply(&mut trial, order.clone()).map_err(Answer::err)?;
+    }
+    let mut answer = Answer::OK;
+    if let Some(Order::Change { after, goals }) = orders.last() {
+        let numbers = (1..=goals.len() as u64).map(|at| Answer::count(u64::from(*after) + at));
+        answer = Answer::Array(numbers.collect());
+        if goals.is_empty() && orders.len() == 1 {
+            return Ok(answer);
+        }
+    }
+    let found = Some(Order::Found(router.first.policy)).filter(|_| !basis.exists);
+    for order in found.into_iter().chain(orders) {
+        tracing::warn!(?order, "ordered by a client");
+        propose(&router.first.member, &order, deadline).await?;
+        if let Order::Create { data_set, .. } = order {
+            await_leaders(router, data_set, deadline).await;
+        }
+    }
+    // The next command of this client should see it. The order holds either way.
+    let _ = router.update_map(deadline).await;
+    Ok(answer)
+}
+
+async fn propose(first: &impl Member, order: &Order, deadline: Deadline) -> Result<(), Answer> {
+    let command = ShardCommand::Catalog(order.clone()).encode();
+    let begun = Instant::now();
+    loop {
+        let outcome = timeout_at(deadline.at, first.propose(None, command.clone())).await;
+        let outcome = outcome.unwrap_or(Err(RequestError::Unknown));
+        match outcome.map_err(failure)?.reply {
+            Reply::Integer(_) => return Ok(()),
+            Reply::Bulk(why) => return Err(Answer::err(String::from_utf8_lossy(&why))),
+            _ if begun.elapsed() < VERSIONS_WAIT => sleep(LOOK_EVERY).await,
+            _ => {
+                return Err(Answer::err(
+                    "not every member is known to know version 4 of the stored commands, which this needs: \
+                     update all members and start those that are down. Nothing was applied",
+                ));
+            }
+        }
+    }
+}
+
+/// Waits a moment until each shard of a new data set has a leader.
+async fn await_leaders<M: Member>(router: &Router<M>, database: u16, deadline: Deadline) {
+    let mut maps = router.maps.subscribe();
+    let led = maps.wait_for(|map| {
+        let mut shards = map.shards(database).peekable();
+        shards.peek().is_some() && shards.all(|(_, shard)| shard.leader.is_some())
+    });
+    let _ = timeout_at(deadline.latest_start(), led).await.map(drop);
+}
+
+impl Basis {
+    /// Reads the catalog with all that was ordered before.
+    async fn read<M: Member>(router: &Router<M>, deadline: Deadline) -> Result<Self, Answer> {
+        router.can_shard()?;
+        let (first, catalog) = (&router.first, |store: &KvStore, _| store.catalog().cloned());
+        let read = first.member.read(ReadLevel::Linearizable.into(), catalog);
+        let read = timeout_at(deadline.at, read).await;
+        let (catalog, _) = read.unwrap_or(Err(NO_ANSWER)).map_err(failure)?;
         let status = first.member.status().await;
         let (members, links) = (&status.node.configuration, status.links());
         let hosts: Vec<_> = members.members().iter().map(|member| member.id).collect();
         let is_up = |id: &NodeId| *id == status.node.id || links.get(id) == Some(&true);
-        Basis {
+        let addresses = || status.addresses.values();
+        Ok(Self {
             exists: catalog.is_some(),
             catalog: catalog.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy))),
             up: hosts.iter().copied().filter(is_up).collect(),
             voters: members.voters(),
-            addresses: (
-                status
-                    .addresses
-                    .values()
-                    .filter_map(|it| it.0.clone())
-                    .collect(),
-                status
-                    .addresses
-                    .values()
-                    .filter_map(|it| it.1.clone())
-                    .collect(),
-            ),
+            peer_addresses: addresses().filter_map(|it| it.0.clone()).collect(),
+            client_addresses: addresses().filter_map(|it| it.1.clone()).collect(),
             hosts,
-        }
+        })
     }
 
-    /// Refuses to remove a host that has shards, because it would not learn that they move.
-    pub(crate) async fn check_removal(&mut self, order: &MemberOrder) -> Result<(), Answer> {
-        let (Some(map), MemberOrder::Change(change)) = (&self.map, order) else {
-            return Ok(());
-        };
-        let mut hosts: Vec<_> = map.hosts.keys().copied().collect();
-        hosts.retain(|id| match change {
-            Change::Remove(old) | Change::Replace { old, .. } => old == id,
-            Change::Add(new) => new.wish == Some(AutoPromotion::Replace(*id)),
-            Change::Set(all) => all.iter().all(|member| member.id != *id),
-            Change::Promote(_) | Change::Demote(_) | Change::Prefer(..) => false,
-        });
-        if hosts.is_empty() {
-            return Ok(());
-        }
-        let catalog = self.basis().await?.catalog;
-        match hosts
-            .iter()
-            .find(|host| !catalog.logs_of(**host).is_empty())
-        {
-            Some(id) => Err(Answer::err(format_args!(
-                "host {id} has shards: order QUORATE DRAIN {id}, and wait until QUORATE SHARDS no longer names it"
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    async fn reshape(&mut self, verb: &[u8], rest: &[Bytes]) -> Result<Answer, Answer> {
-        let mut basis = self.basis().await?;
-        let orders = match (verb, rest) {
+    /// Returns the orders for a subcommand.
+    fn plan(&mut self, verb: &[u8], rest: &[Bytes]) -> Result<Vec<Order>, Answer> {
+        let order = match (verb, rest) {
             (b"database", [number, verb, rest @ ..]) => {
-                vec![basis.database(
-                    value("database", number)?,
-                    &verb.to_ascii_lowercase(),
-                    rest,
-                )?]
+                self.database(value("database", number)?, &verb.to_ascii_lowercase(), rest)?
             }
             (b"database", _) => return Err(usage(DATABASE)),
             (b"shard", [number, verb, rest @ ..]) => {
                 let id = ShardId::new(value("shard", number)?);
-                vec![basis.shard(id, verb.eq_ignore_ascii_case(b"split"), rest)?]
+                self.shard(id, verb.eq_ignore_ascii_case(b"split"), rest)?
             }
-            (b"rebalance", []) => vec![basis.rebalance(true)?],
-            (b"drain", [id]) => basis.drain(basis.host(id)?)?,
+            (b"rebalance", []) => self.rebalance(true)?,
+            (b"drain", [id]) => return self.drain(self.host(id)?),
             (b"drain", [id, off]) if off.eq_ignore_ascii_case(b"off") => {
-                vec![Order::Drain(NodeId(value("host", id)?), false)]
+                Order::Drain(NodeId(value("host", id)?), false)
             }
             (b"cancel", [number]) => {
-                vec![Order::Undo(
-                    value("change", number)?,
-                    "an operator has cancelled it".into(),
-                )]
+                let why = "an operator has cancelled it";
+                Order::Undo(value("change", number)?, why.into())
             }
             _ => return Err(usage("REBALANCE | DRAIN <id> [OFF] | CANCEL <change>")),
         };
-        self.submit(&basis, orders).await
+        Ok(vec![order])
     }
 
-    /// Proposes orders, and answers with the numbers of the changes if the last opens some.
-    async fn submit(&mut self, basis: &Basis, orders: Vec<Order>) -> Result<Answer, Answer> {
-        // An order that is refused must not make a catalog: older programs could not return.
-        let mut trial = Some(Arc::clone(&basis.catalog));
-        for order in &orders {
-            Catalog::apply(&mut trial, order.clone()).map_err(Answer::err)?;
-        }
-        let mut answer = Answer::OK;
-        if let Some(Order::Change { after, goals }) = orders.last() {
-            let numbers = (1..=goals.len() as u64).map(|at| Answer::count(u64::from(*after) + at));
-            answer = Answer::Array(numbers.collect());
-            if goals.is_empty() && orders.len() == 1 {
-                return Ok(answer);
-            }
-        }
-        let found = Some(Order::Found(self.router.first.policy)).filter(|_| !basis.exists);
-        for order in found.into_iter().chain(orders) {
-            tracing::warn!(?order, "ordered by a client");
-            self.propose_order(&order).await?;
-            if let Order::Create { data_set, .. } = order {
-                self.await_leaders(data_set).await;
-            }
-        }
-        // The next command of this client should see it. The order holds either way.
-        let _ = self.update_map().await;
-        Ok(answer)
-    }
-
-    async fn propose_order(&mut self, order: &Order) -> Result<(), Answer> {
-        let (command, begun) = (
-            ShardCommand::Catalog(order.clone()).encode(),
-            Instant::now(),
-        );
-        loop {
-            let outcome = self.router.first.member.propose(None, command.clone());
-            let outcome = timeout_at(self.deadline, outcome).await;
-            match outcome
-                .unwrap_or(Err(RequestError::Unknown))
-                .map_err(failure)?
-                .reply
-            {
-                Reply::Integer(_) => return Ok(()),
-                Reply::Bulk(why) => return Err(Answer::err(String::from_utf8_lossy(&why))),
-                _ if begun.elapsed() < VERSIONS_WAIT => sleep(LOOK_EVERY).await,
-                _ => {
-                    return Err(Answer::err(
-                        "not every member is known to know version 4 of the stored commands, which this needs: \
-                         update all members and start those that are down. Nothing was applied",
-                    ));
-                }
-            }
-        }
-    }
-
-    /// Waits a moment until each shard of a new data set has a leader.
-    async fn await_leaders(&mut self, database: u16) {
-        let mut maps = self.router.map.subscribe();
-        let led = maps.wait_for(|map| {
-            let mut shards = map.iter().flat_map(|map| map.shards(database)).peekable();
-            shards.peek().is_some() && shards.all(|(_, shard)| shard.leader.is_some())
-        });
-        let _ = timeout_at(self.deadline - self.shared.answer_max / 4, led)
-            .await
-            .map(drop);
-    }
-}
-
-impl Basis {
     fn host(&self, word: &[u8]) -> Result<NodeId, Answer> {
         let id = NodeId(value("host", word)?);
         if !self.hosts.contains(&id) {
@@ -294,7 +255,8 @@ impl Basis {
 
     /// Parses the offset of a data set's port. On hosts that share a machine, it must not lead to a port of another one.
     fn port_offset(&self, data_set: u16, word: &[u8]) -> Result<u16, Answer> {
-        let (offset, (peers, clients)) = (value::<u16>("port offset", word)?, &self.addresses);
+        let offset = value::<u16>("port offset", word)?;
+        let (peers, clients) = (&self.peer_addresses, &self.client_addresses);
         let others = self
             .catalog
             .data_sets

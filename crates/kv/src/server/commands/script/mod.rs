@@ -17,7 +17,7 @@ use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::{Arguments, detach, integer, is_one_of};
 use crate::server::commands::item::{Bounds, Exceeded, Item};
 use crate::server::commands::{Parsed, Request};
-use crate::server::shared::lock;
+use crate::server::support::lock;
 use crate::store::Trial;
 
 /// Size of the largest script that is hashed and compiled while others wait, in bytes.

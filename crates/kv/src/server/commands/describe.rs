@@ -1,0 +1,97 @@
+//! `COMMAND` and `TIME`, which need no state.
+
+use bytes::Bytes;
+
+use super::answer::Answer;
+use super::table::{Access, COMMANDS, find};
+
+/// Largest number of words in `COMMAND` and `CONFIG`.
+pub(crate) const NAMES_MAX: usize = 256;
+
+pub(crate) fn too_many_names() -> Answer {
+    Answer::err(format_args!(
+        "this command takes at most {NAMES_MAX} arguments"
+    ))
+}
+
+/// `COMMAND [COUNT | LIST | DOCS | INFO [name…]]`
+pub(crate) fn command(words: &[Bytes]) -> Answer {
+    let infos =
+        |names: &mut dyn Iterator<Item = &[u8]>| Answer::Array(names.map(command_info).collect());
+    let Some(verb) = words.first() else {
+        return infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes()));
+    };
+    match &verb.to_ascii_lowercase()[..] {
+        _ if words.len() > NAMES_MAX => too_many_names(),
+        b"count" => Answer::count(COMMANDS.len() as u64),
+        b"list" => Answer::Array(
+            COMMANDS
+                .iter()
+                .map(|spec| Answer::text(spec.name))
+                .collect(),
+        ),
+        b"docs" if words.len() == 1 => Answer::Map(
+            COMMANDS
+                .iter()
+                .filter_map(|spec| docs(spec.name.as_bytes()))
+                .collect(),
+        ),
+        b"docs" => Answer::Map(words[1..].iter().filter_map(|name| docs(name)).collect()),
+        b"info" if words.len() == 1 => infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes())),
+        b"info" => infos(&mut words[1..].iter().map(|name| &name[..])),
+        _ => Answer::err("unknown subcommand of 'command'"),
+    }
+}
+
+/// Returns the name and the description of a command.
+fn docs(name: &[u8]) -> Option<(Answer, Answer)> {
+    let spec = find(name)?;
+    let (name, fields) = (
+        spec.name,
+        [("summary", spec.summary), ("group", spec.group)],
+    );
+    let fields = fields.map(|(name, text)| (Answer::text(name), Answer::text(text)));
+    Some((Answer::text(name), Answer::Map(fields.into())))
+}
+
+/// Returns the name, arity, flags and key positions of a command. As in Redis, the arity includes the name and is
+/// negative for "at least".
+fn command_info(name: &[u8]) -> Answer {
+    let Some(spec) = find(name) else {
+        return Answer::Nil;
+    };
+    let (name, least, most) = (spec.name, *spec.arguments.start(), *spec.arguments.end());
+    let least = i64::try_from(least).unwrap_or(i64::MAX) + 1;
+    let exact = usize::try_from(least).is_ok_and(|least| least == most.saturating_add(1));
+    let arity = if exact { least } else { -least };
+    let none = || Answer::Array(Vec::new());
+    let [from, to, step] = spec.keys.positions();
+    let flag = match spec.access {
+        Access::Read => Some("readonly"),
+        Access::Write => Some("write"),
+        Access::Data | Access::Server => None,
+    };
+    Answer::Array(vec![
+        Answer::text(name),
+        Answer::Integer(arity),
+        Answer::Array(flag.map(Answer::Simple).into_iter().collect()),
+        Answer::Integer(from),
+        Answer::Integer(to),
+        Answer::Integer(step),
+        none(),
+        none(),
+        none(),
+        none(),
+    ])
+}
+
+/// Answers `TIME` with the clock of this member.
+pub(crate) fn time() -> Answer {
+    let now = std::time::SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default();
+    Answer::Array(vec![
+        Answer::text(now.as_secs().to_string()),
+        Answer::text(now.subsec_micros().to_string()),
+    ])
+}
