@@ -9,9 +9,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::{
-    ByteBudget, ClusterId, Committed, Configuration, Epoch, Founders, Incarnation, Instant, Mark,
-    NodeId, PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta, SnapshotSource,
-    StateMachine, Timestamp, decode, encode,
+    Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Incarnation,
+    Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta,
+    SnapshotSource, StateMachine, Status, Timestamp, decode, encode,
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
@@ -73,7 +73,7 @@ pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
     let disk = AnyDisk::new(FileDisk::read_only(dir));
-    read_directory::<L, S>(dir, &disk, log, base, empty, upto)
+    read_directory::<L, S>(dir, &disk, log, base, Box::new(empty), upto)
 }
 
 /// Reads the files that a repair has set aside, up to their damage, as [`read_stopped_member`] reads the others.
@@ -92,7 +92,8 @@ pub fn read_set_aside<L: ReplicatedLog, S: StateMachine>(
         return Ok(None);
     };
     let upto = Position(u64::MAX - 1);
-    let mut member = read_directory::<L, S>(dir, &AnyDisk::new(disk), log, None, empty, upto)?;
+    let mut member =
+        read_directory::<L, S>(dir, &AnyDisk::new(disk), log, None, Box::new(empty), upto)?;
     member.is_set_aside = true;
     Ok(Some(member))
 }
@@ -108,12 +109,40 @@ struct Files<'a> {
 /// Newest snapshot, and the members in it.
 type Newest = (Option<SnapshotMeta>, Option<(Position, Configuration)>);
 
+/// Source of the state before the first entry.
+type Empty<'a, S> = Box<dyn FnOnce() -> S + 'a>;
+
+/// Function that restores a log from its records.
+type OpenLog<'a> =
+    Box<dyn FnOnce(&StoredHistory, Newest) -> Result<Box<dyn Entries + 'a>, StartError> + 'a>;
+
+/// Restored log of any protocol, so that reading and applying it is compiled once for all.
+trait Entries {
+    fn status(&self) -> Status;
+    fn configuration(&self) -> &Configuration;
+    fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
+}
+
+impl<L: ReplicatedLog> Entries for L {
+    fn status(&self) -> Status {
+        ReplicatedLog::status(self)
+    }
+
+    fn configuration(&self) -> &Configuration {
+        ReplicatedLog::configuration(self)
+    }
+
+    fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
+        ReplicatedLog::held(self, at, bytes_max)
+    }
+}
+
 fn read_directory<L: ReplicatedLog, S: StateMachine>(
     dir: &Path,
     disk: &AnyDisk,
     mut log: L::Config,
     base: Option<Restored<S>>,
-    empty: impl FnOnce() -> S,
+    empty: Empty<'_, S>,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
     let mut head = inspect_remains(disk.clone())?;
@@ -135,19 +164,19 @@ fn read_directory<L: ReplicatedLog, S: StateMachine>(
         head: &head,
         damage: head.first_damage(&rows),
     };
-    read(files, open_log, base, empty, upto)
+    read(files, Box::new(open_log), base, empty, upto)
 }
 
-fn read<L: ReplicatedLog, S: StateMachine>(
+fn read<S: StateMachine>(
     Files {
         dir,
         disk,
         head,
         damage,
     }: Files<'_>,
-    open_log: impl FnOnce(&StoredHistory, Newest) -> Result<L, StartError>,
+    open_log: OpenLog<'_>,
     base: Option<Restored<S>>,
-    empty: impl FnOnce() -> S,
+    empty: Empty<'_, S>,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
     let history = StoredHistory::read(disk, head)?;
@@ -175,11 +204,10 @@ fn read<L: ReplicatedLog, S: StateMachine>(
     let begin = base.snapshot().map_or(Position::ZERO, |meta| meta.position);
     if begin < status.compacted || begin > upto {
         let least = status.compacted.max(begin);
-        let why = format!(
+        return refuse(format!(
             "{} keeps the log from position {least} on: position {upto} cannot be restored with it",
             dir.display()
-        );
-        return Err(JournalError::Config(why).into());
+        ));
     }
     let newest_entry = log.held(status.last, u64::MAX);
     // The epoch that a member has only heard of says nothing about its entries.
@@ -188,7 +216,7 @@ fn read<L: ReplicatedLog, S: StateMachine>(
         (epoch, batch.label().time)
     });
     let configuration = log.configuration().clone();
-    let (position, state) = replay(&log, base, begin, upto)?;
+    let (position, state) = replay(&*log, base, begin, upto)?;
     Ok(StoppedMember {
         cluster: history.cluster(),
         id,
@@ -223,13 +251,13 @@ fn set_founders<L: ReplicatedLog>(
 }
 
 /// Restores the log from its records, as a start does.
-fn restore<L: ReplicatedLog, R>(
+fn restore<'a, L: ReplicatedLog + 'a, R>(
     dir: &Path,
     config: L::Config,
     all: &[(Mark, R)],
     payload: impl Fn(&R) -> Result<Bytes, JournalError>,
     (snapshot, configuration): Newest,
-) -> Result<L, StartError> {
+) -> Result<Box<dyn Entries + 'a>, StartError> {
     let shown = || dir.display().to_string();
     let mut failed = None;
     let mut records = all.iter().map_while(|&(mark, ref record)| {
@@ -255,15 +283,17 @@ fn restore<L: ReplicatedLog, R>(
     if let Some(error) = failed {
         return Err(error);
     }
-    restored.map_err(|source| StartError::Restore {
-        dir: shown(),
-        source,
-    })
+    Ok(Box::new(restored.map_err(|source| {
+        StartError::Restore {
+            dir: shown(),
+            source,
+        }
+    })?))
 }
 
 /// Applies the entries of `log` behind `begin` to `base`, up to `upto` or the first one that is missing.
-fn replay<L: ReplicatedLog, S: StateMachine>(
-    log: &L,
+fn replay<S: StateMachine>(
+    log: &dyn Entries,
     base: Restored<S>,
     begin: Position,
     upto: Position,
@@ -301,12 +331,33 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     log: &L::Config,
     (position, state): (Position, Restored<S>),
 ) -> Result<(), StartError> {
-    let refuse = |why: String| Err(JournalError::Config(why).into());
     // A snapshot stands for at least one entry.
     let position = position.max(Position(1));
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };
+    create(
+        dir,
+        (cluster, id),
+        (position, epoch),
+        state,
+        encode(&record),
+    )
+}
+
+fn refuse<T>(why: String) -> Result<T, StartError> {
+    Err(JournalError::Config(why).into())
+}
+
+/// Writes the files of a founder: its state up to the entry at `position` of `epoch`, and the first
+/// record of its journal.
+fn create<S: StateMachine>(
+    dir: &Path,
+    (cluster, id): (ClusterId, NodeId),
+    (position, epoch): (Position, Epoch),
+    state: Restored<S>,
+    record: Encoded,
+) -> Result<(), StartError> {
     let digest = state.machine().digest().rotate_left(32) ^ position.get();
     let mut stream = state.into_new_cluster();
     if let Err(error) = stream.prepare() {
@@ -338,7 +389,6 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
         writer.write(&chunk)?;
     }
     writer.finish()?;
-    let record = encode(&record);
     journal.append(&JournalRecord {
         mark: Mark(1),
         head: record.head,

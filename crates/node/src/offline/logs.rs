@@ -7,7 +7,7 @@ use quorate_core::{Epoch, Position, ReplicatedLog, RestoreError, StateMachine};
 use quorate_host::{LogDisk, LogName, StoppedDirectory, StoredHistory};
 use quorate_journal::{FileDisk, FoundersFile, SetAside, inspect_remains};
 
-use super::{Files, Newest, StoppedMember, failed, read, restore, set_founders};
+use super::{Entries, Files, Newest, StoppedMember, failed, read, restore, set_founders};
 use crate::error::StartError;
 use crate::host::LOGS;
 use crate::host::any_disk::AnyDisk;
@@ -110,7 +110,7 @@ impl StoppedLogs {
             let begin = newest.0.map_or(Position::ZERO, |meta| meta.position);
             let logs = runs().filter_map(|run| open(run).ok());
             let logs = logs.filter(|log| log.status().compacted <= begin);
-            let best = logs.max_by_key(|log| reach(log, begin));
+            let best = logs.max_by_key(|log| reach(&**log, begin));
             best.map_or_else(|| open(&[]), Ok)
         };
         let files = Files {
@@ -119,14 +119,20 @@ impl StoppedLogs {
             head,
             damage: damage.map(str::to_owned),
         };
-        let mut member = read(files, open_log, None, empty, Position(u64::MAX - 1))?;
+        let mut member = read(
+            files,
+            Box::new(open_log),
+            None,
+            Box::new(empty),
+            Position(u64::MAX - 1),
+        )?;
         member.damage = member.damage.or(gap);
         Ok(member)
     }
 }
 
 /// Returns the last entry that follows `begin` without a gap, and its epoch. As in an election, the later epoch counts first.
-fn reach<L: ReplicatedLog>(log: &L, begin: Position) -> (Epoch, Position) {
+fn reach(log: &dyn Entries, begin: Position) -> (Epoch, Position) {
     let mut last = (Epoch::default(), begin);
     while let Some((epoch, batch)) = log.held(last.1.next(), u64::MAX) {
         last = (epoch, last.1.plus(batch.len()));
