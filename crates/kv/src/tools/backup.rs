@@ -56,9 +56,8 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
             file::check_new(path)?;
             let mut cluster = Cluster::open(connector, member, database)?;
             let all = cluster.shards.iter().map(|it| it.database).collect();
-            let gathered = gather(&mut cluster, database, arguments.slots)?;
-            let position = gathered.position;
-            tell(position, gathered.write(path, origin)?, path);
+            let (position, state) = gather(&mut cluster, database, arguments.slots)?.finish()?;
+            tell(position, file::save(path, position, origin, state)?, path);
             return tell_scope(arguments.database, all);
         }
         begun => begun.map_err(failed)?,

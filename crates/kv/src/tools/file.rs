@@ -9,7 +9,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Epoch, NodeId, Position, Protocol, Restored, SnapshotMeta};
+use quorate_core::{
+    ClusterId, Epoch, NodeId, Position, Protocol, Restored, SnapshotMeta, SnapshotSource,
+};
 use quorate_journal::{CHUNK_BYTES, FileDisk, SnapshotChunks, SnapshotStore};
 use quorate_kv::KvStore;
 
@@ -118,6 +120,26 @@ pub(super) fn write(
         .map_err(failed)?;
     fs::remove_dir_all(&dir).map_err(failed)?;
     Ok(meta)
+}
+
+/// Writes a state as a backup, and checks that the file has its keys. Returns its size in bytes.
+pub(super) fn save(
+    path: &Path,
+    position: Position,
+    origin: Origin,
+    state: Restored<KvStore>,
+) -> Result<u64, End> {
+    let digest = state.machine().keys_digest();
+    let mut stream = state.into_new_cluster();
+    let meta = write(path, position, origin, move || {
+        Ok(stream.next_chunk(256 << 10))
+    })?;
+    if read(path)?.state.machine().keys_digest() != digest {
+        let _ = fs::remove_file(path);
+        let why = "the copy is not the state of the shards: nothing was kept";
+        return Err(End::new(65, why));
+    }
+    Ok(meta.bytes)
 }
 
 /// Reads a backup.

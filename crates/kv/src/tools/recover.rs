@@ -1,12 +1,13 @@
 //! `quorate-kv recover`: saves what is left after the disks of a majority are lost.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use quorate_core::{NodeId, Policy, Position, Protocol, SnapshotSource, WriteAck};
+use quorate_core::{NodeId, Policy, Position, Protocol, WriteAck};
 use quorate_journal::{Disk, FileDisk};
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions};
@@ -14,7 +15,7 @@ use quorate_node::{StoppedMember, read_set_aside, read_stopped_member};
 
 use super::arguments::{invalid, parse, protocol, settings_of, with_log};
 use super::hosts::no_database;
-use super::recover_shards::Remains;
+use super::recover_shards::gather;
 use super::slots::tell_scope;
 use super::{LOGS, file};
 use crate::End;
@@ -63,53 +64,31 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
         if has_shards { "first log: " } else { "" },
         missing(&found, policy.is_some_and(is_short_of_quorum))
     );
-    let best = found.swap_remove(0);
-    let protocol = protocol(&options).or(Some(Protocol::Raft));
-    if let Some(catalog) = best.state.machine().catalog() {
-        let remains = Remains {
-            dirs: &arguments.dirs,
-            first: &best,
-            catalog,
-        };
-        return save_data_set(&arguments, &remains, protocol);
-    } else if let Some(database @ 1..) = arguments.database {
-        return Err(not_in_catalog(database, has_shards));
-    } else if has_shards {
-        say!("ALL KEYS of shards are missing: this state is older than their catalog");
+    let (first, database) = (found.swap_remove(0), arguments.database.unwrap_or(0));
+    let catalog = first.state.machine().catalog().cloned();
+    let data_sets: BTreeSet<_> = catalog
+        .iter()
+        .flat_map(|it| it.data_sets.keys())
+        .copied()
+        .collect();
+    if database != 0 && !data_sets.contains(&database) {
+        return Err(not_in_catalog(database, has_shards || catalog.is_some()));
     }
-    let Some(path) = arguments.accepted(best.position)? else {
-        return Ok(());
+    let (position, state) = if let Some(catalog) = &catalog {
+        gather(&arguments.dirs, &first, catalog, database)?.finish()?
+    } else {
+        if has_shards {
+            say!("ALL KEYS of shards are missing: this state is older than their catalog");
+        }
+        (first.position, first.state)
     };
-    let mut stream = best.state.into_new_cluster();
-    file::write(path, best.position, file::Origin::new(protocol, 0), || {
-        Ok(stream.next_chunk(256 << 10))
-    })?;
-    say!("position={} file={}", best.position, path.display());
-    Ok(())
-}
-
-fn save_data_set(
-    arguments: &Arguments,
-    remains: &Remains,
-    protocol: Option<Protocol>,
-) -> Result<(), End> {
-    let (database, all) = (arguments.database.unwrap_or(0), &remains.catalog.data_sets);
-    if !all.contains_key(&database) {
-        return Err(not_in_catalog(database, true));
-    }
-    let numbers: Vec<_> = all.keys().map(u16::to_string).collect();
-    say!(
-        "its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
-        numbers.join(",")
-    );
-    let gathered = remains.gather(database)?;
-    let position = gathered.position;
     let Some(path) = arguments.accepted(position)? else {
         return Ok(());
     };
-    gathered.write(path, file::Origin::new(protocol, database))?;
+    let origin = file::Origin::new(protocol(&options).or(Some(Protocol::Raft)), database);
+    file::save(path, position, origin, state)?;
     say!("position={position} file={}", path.display());
-    tell_scope(arguments.database, all.keys().copied().collect())
+    catalog.map_or(Ok(()), |_| tell_scope(arguments.database, data_sets))
 }
 
 fn not_in_catalog(database: u16, has_shards: bool) -> End {

@@ -15,57 +15,57 @@ use super::slots::Gathered;
 use super::stopped_host::{log, name};
 use crate::End;
 
-/// Directories of stopped hosts, and the best of their first logs.
-pub(super) struct Remains<'a> {
-    pub(super) dirs: &'a [PathBuf],
-    pub(super) first: &'a Member,
-    pub(super) catalog: &'a Catalog,
-}
-
-impl Remains<'_> {
-    /// Takes each slot of a data set from the most complete copy of its shard, and prints what may
-    /// be missing.
-    pub(super) fn gather(&self, database: u16) -> Result<Gathered, End> {
-        let mut hosts = Vec::new();
-        for dir in self.dirs {
-            match StoppedLogs::open(dir) {
-                Ok(logs) => hosts.extend(logs.map(|logs| (dir.as_path(), logs))),
-                Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
-            }
+/// Takes each slot of a data set from the most complete copy of its shard in `dirs`, and prints what
+/// may be missing. `first` is the best of their first logs.
+pub(super) fn gather(
+    dirs: &[PathBuf],
+    first: &Member,
+    catalog: &Catalog,
+    database: u16,
+) -> Result<Gathered, End> {
+    let numbers: Vec<_> = catalog.data_sets.keys().map(u16::to_string).collect();
+    say!(
+        "its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
+        numbers.join(",")
+    );
+    let mut hosts = Vec::new();
+    for dir in dirs {
+        match StoppedLogs::open(dir) {
+            Ok(logs) => hosts.extend(logs.map(|logs| (dir.as_path(), logs))),
+            Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
         }
-        let known: BTreeSet<_> = self.catalog.shards.keys().map(|id| name(*id)).collect();
-        for (dir, logs) in &hosts {
-            for log in logs.names().filter(|log| !known.contains(*log)) {
-                let dir = dir.display();
-                say!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
-            }
-        }
-        let mut gathered = Gathered::new(Slots::ALL);
-        // Slots only go to shards with higher numbers. So the catalog may even be outdated.
-        let shards = self.catalog.shards.iter().rev();
-        for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
-            let mut found = copies(&hosts, *id, shard);
-            sort(&mut found)
-                .map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
-            let first = Some(self.first).filter(|_| *id == ShardId::FIRST);
-            let Some(best) = first.or(found.first()) else {
-                say!("shard {id}: none of these directories has it");
-                continue;
-            };
-            let (store, position) = (best.state.machine(), best.position.plus(shard.index_base));
-            let owned = store.ownership().owned;
-            let taken = gathered.take(store, position, |slot| owned.contains(slot));
-            if first.is_none() {
-                let needs_all = is_short_of_quorum(shard.policy);
-                say!("shard {id}: {}", missing(&found, needs_all));
-            }
-            say!("shard {id} gives {taken} slots");
-        }
-        if let Some(slots) = gathered.missing() {
-            say!("ALL KEYS of the slots {slots} of database {database} are missing");
-        }
-        Ok(gathered)
     }
+    let known: BTreeSet<_> = catalog.shards.keys().map(|id| name(*id)).collect();
+    for (dir, logs) in &hosts {
+        for log in logs.names().filter(|log| !known.contains(*log)) {
+            let dir = dir.display();
+            say!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
+        }
+    }
+    let mut gathered = Gathered::new(Slots::ALL);
+    // Slots only go to shards with higher numbers. So the catalog may even be outdated.
+    let shards = catalog.shards.iter().rev();
+    for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
+        let mut found = copies(&hosts, *id, shard);
+        sort(&mut found).map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
+        let first = Some(first).filter(|_| *id == ShardId::FIRST);
+        let Some(best) = first.or(found.first()) else {
+            say!("shard {id}: none of these directories has it");
+            continue;
+        };
+        let (store, position) = (best.state.machine(), best.position.plus(shard.index_base));
+        let owned = store.ownership().owned;
+        let taken = gathered.take(store, position, |slot| owned.contains(slot));
+        if first.is_none() {
+            let needs_all = is_short_of_quorum(shard.policy);
+            say!("shard {id}: {}", missing(&found, needs_all));
+        }
+        say!("shard {id} gives {taken} slots");
+    }
+    if let Some(slots) = gathered.missing() {
+        say!("ALL KEYS of the slots {slots} of database {database} are missing");
+    }
+    Ok(gathered)
 }
 
 /// Returns the copies of a shard, also in files that a repair has set aside.

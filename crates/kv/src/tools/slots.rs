@@ -1,15 +1,11 @@
 //! Backup of a data set, which is put together from the slots of its shards.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use quorate_core::{
-    ApplyContext, Batch, Committed, Epoch, Position, Restored, SnapshotSource, StateMachine,
-};
+use quorate_core::{ApplyContext, Batch, Committed, Epoch, Position, Restored, StateMachine};
 use quorate_kv::KvStore;
 use quorate_kv::store::{ShardCommand, Slots};
 
-use super::file;
 use crate::End;
 
 /// Parses the first and the last of some slots, as in `0-8191`.
@@ -30,7 +26,7 @@ pub(super) struct Gathered {
     /// Each slot is taken once, from the first shard that has it.
     missing: BTreeSet<u16>,
     /// Highest log index that clients of these shards can have seen.
-    pub(super) position: Position,
+    position: Position,
 }
 
 impl Gathered {
@@ -80,23 +76,13 @@ impl Gathered {
         (!runs.is_empty()).then(|| runs.join(","))
     }
 
-    /// Writes the backup and reads it back. Returns its size in bytes.
-    pub(super) fn write(mut self, path: &Path, origin: file::Origin) -> Result<u64, End> {
+    /// Returns the state for a backup, and its log index.
+    pub(super) fn finish(mut self) -> Result<(Position, Restored<KvStore>), End> {
         if self.wanted != Slots::ALL {
             // The file names its slots, so that it replaces no shard that has others.
             grant(&mut self.store, 1, self.wanted);
         }
-        let state = state_of(self.store)?;
-        let digest = state.machine().keys_digest();
-        let mut stream = state.into_new_cluster();
-        let next = || Ok(stream.next_chunk(256 << 10));
-        let meta = file::write(path, self.position, origin, next)?;
-        if file::read(path)?.state.machine().keys_digest() != digest {
-            let _ = std::fs::remove_file(path);
-            let why = "the copy is not the state of the shards: nothing was kept";
-            return Err(End::new(65, why));
-        }
-        Ok(meta.bytes)
+        Ok((self.position, state_of(self.store)?))
     }
 }
 
