@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
+use quorate_transport::LinkFault;
+use quorate_transport::TrafficDirection::{In, Out};
 
-use crate::server::admin::member::{FaultKind, FaultOrder, LinkFaultOrder};
+use super::member::{FaultOrder, LinkFaultOrder};
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::integer;
 
@@ -18,9 +20,11 @@ pub(crate) fn parse(words: &[Bytes], peers: &[NodeId]) -> Result<FaultOrder, Ans
     match words {
         [state] if state.eq_ignore_ascii_case(b"state") => Ok(FaultOrder::State),
         [disk, kind @ ..] if disk.eq_ignore_ascii_case(b"disk") => match parse_kind(kind)? {
-            FaultKind::Delay(delay) => Ok(FaultOrder::Disk(delay)),
-            FaultKind::Clear => Ok(FaultOrder::Disk(Duration::ZERO)),
-            FaultKind::Cut | FaultKind::Hold | FaultKind::Drop(_) => Err(usage()),
+            None => Ok(FaultOrder::Disk(Duration::ZERO)),
+            Some(fault) if kind[0].eq_ignore_ascii_case(b"delay") => {
+                Ok(FaultOrder::Disk(fault.delay.0))
+            }
+            Some(_) => Err(usage()),
         },
         [peer, direction, kind @ ..] => {
             parse_links(peer, direction, kind, peers).map(FaultOrder::Links)
@@ -46,40 +50,40 @@ fn parse_links(
         }
         vec![id]
     };
-    let (inwards, outwards) = match &direction.to_ascii_lowercase()[..] {
-        b"in" => (true, false),
-        b"out" => (false, true),
-        b"both" => (true, true),
+    let directions: &[_] = match &direction.to_ascii_lowercase()[..] {
+        b"in" => &[In],
+        b"out" => &[Out],
+        b"both" => &[In, Out],
         _ => return Err(usage()),
     };
     Ok(LinkFaultOrder {
         peers,
-        inwards,
-        outwards,
-        kind: parse_kind(kind)?,
+        directions,
+        fault: parse_kind(kind)?,
     })
 }
 
-fn parse_kind(words: &[Bytes]) -> Result<FaultKind, Answer> {
+/// Parses a fault, or `clear` as `None`.
+fn parse_kind(words: &[Bytes]) -> Result<Option<LinkFault>, Answer> {
     let lower: Vec<_> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
     let lower: Vec<_> = lower.iter().map(|word| &word[..]).collect();
     match lower[..] {
-        [b"cut"] => Ok(FaultKind::Cut),
-        [b"hold"] => Ok(FaultKind::Hold),
-        [b"clear"] => Ok(FaultKind::Clear),
+        [b"cut"] => Ok(Some(LinkFault::cut())),
+        [b"hold"] => Ok(Some(LinkFault::hold())),
+        [b"clear"] => Ok(None),
         [b"drop", share] => {
             let share = std::str::from_utf8(share)
                 .ok()
                 .and_then(|text| text.parse().ok());
             let sound = share.filter(|share| (0.0..=1.0).contains(share));
             sound
-                .map(FaultKind::Drop)
+                .map(|share| Some(LinkFault::loss(share)))
                 .ok_or_else(|| Answer::err("drop takes a share from 0 to 1"))
         }
         [b"delay", _] => match integer(&words[1])? {
-            millis @ 0..=DELAY_MILLIS_MAX => Ok(FaultKind::Delay(Duration::from_millis(
+            millis @ 0..=DELAY_MILLIS_MAX => Ok(Some(LinkFault::delay(Duration::from_millis(
                 millis.unsigned_abs(),
-            ))),
+            )))),
             _ => Err(Answer::err(format_args!(
                 "delay takes 0 to {DELAY_MILLIS_MAX} milliseconds"
             ))),
@@ -110,27 +114,19 @@ mod tests {
 
     #[test]
     fn orders_are_understood_or_refused_with_the_reason() {
-        let peers = vec![NodeId(2), NodeId(3)];
-        let (inwards, outwards) = (true, true);
-        let kind = FaultKind::Drop(0.25);
         let expected = LinkFaultOrder {
-            peers,
-            inwards,
-            outwards,
-            kind,
+            peers: vec![NodeId(2), NodeId(3)],
+            directions: &[In, Out],
+            fault: Some(LinkFault::loss(0.25)),
         };
         assert_eq!(order("* BOTH drop 0.25"), Ok(FaultOrder::Links(expected)));
-        let peers = vec![NodeId(3)];
-        let (inwards, outwards) = (false, true);
-        let kind = FaultKind::Delay(Duration::from_millis(20));
+        let delay = Duration::from_millis(20);
         let expected = LinkFaultOrder {
-            peers,
-            inwards,
-            outwards,
-            kind,
+            peers: vec![NodeId(3)],
+            directions: &[Out],
+            fault: Some(LinkFault::delay(delay)),
         };
         assert_eq!(order("3 out DELAY 20"), Ok(FaultOrder::Links(expected)));
-        let delay = Duration::from_millis(20);
         assert_eq!(order("DISK delay 20"), Ok(FaultOrder::Disk(delay)));
         assert_eq!(order("disk clear"), Ok(FaultOrder::Disk(Duration::ZERO)));
         assert_eq!(order("State"), Ok(FaultOrder::State));

@@ -77,20 +77,9 @@ pub(crate) enum FaultOrder {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LinkFaultOrder {
     pub(crate) peers: Vec<NodeId>,
-    pub(crate) inwards: bool,
-    pub(crate) outwards: bool,
-    pub(crate) kind: FaultKind,
-}
-
-/// Fault on a link.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum FaultKind {
-    Cut,
-    Hold,
-    /// Share of messages that is lost, from 0 to 1.
-    Drop(f64),
-    Delay(Duration),
-    Clear,
+    pub(crate) directions: &'static [TrafficDirection],
+    /// `None` ends the fault.
+    pub(crate) fault: Option<LinkFault>,
 }
 
 impl Admin for Backing {
@@ -149,7 +138,16 @@ impl Admin for Backing {
 
     fn fault(&self, order: &FaultOrder) {
         match order {
-            FaultOrder::Links(order) => self.fault_links(order),
+            FaultOrder::Links(order) => {
+                for &peer in &order.peers {
+                    for &direction in order.directions {
+                        match order.fault {
+                            Some(fault) => self.node.faults().set(peer, direction, fault),
+                            None => self.node.faults().clear(peer, direction),
+                        }
+                    }
+                }
+            }
             FaultOrder::Disk(delay) => self.disk.set(*delay),
             FaultOrder::State => {
                 let damaged = self
@@ -159,33 +157,4 @@ impl Admin for Backing {
             }
         }
     }
-}
-
-impl Backing {
-    fn fault_links(&self, order: &LinkFaultOrder) {
-        let ways = [
-            (order.inwards, TrafficDirection::In),
-            (order.outwards, TrafficDirection::Out),
-        ];
-        let faults = self.node.faults();
-        for peer in &order.peers {
-            for (_, way) in ways.iter().filter(|(wanted, _)| *wanted) {
-                match fault(order.kind) {
-                    Some(fault) => faults.set(*peer, *way, fault),
-                    None => faults.clear(*peer, *way),
-                }
-            }
-        }
-    }
-}
-
-/// Returns the fault for the transport. `None` ends it.
-fn fault(kind: FaultKind) -> Option<LinkFault> {
-    Some(match kind {
-        FaultKind::Cut => LinkFault::cut(),
-        FaultKind::Hold => LinkFault::hold(),
-        FaultKind::Drop(share) => LinkFault::loss(share),
-        FaultKind::Delay(by) => LinkFault::delay(by),
-        FaultKind::Clear => return None,
-    })
 }

@@ -5,6 +5,7 @@ mod events;
 mod hostile;
 mod pipeline;
 mod reads;
+mod routing;
 #[cfg(feature = "scripts")]
 mod scripts;
 mod transactions;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::{Epoch, NodeId, RequestError, SessionId};
+use quorate_transport::{LinkFault, TrafficDirection};
 
 use super::{Client, Fake, UNLIMITED, config, serve};
-use crate::server::admin::member::{FaultKind, FaultOrder};
+use crate::server::admin::member::FaultOrder;
 
 #[tokio::test]
 async fn consecutive_writes_are_handed_in_together_and_answered_in_order() {
@@ -195,8 +196,8 @@ async fn faults_are_ordered_only_where_they_are_allowed() {
     let [FaultOrder::Links(order)] = &faults[..] else {
         panic!("{faults:?}")
     };
-    assert_eq!(order.kind, FaultKind::Cut);
-    assert!(order.inwards && !order.outwards);
+    assert_eq!(order.fault, Some(LinkFault::cut()));
+    assert_eq!(order.directions, [TrafficDirection::In]);
 }
 
 #[tokio::test]
