@@ -4,6 +4,7 @@
 
 mod crates;
 mod documents;
+mod folders;
 mod messages;
 mod source;
 mod workspace;
@@ -19,8 +20,10 @@ use self::workspace::Workspace;
 type Rule = (&'static str, fn(&Workspace) -> Result<Vec<String>>);
 
 #[rustfmt::skip]
-const RULES: [Rule; 13] = [
+const RULES: [Rule; 15] = [
     ("the arrows between crates point where the architecture says", crates::check_arrows),
+    ("folders import in one direction", folders::check_directions),
+    ("no two folders of a crate differ only by a plural", folders::check_plurals),
     ("the pure crates are no_std and forbid unsafe code", crates::check_pure),
     ("every crate has a front page with a code example", crates::check_examples),
     ("functions have at most 70 lines", source::check_sizes),
