@@ -9,6 +9,8 @@ type Names = &'static [&'static str];
 const CORE: Names = &["quorate-core"];
 const PROTOCOLS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup"];
 #[rustfmt::skip]
+const PROTOCOLS_AND_KIT: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-test-kit"];
+#[rustfmt::skip]
 const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication"];
 #[rustfmt::skip]
 const SIMULATED: Names = &[
@@ -23,16 +25,17 @@ const TOOLS: Names = &[
     "quorate-load",
     "quorate-netsim",
     "quorate-shard-sim",
+    "quorate-test-kit",
     "xtask",
 ];
 
 /// Returns the crates that `name` may use, and those that only its tests and optional features may use. `None` permits all.
 fn allowed(name: &str) -> Option<(Names, Names)> {
     Some(match name {
-        "quorate-transport" | "quorate-journal" => (CORE, &[]),
-        protocol if PROTOCOLS.contains(&protocol) => (CORE, &[]),
+        "quorate-transport" | "quorate-journal" | "quorate-test-kit" => (CORE, &[]),
+        protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
         // It knows the contract only, and is tested over real logs.
-        "quorate-replication" => (CORE, PROTOCOLS),
+        "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),
         // It decides for the node and for the simulator, so it knows no runtime.
         "quorate-host" => (&["quorate-core", "quorate-journal"], &[]),
         // Only the choice by a policy knows the protocols.

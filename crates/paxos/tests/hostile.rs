@@ -1,15 +1,14 @@
 //! Hostile messages: a member keeps running whatever it receives, and counts messages that no correct peer sends.
 
-use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchBuilder, BatchKind, Change, CommandId, Configuration, Epoch, Input, Instant, Mark,
-    Member, NodeId, Outbox, Output, PersistedState, Position, ReplicatedLog, SnapshotMeta, Ticket,
-    Timestamp, decode,
+    Batch, BatchBuilder, BatchKind, CommandId, Configuration, NodeId, Position, Timestamp, decode,
 };
 use quorate_paxos::{
     Accepted, Ballot, Lease, Message, Offer, Paxos, PaxosConfig, Promise, Value, Vote,
 };
+use quorate_test_kit::hostile::{Event, change};
+use quorate_test_kit::{self as kit, Solo};
 
 const EDGES: &[u64] = &[
     0,
@@ -85,15 +84,7 @@ fn configuration() -> impl Strategy<Value = Configuration> {
 fn snapshot() -> impl Strategy<Value = Offer> {
     let configured = prop::option::of((position(), configuration()));
     (position(), ballot(), configured).prop_map(|(position, born, configuration)| Offer {
-        meta: SnapshotMeta {
-            position,
-            epoch: Epoch {
-                round: born.round,
-                node: born.node,
-            },
-            bytes: 1,
-            checksum: 2,
-        },
+        meta: kit::snapshot(position.get(), born.epoch()),
         configuration,
     })
 }
@@ -193,41 +184,21 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-#[derive(Clone, Debug)]
-enum Event {
-    /// `true`: sent under the sender's own ballot, which passes the first check.
-    Said(u64, Message, bool),
-    Time,
-    Disk,
-    Propose,
-    Read,
-    Fetched,
-    Change(Change),
-    Transfer(Option<NodeId>),
-}
-
-fn change() -> impl Strategy<Value = Change> {
-    let id = || (1..6u64).prop_map(NodeId);
+fn event() -> impl Strategy<Value = Event<Message>> {
+    // Under the sender's own ballot, a message passes the first check.
+    let said = (2..6u64, message(), any::<bool>()).prop_map(|(from, message, own)| {
+        Event::Message(from, if own { owned(message, from) } else { message })
+    });
+    let members = configuration().prop_map(|all| all.members().to_vec());
     prop_oneof![
-        id().prop_map(|id| Change::Add(Member::learner(id, ""))),
-        id().prop_map(Change::Promote),
-        id().prop_map(Change::Demote),
-        id().prop_map(Change::Remove),
-        (id(), any::<u8>()).prop_map(|(id, priority)| Change::Prefer(id, priority)),
-        configuration().prop_map(|all| Change::Set(all.members().to_vec())),
-    ]
-}
-
-fn event() -> impl Strategy<Value = Event> {
-    prop_oneof![
-        12 => (2..6u64, message(), any::<bool>()).prop_map(|(from, message, own)| Event::Said(from, message, own)),
-        3 => Just(Event::Time),
-        3 => Just(Event::Disk),
+        12 => said,
+        3 => Just(Event::Timeout),
+        3 => Just(Event::Sync),
         1 => Just(Event::Propose),
         1 => Just(Event::Read),
         1 => Just(Event::Fetched),
-        1 => change().prop_map(Event::Change),
-        1 => prop::option::of((1..5u64).prop_map(NodeId)).prop_map(Event::Transfer),
+        1 => change(members).prop_map(Event::Change),
+        1 => prop::option::of(1..5u64).prop_map(Event::Transfer),
     ]
 }
 
@@ -262,48 +233,14 @@ proptest! {
         leases in any::<bool>(),
     ) {
         let ids = [1, 2, 3].map(NodeId);
-        let memory = PersistedState { records: &mut [].into_iter(), durable: Mark::ZERO, snapshot: None, configuration: None };
-        let mut now = Instant::ZERO;
         let config = PaxosConfig {
             lease: leases.then_some(Lease { drift_ppm: 1000 }),
             ..PaxosConfig::new(ids[0], &ids)
         };
-        let mut paxos = Paxos::restore(config, now, memory).unwrap();
-        let (mut written, mut offered) = (Mark::ZERO, None);
+        // Each step checks the order of the log's positions.
+        let mut victim = Solo::<Paxos>::new(config);
         for event in events {
-            let input = match event {
-                Event::Said(from, message, own) => Input::Receive {
-                    from: NodeId(from),
-                    message: if own { owned(message, from) } else { message },
-                },
-                Event::Time => {
-                    now = now.max(paxos.deadline().unwrap_or(now));
-                    Input::Tick
-                }
-                Event::Disk => Input::Durable { upto: written },
-                Event::Propose => Input::Propose {
-                    ticket: Ticket(1),
-                    batch: Batch::one(CommandId::default(), Bytes::from_static(b"x")),
-                },
-                Event::Read => Input::Read { ticket: Ticket(2) },
-                Event::Fetched => match offered.take() {
-                    Some(snapshot) => Input::Fetched { snapshot },
-                    None => Input::Tick,
-                },
-                Event::Change(change) => Input::Reconfigure { ticket: Ticket(3), change },
-                Event::Transfer(to) => Input::Transfer { ticket: Ticket(4), to },
-            };
-            let mut out = Outbox::new();
-            paxos.step(now, input, &mut out);
-            for output in out.drain() {
-                match output {
-                    Output::Persist { mark, .. } => written = mark,
-                    Output::Fetch { snapshot, .. } => offered = Some(snapshot),
-                    _ => {}
-                }
-            }
-            let status = paxos.status();
-            prop_assert!(status.compacted <= status.committed && status.committed <= status.last);
+            victim.on_event(event);
         }
     }
 
@@ -317,13 +254,7 @@ proptest! {
 #[test]
 fn what_no_member_says_is_counted() {
     let ids = [1, 2, 3].map(NodeId);
-    let memory = PersistedState {
-        records: &mut [].into_iter(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
-    let mut paxos = Paxos::restore(PaxosConfig::new(ids[0], &ids), Instant::ZERO, memory).unwrap();
+    let mut victim = Solo::<Paxos>::new(PaxosConfig::new(ids[0], &ids));
     let foreign = Ballot {
         round: 1,
         node: NodeId(3),
@@ -334,11 +265,6 @@ fn what_no_member_says_is_counted() {
         configured: Position::ZERO,
         released: None,
     };
-    let from = NodeId(2);
-    paxos.step(
-        Instant::ZERO,
-        Input::Receive { from, message },
-        &mut Outbox::new(),
-    );
-    assert_eq!(paxos.anomalies(), 1, "a ballot of another");
+    victim.receive(2, message);
+    assert_eq!(victim.log.anomalies(), 1, "a ballot of another");
 }

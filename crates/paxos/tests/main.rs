@@ -11,9 +11,4 @@ mod restore;
 mod retired;
 mod returns;
 mod scripts;
-
-/// Members with a simple disk.
-mod support {
-    pub mod image;
-    pub mod member;
-}
+mod support;

@@ -10,7 +10,7 @@ use quorate_core::{
 };
 use quorate_paxos::{Message, PaxosConfig};
 
-use crate::support::member::Member;
+use crate::support::Member;
 
 const ODD: u64 = 3;
 const MS: Duration = Duration::from_millis(1);
@@ -33,7 +33,7 @@ impl Cluster {
         let member = |id: NodeId| {
             let mut config = PaxosConfig::new(id, &ids);
             config.seed = seed;
-            (id.get(), Member::new(config))
+            (id.get(), Member::new(id, config))
         };
         let mut cluster = Self {
             members: ids.into_iter().map(member).collect(),
@@ -112,7 +112,7 @@ impl Cluster {
             self.members.get_mut(&id).unwrap().sync(upto);
             self.step(id, Input::Durable { upto });
         }
-        let deadline = self.members[&id].paxos.as_ref().unwrap().deadline();
+        let deadline = self.members[&id].running().deadline();
         if deadline.is_some_and(|at| at <= self.now) {
             self.step(id, Input::Tick);
         }
@@ -121,12 +121,12 @@ impl Cluster {
     fn is_up(&self, id: u64) -> bool {
         self.members
             .get(&id)
-            .is_some_and(|member| member.paxos.is_some())
+            .is_some_and(|member| member.log.is_some())
     }
 
     fn leader(&self, ids: &[u64]) -> Option<u64> {
         let leads = |id: &&u64| {
-            let paxos = self.members[*id].paxos.as_ref();
+            let paxos = self.members[*id].log.as_ref();
             paxos.is_some_and(|paxos| paxos.status().role == RoleKind::Leader)
         };
         ids.iter().find(leads).copied()
@@ -193,7 +193,7 @@ fn a_member_that_has_changed_a_cluster_of_its_own_does_not_silence_the_others() 
             },
         );
         cluster.run(100 * MS);
-        let status = cluster.members[&ODD].paxos.as_ref().unwrap().status();
+        let status = cluster.members[&ODD].running().status();
         assert!(status.configured > Position::ZERO);
         // Restart both, so that the odd member's messages reach them before each other's.
         for id in [1, 2] {

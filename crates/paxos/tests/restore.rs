@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, CommandId, Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox, Output,
-    PersistedState, Position, ReplicatedLog, RestoreError, SnapshotMeta,
+    Batch, CommandId, Configuration, Input, Instant, NodeId, Outbox, Output, Position,
+    ReplicatedLog, RestoreError,
 };
 use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Record, Value};
+use quorate_test_kit as kit;
 
 fn ballot(round: u64) -> Ballot {
     Ballot {
@@ -44,23 +45,9 @@ fn checkpoint(round: u64, base: u64) -> Record {
 
 fn restore(first: u64, records: &[Record], snapshot: u64) -> Result<Paxos, RestoreError> {
     let ids = [1, 2, 3].map(NodeId);
-    let durable = Mark(first + records.len() as u64 - 1);
-    let meta = SnapshotMeta {
-        position: Position(snapshot),
-        epoch: Epoch {
-            round: 1,
-            node: NodeId(2),
-        },
-        bytes: 0,
-        checksum: 0,
-    };
-    let memory = PersistedState {
-        records: &mut (first..).map(Mark).zip(records.iter().cloned()),
-        durable,
-        snapshot: (snapshot > 0).then_some(meta),
-        configuration: None,
-    };
-    Paxos::restore(PaxosConfig::new(ids[0], &ids), Instant::ZERO, memory)
+    let snapshot = (snapshot > 0).then(|| kit::snapshot(snapshot, ballot(1).epoch()));
+    let config = PaxosConfig::new(ids[0], &ids);
+    kit::restore(config, first, records, snapshot, None)
 }
 
 #[test]
@@ -124,12 +111,7 @@ fn votes_below_a_snapshot_stay_only_if_they_are_known_to_be_chosen() {
 #[test]
 fn a_snapshot_is_fetched_only_when_the_leader_was_told_what_the_disk_has() {
     let mut paxos = restore(1, &[promise(1), accept(1, 1, 1, 0)], 0).unwrap();
-    let meta = SnapshotMeta {
-        position: Position(9),
-        epoch: ballot(1).epoch(),
-        bytes: 1,
-        checksum: 1,
-    };
+    let meta = kit::snapshot(9, ballot(1).epoch());
     let mut fetches = || {
         let configuration = None;
         let message = Message::Snapshot {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, Position,
-    ReplicatedLog, SnapshotMeta,
+    Configuration, Input, Instant, NodeId, Outbox, Output, Position, ReplicatedLog,
 };
 use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig};
+use quorate_test_kit as kit;
 
 const FIVE: Position = Position(5);
 const LEADER: Ballot = Ballot {
@@ -16,24 +16,10 @@ const LEADER: Ballot = Ballot {
 
 /// Returns member 3, whose snapshot says that only 1 and 2 are members from position 5 on.
 fn removed() -> Paxos {
-    let meta = SnapshotMeta {
-        position: FIVE,
-        epoch: Epoch {
-            round: 1,
-            node: NodeId(1),
-        },
-        bytes: 0,
-        checksum: 0,
-    };
-    let members = Configuration::founding(&[1, 2].map(NodeId), &[]);
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: Some(meta),
-        configuration: Some((FIVE, members)),
-    };
+    let snapshot = Some(kit::snapshot(FIVE.get(), LEADER.epoch()));
+    let members = Some((FIVE, Configuration::founding(&[1, 2].map(NodeId), &[])));
     let config = PaxosConfig::new(NodeId(3), &[1, 2, 3].map(NodeId));
-    Paxos::restore(config, Instant::ZERO, memory).expect("a snapshot may be all that is left")
+    kit::restore(config, 1, &[], snapshot, members).expect("a snapshot may be all that is left")
 }
 
 /// Delivers a message in which member `from` reports its configuration and its leader.

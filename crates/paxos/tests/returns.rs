@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Batch, Input, Instant, Life, Mark, NodeId, Outbox, Output, PersistedState, Position,
-    ReplicatedLog, RoleKind, Serial, SnapshotMeta, Timestamp,
+    Batch, Life, NodeId, Output, Position, ReplicatedLog, RoleKind, Serial, Timestamp,
 };
-use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Promise, Record, Value, Vote};
+use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Promise, Value, Vote};
+use quorate_test_kit::{Out, Solo, snapshot};
 
 fn ballot(round: u64, node: u64) -> Ballot {
     let node = NodeId(node);
@@ -14,31 +14,21 @@ fn ballot(round: u64, node: u64) -> Ballot {
 }
 
 /// Returns member 5 of five, with an empty journal.
-fn empty_member() -> Paxos {
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
-    let config = PaxosConfig::new(NodeId(5), &[1, 2, 3, 4, 5].map(NodeId));
-    Paxos::restore(config, Instant::ZERO, memory).unwrap()
+fn empty_member() -> Solo<Paxos> {
+    let mut member = Solo::new(PaxosConfig::new(NodeId(5), &[1, 2, 3, 4, 5].map(NodeId)));
+    member.now = member.now + Duration::from_millis(1);
+    member
 }
 
 /// Delivers a message, and makes all records durable. Returns the outputs.
-fn receive(paxos: &mut Paxos, from: u64, message: Message) -> Vec<Output<Message, Record>> {
-    let (now, from) = (Instant::ZERO + Duration::from_millis(1), NodeId(from));
-    let mut out = Outbox::new();
-    paxos.step(now, Input::Receive { from, message }, &mut out);
-    let mut outputs: Vec<_> = out.drain().collect();
-    let written = outputs.iter().rev().find_map(|output| match output {
-        Output::Persist { mark, .. } => Some(*mark),
-        _ => None,
-    });
-    if let Some(upto) = written {
-        paxos.step(now, Input::Durable { upto }, &mut out);
+fn receive(paxos: &mut Solo<Paxos>, from: u64, message: Message) -> Vec<Out<Paxos>> {
+    let mut outputs = paxos.receive(from, message);
+    if outputs
+        .iter()
+        .any(|output| matches!(output, Output::Persist { .. }))
+    {
+        outputs.extend(paxos.sync());
     }
-    outputs.extend(out.drain());
     outputs
 }
 
@@ -80,10 +70,10 @@ fn only_a_promise_that_was_asked_for_after_a_return_counts() {
     receive(&mut paxos, 2, shows_return(2));
     receive(&mut paxos, 4, stale(2));
     receive(&mut paxos, 2, shows_return(3));
-    assert_eq!(paxos.status().role, RoleKind::Candidate);
+    assert_eq!(paxos.log.status().role, RoleKind::Candidate);
     // Member 4 need not have this no-op: it may have been readmitted by another one.
     receive(&mut paxos, 4, stale(3));
-    assert_eq!(paxos.status().role, RoleKind::Leader);
+    assert_eq!(paxos.log.status().role, RoleKind::Leader);
 }
 
 #[test]
@@ -91,12 +81,7 @@ fn a_new_member_fetches_the_snapshot_that_a_restored_cluster_began_with() {
     let mut paxos = empty_member();
     let config = PaxosConfig::new(NodeId(1), &[NodeId(1)]);
     let (epoch, _) = Paxos::first_record(&config, Position(100)).unwrap();
-    let meta = SnapshotMeta {
-        position: Position(100),
-        epoch,
-        bytes: 1,
-        checksum: 0,
-    };
+    let meta = snapshot(100, epoch);
     let offer = Box::new(Offer {
         meta,
         configuration: None,

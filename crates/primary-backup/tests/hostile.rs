@@ -1,30 +1,22 @@
 //! Hostile messages (R30): a member does not panic, does not undo committed entries except by replacing its state, and does
 //! not use unlimited memory.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchKind, Change, CommandId, Configuration, Epoch, Input, Instant, Mark, Member,
-    NodeId, Outbox, Output, PersistedState, Position, Rejection, ReplicatedLog, SnapshotMeta,
-    Ticket, Timestamp, WriteAck,
+    Batch, BatchKind, CommandId, Configuration, Epoch, Member, NodeId, Output, Position, Rejection,
+    ReplicatedLog, Timestamp, WriteAck,
 };
 use quorate_primary_backup::{
     Append, Configured, Holding, Message, Missing, Point, PrimaryBackup, PrimaryBackupConfig, Run,
     STARTS, appoint,
 };
+use quorate_test_kit::hostile::{self, Event, local_event};
+use quorate_test_kit::{Solo, snapshot};
 
-/// Generates numbers that may overflow, and numbers just outside the valid range.
 fn number() -> impl Strategy<Value = u64> {
-    let edges = [
-        u64::MAX,
-        u64::MAX - 1,
-        u64::MAX / 4,
-        u64::MAX / 4 + 1,
-        1 << 40,
-    ];
-    prop_oneof![6 => 0..8u64, 1 => proptest::sample::select(edges.to_vec()), 1 => any::<u64>()]
+    const MAX: u64 = u64::MAX;
+    hostile::number(&[MAX, MAX - 1, MAX / 4, MAX / 4 + 1, 1 << 40])
 }
 
 /// Generates epochs, most of them valid, of a few members.
@@ -68,25 +60,16 @@ fn configuration() -> impl Strategy<Value = Configuration> {
     })
 }
 
-fn change() -> impl Strategy<Value = Change> {
-    let id = || (0..6u64).prop_map(NodeId);
-    let standing = (id(), any::<bool>()).prop_map(|(id, votes)| {
+/// Generates lists of members, most of them invalid.
+fn members() -> impl Strategy<Value = Vec<Member>> {
+    let member = (0..6u64, any::<bool>()).prop_map(|(id, votes)| {
         if votes {
-            Member::voter(id, "")
+            Member::voter(NodeId(id), "")
         } else {
-            Member::learner(id, "")
+            Member::learner(NodeId(id), "")
         }
     });
-    let members = proptest::collection::vec(standing, 0..5);
-    prop_oneof![
-        2 => id().prop_map(|id| Change::Add(Member::learner(id, ""))),
-        2 => id().prop_map(Change::Promote),
-        1 => id().prop_map(Change::Demote),
-        2 => id().prop_map(Change::Remove),
-        1 => (id(), id()).prop_map(|(old, new)| Change::Replace { old, new }),
-        1 => (id(), any::<u8>()).prop_map(|(id, priority)| Change::Prefer(id, priority)),
-        2 => members.prop_map(Change::Set),
-    ]
+    proptest::collection::vec(member, 0..5)
 }
 
 fn run() -> impl Strategy<Value = Run> {
@@ -144,7 +127,7 @@ fn message() -> impl Strategy<Value = Message> {
         (epoch(), position()).prop_map(|(epoch, commit)| Message::Commit { epoch, commit }),
         (epoch(), point(), any::<bool>(), configured()).prop_map(
             |(epoch, last, lost, configured)| {
-                let meta = snapshot(last);
+                let meta = snapshot(last.position.get(), last.epoch);
                 Message::Snapshot {
                     epoch,
                     meta,
@@ -184,143 +167,23 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn snapshot(last: Point) -> SnapshotMeta {
-    SnapshotMeta {
-        position: last.position,
-        epoch: last.epoch,
-        bytes: 1,
-        checksum: 1,
-    }
-}
-
-#[derive(Clone, Debug)]
-enum Event {
-    Message(u64, Message),
-    Wait(u64),
-    Sync,
-    Propose,
-    Read,
-    Promote(Option<u64>, bool),
-    Change(Change),
-    Transfer(Option<u64>),
-    Compact(u64),
-    Fetched,
-}
-
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = Event<Message>> {
     let round = proptest::option::of(number());
     prop_oneof![
         // The epoch usually belongs to the sender.
         9 => message().prop_map(|message| Event::Message(message.epoch().node.get(), message)),
         6 => (1..5u64, message()).prop_map(|(from, message)| Event::Message(from, message)),
-        3 => (0..700u64).prop_map(Event::Wait),
-        4 => Just(Event::Sync),
-        2 => Just(Event::Propose),
-        1 => Just(Event::Read),
         1 => (round, any::<bool>()).prop_map(|(round, force)| Event::Promote(round, force)),
-        1 => change().prop_map(Event::Change),
-        1 => proptest::option::of(0..6u64).prop_map(Event::Transfer),
-        1 => (0..8u64).prop_map(Event::Compact),
-        1 => Just(Event::Fetched),
+        14 => local_event(members()),
     ]
 }
 
-struct Victim {
-    log: PrimaryBackup,
-    now: Instant,
-    written: Mark,
-    offered: Option<SnapshotMeta>,
-    state: Point,
-}
-
-impl Victim {
-    fn new(write_ack: WriteAck) -> Self {
-        let mut config = PrimaryBackupConfig::new(NodeId(1), &[NodeId(1), NodeId(2), NodeId(3)]);
-        config.write_ack = write_ack;
-        let memory = PersistedState {
-            records: &mut std::iter::empty(),
-            durable: Mark::ZERO,
-            snapshot: None,
-            configuration: None,
-        };
-        Self {
-            log: PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap(),
-            now: Instant::ZERO,
-            written: Mark::ZERO,
-            offered: None,
-            state: Point::START,
-        }
-    }
-
-    fn suffer(&mut self, event: Event) {
-        let upto = self.written;
-        let ticket = Ticket(1);
-        let input = match event {
-            Event::Message(from, message) => Input::Receive {
-                from: NodeId(from),
-                message,
-            },
-            Event::Wait(ms) => {
-                self.now = self.now + Duration::from_millis(ms);
-                Input::Tick
-            }
-            Event::Sync => Input::Durable { upto },
-            Event::Propose => {
-                let batch = Batch::one(CommandId::default(), Bytes::from_static(b"mine"));
-                Input::Propose { ticket, batch }
-            }
-            Event::Read => Input::Read { ticket },
-            Event::Promote(round, force) => Input::Promote {
-                ticket,
-                round,
-                force,
-            },
-            Event::Change(change) => Input::Reconfigure { ticket, change },
-            Event::Transfer(to) => Input::Transfer {
-                ticket,
-                to: to.map(NodeId),
-            },
-            Event::Compact(back) => {
-                let upto = Position(self.state.position.get().saturating_sub(back));
-                let snapshot = snapshot(self.state);
-                Input::Compact { upto, snapshot }
-            }
-            Event::Fetched => match self.offered.take() {
-                Some(snapshot) => Input::Fetched { snapshot },
-                None => return,
-            },
-        };
-        let mut outbox = Outbox::new();
-        self.log.step(self.now, input, &mut outbox);
-        outbox.drain().for_each(|output| self.take(output));
-    }
-
-    fn take(&mut self, output: Output<Message, quorate_primary_backup::Record>) {
-        match output {
-            Output::Persist { mark, .. } => {
-                assert_eq!(mark, self.written.next());
-                self.written = mark;
-            }
-            Output::Commit(run) => {
-                assert_eq!(
-                    run.first,
-                    self.state.position.next(),
-                    "no gap, nothing taken back"
-                );
-                let (position, epoch) = (run.last(), run.epoch);
-                self.state = Point { position, epoch };
-            }
-            Output::Install { snapshot } => {
-                assert!(
-                    snapshot.position > self.state.position,
-                    "a state leads ahead"
-                );
-                self.state = snapshot.into();
-            }
-            Output::Fetch { snapshot, .. } => self.offered = Some(snapshot),
-            _ => {}
-        }
-    }
+/// Returns member 1 of three.
+fn victim(write_ack: WriteAck) -> Solo<PrimaryBackup> {
+    Solo::new(PrimaryBackupConfig {
+        write_ack,
+        ..PrimaryBackupConfig::new(NodeId(1), &[1, 2, 3].map(NodeId))
+    })
 }
 
 proptest! {
@@ -335,12 +198,11 @@ proptest! {
         level in proptest::sample::select(WriteAck::EVERY.to_vec()),
         events in proptest::collection::vec(event(), 1..150),
     ) {
-        let mut victim = Victim::new(level);
+        let mut victim = victim(level);
         let mut epoch = Epoch::default();
         for event in events {
-            victim.suffer(event);
+            victim.on_event(event);
             let status = victim.log.status();
-            prop_assert!(status.compacted <= status.committed && status.committed <= status.last);
             prop_assert!(status.epoch >= epoch, "epochs never go back");
             prop_assert!(status.configured <= status.last);
             prop_assert!(victim.log.configuration().is_sane());
@@ -351,7 +213,7 @@ proptest! {
 
 #[test]
 fn absurd_messages_are_counted_and_the_answers_of_strangers_are_not_even_heard() {
-    let mut victim = Victim::new(WriteAck::Quorum);
+    let mut victim = victim(WriteAck::Quorum);
     let fence = |node| Message::Fence {
         epoch: Epoch {
             round: u64::MAX,
@@ -363,11 +225,11 @@ fn absurd_messages_are_counted_and_the_answers_of_strangers_are_not_even_heard()
         Message::Accepted { epoch, holding },
         Message::NewEpoch { epoch },
     ] {
-        victim.suffer(Event::Message(9, answer));
+        victim.receive(9, answer);
     }
     assert_eq!(victim.log.anomalies(), 0);
-    victim.suffer(Event::Message(9, fence(9)));
-    victim.suffer(Event::Message(2, fence(2)));
+    victim.receive(9, fence(9));
+    victim.receive(2, fence(2));
     assert_eq!(victim.log.anomalies(), 2);
     assert_eq!(victim.log.status().epoch, Epoch::default());
 }
@@ -375,7 +237,7 @@ fn absurd_messages_are_counted_and_the_answers_of_strangers_are_not_even_heard()
 /// An epoch belongs to the member that it names.
 #[test]
 fn nobody_is_primary_in_the_name_of_another() {
-    let mut victim = Victim::new(WriteAck::Quorum);
+    let mut victim = victim(WriteAck::Quorum);
     let epoch = appoint(5, NodeId(2)).unwrap();
     let heartbeat = Message::Heartbeat {
         epoch,
@@ -383,19 +245,19 @@ fn nobody_is_primary_in_the_name_of_another() {
         last: Position::ZERO,
         round: 0,
     };
-    victim.suffer(Event::Message(3, heartbeat.clone()));
-    victim.suffer(Event::Sync);
+    victim.receive(3, heartbeat.clone());
+    victim.sync();
     assert_eq!(victim.log.anomalies(), 1);
     assert_eq!(victim.log.status().leader, None);
-    victim.suffer(Event::Message(2, heartbeat));
-    victim.suffer(Event::Sync);
+    victim.receive(2, heartbeat);
+    victim.sync();
     assert_eq!(victim.log.status().leader, Some(NodeId(2)));
 }
 
 /// An invalid configuration is rejected even if it comes from the primary that this member follows.
 #[test]
 fn a_configuration_that_nobody_can_have_written_is_not_taken() {
-    let mut victim = Victim::new(WriteAck::Quorum);
+    let mut victim = victim(WriteAck::Quorum);
     let epoch = appoint(2, NodeId(4)).unwrap();
     let three = Configuration::founding(&[2, 3, 4].map(NodeId), &[]);
     let append = |batch: Batch| {
@@ -414,25 +276,22 @@ fn a_configuration_that_nobody_can_have_written_is_not_taken() {
     twice.push(&Batch::configuration(&three).body());
     let twice = twice.finish(CommandId::default()).unwrap().of_kind(kind);
     for (known, batch) in [nonsense, twice].into_iter().enumerate() {
-        victim.suffer(Event::Message(4, append(batch)));
+        victim.receive(4, append(batch));
         assert_eq!(victim.log.anomalies(), known as u64 + 1);
     }
     let at = Position(1);
     let offer = |at, configuration| Message::Snapshot {
         epoch,
-        meta: snapshot(Point {
-            position: Position(5),
-            epoch,
-        }),
+        meta: snapshot(5, epoch),
         lost: false,
         configured: Some(Configured { at, configuration }),
     };
-    victim.suffer(Event::Message(4, offer(Position(6), three.clone())));
-    victim.suffer(Event::Message(4, offer(at, Configuration::default())));
+    victim.receive(4, offer(Position(6), three.clone()));
+    victim.receive(4, offer(at, Configuration::default()));
     assert_eq!(victim.log.anomalies(), 4);
     assert_eq!(victim.log.status().last, Position::ZERO);
-    victim.suffer(Event::Message(4, append(Batch::configuration(&three))));
-    victim.suffer(Event::Sync);
+    victim.receive(4, append(Batch::configuration(&three)));
+    victim.sync();
     assert_eq!(victim.log.anomalies(), 4);
     assert_eq!(victim.log.configuration(), &three);
     assert_eq!(victim.log.status().leader, Some(NodeId(4)));
@@ -441,15 +300,11 @@ fn a_configuration_that_nobody_can_have_written_is_not_taken() {
 /// Members are changed by a request of an operator, not by a client's command.
 #[test]
 fn a_configuration_is_not_proposed_like_a_command() {
-    let mut victim = Victim::new(WriteAck::One);
-    victim.suffer(Event::Wait(0));
-    victim.suffer(Event::Sync);
+    let mut victim = victim(WriteAck::One);
+    victim.wait(0);
+    victim.sync();
     let alone = Configuration::founding(&[NodeId(1)], &[]);
-    let (ticket, batch) = (Ticket(1), Batch::configuration(&alone));
-    let mut outbox = Outbox::new();
-    let proposal = Input::Propose { ticket, batch };
-    victim.log.step(victim.now, proposal, &mut outbox);
-    let outputs: Vec<_> = outbox.drain().collect();
+    let outputs = victim.propose(Batch::configuration(&alone));
     let why = Rejection::Unsupported;
     assert!(matches!(outputs[..], [Output::Reject { why: w, .. }] if w == why));
     assert_eq!(victim.log.status().configured, Position::ZERO);
@@ -458,9 +313,9 @@ fn a_configuration_is_not_proposed_like_a_command() {
 /// A backup that claims to have a trillion more entries than the primary must not make it fill its log.
 #[test]
 fn a_log_is_not_padded_on_an_absurd_word() {
-    let mut victim = Victim::new(WriteAck::One);
-    victim.suffer(Event::Wait(0));
-    victim.suffer(Event::Sync);
+    let mut victim = victim(WriteAck::One);
+    victim.wait(0);
+    victim.sync();
     let before = victim.log.status();
     let epoch = before.epoch;
     let void = |position| {
@@ -471,11 +326,11 @@ fn a_log_is_not_padded_on_an_absurd_word() {
         };
         Message::Accepted { epoch, holding }
     };
-    victim.suffer(Event::Message(2, void(1 << 41)));
-    victim.suffer(Event::Wait(60));
+    victim.receive(2, void(1 << 41));
+    victim.wait(60);
     assert_eq!(victim.log.anomalies(), 1);
     assert_eq!(victim.log.status().last, before.last);
-    victim.suffer(Event::Message(2, void(100)));
-    victim.suffer(Event::Wait(60));
+    victim.receive(2, void(100));
+    victim.wait(60);
     assert_eq!(victim.log.status().last, Position(101));
 }

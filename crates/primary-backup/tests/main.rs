@@ -11,9 +11,4 @@ mod old_disk;
 mod promotion;
 mod restore;
 mod scripts;
-
-/// Members with a simple disk.
-mod support {
-    pub mod image;
-    pub mod member;
-}
+mod support;

@@ -1,31 +1,19 @@
 //! A backup whose disk is an older copy of itself.
 
-use quorate_core::{
-    Input, Instant, Mark, NodeId, Outbox, PersistedState, Position, ReplicatedLog, SenderInfo,
-    SnapshotMeta,
-};
+use quorate_core::{Input, Instant, Mark, NodeId, Outbox, Position, ReplicatedLog, SenderInfo};
 use quorate_primary_backup::{
     Message, Missing, Point, PrimaryBackup, PrimaryBackupConfig, Record, Standing, appoint,
 };
+use quorate_test_kit as kit;
 
 #[test]
 fn a_snapshot_that_arrives_before_the_first_answer_does_not_hide_lost_entries() {
     let from = NodeId(1);
     let (epoch, appointed) = (appoint(1, from).unwrap(), false);
-    let memory = PersistedState {
-        records: &mut [(Mark(1), Record::Epoch(Standing { epoch, appointed }))].into_iter(),
-        durable: Mark(1),
-        snapshot: None,
-        configuration: None,
-    };
+    let records = [Record::Epoch(Standing { epoch, appointed })];
     let config = PrimaryBackupConfig::new(NodeId(2), &[from, NodeId(2)]);
-    let mut backup = PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap();
-    let snapshot = SnapshotMeta {
-        position: Position(9),
-        epoch,
-        bytes: 1,
-        checksum: 1,
-    };
+    let mut backup: PrimaryBackup = kit::restore(config, 1, &records, None, None).unwrap();
+    let snapshot = kit::snapshot(9, epoch);
     let message = Message::Snapshot {
         epoch,
         meta: snapshot,

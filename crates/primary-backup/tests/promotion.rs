@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Clock, Effect, Event, Instant, Life, MalformedSnapshot, Mark, NodeId,
-    PersistedState, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog, Restored,
-    RoleKind, SnapshotMeta, SnapshotSource, StateMachine, Ticket, Timestamp,
+    ApplyContext, Clock, Effect, Event, Instant, Life, MalformedSnapshot, NodeId, Replica,
+    ReplicaConfig, ReplicaMessage, Restored, RoleKind, SnapshotSource, StateMachine, Ticket,
+    Timestamp,
 };
 use quorate_primary_backup::{Message, PrimaryBackup, PrimaryBackupConfig, appoint};
+use quorate_test_kit as kit;
 
 struct Empty;
 
@@ -41,25 +42,14 @@ impl StateMachine for Empty {
 #[test]
 fn a_member_that_is_promoted_by_force_gives_up_its_fetch() {
     let (from, id) = (NodeId(1), NodeId(2));
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
     let config = PrimaryBackupConfig::new(id, &[from, id]);
-    let log = PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap();
+    let log = kit::start::<PrimaryBackup>(config).unwrap();
     let mut replica = Replica::new(ReplicaConfig::new(id, Life(1)), log, Restored::empty(Empty));
     let (now, wall) = (Instant::ZERO, Timestamp::ZERO);
     let (mut clock, mut out) = (Clock { now, wall }, Vec::new());
 
     let epoch = appoint(1, from).unwrap();
-    let meta = SnapshotMeta {
-        position: Position(1_000_000_000),
-        epoch,
-        bytes: 1,
-        checksum: 1,
-    };
+    let meta = kit::snapshot(1_000_000_000, epoch);
     let parcel = ReplicaMessage::Log(Message::Snapshot {
         epoch,
         meta,

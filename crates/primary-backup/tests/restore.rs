@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use quorate_core::{
     Batch, BatchKind, CommandId, Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox,
-    Output, PersistedState, Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
+    Output, Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
 };
 use quorate_primary_backup::{
     Configured, Point, PrimaryBackup, PrimaryBackupConfig, Record, Run, Standing, appoint,
 };
+use quorate_test_kit as kit;
 
 fn epoch(round: u64) -> Epoch {
     appoint(round, NodeId(2)).unwrap()
@@ -54,12 +55,7 @@ fn compacted(round: u64, base: Point) -> Record {
 }
 
 fn snapshot(position: u64, round: u64) -> SnapshotMeta {
-    SnapshotMeta {
-        position: Position(position),
-        epoch: epoch(round),
-        bytes: 1,
-        checksum: 1,
-    }
+    kit::snapshot(position, epoch(round))
 }
 
 /// Returns a configuration of two voters and some learners.
@@ -87,14 +83,7 @@ fn restore_with(
     state: Option<(SnapshotMeta, Option<(Position, Configuration)>)>,
 ) -> Result<PrimaryBackup, RestoreError> {
     let (snapshot, configuration) = state.unzip();
-    let marks = (first..).map(Mark);
-    let memory = PersistedState {
-        records: &mut marks.zip(records.iter().cloned()),
-        durable: Mark(first + records.len() as u64 - 1),
-        snapshot,
-        configuration: configuration.flatten(),
-    };
-    PrimaryBackup::restore(config(), Instant::ZERO, memory)
+    kit::restore(config(), first, records, snapshot, configuration.flatten())
 }
 
 /// Returns a config of member 1, which does not lead unless it is promoted.
@@ -124,16 +113,9 @@ fn an_empty_memory_is_a_first_start() {
 
 #[test]
 fn the_first_primary_and_whoever_was_primary_go_on_at_once() {
-    let memory = |records| PersistedState {
-        records,
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
     let mut first = config();
     first.primary = NodeId(1);
-    let nothing = &mut std::iter::empty();
-    let log = PrimaryBackup::restore(first, Instant::ZERO, memory(nothing)).unwrap();
+    let log = kit::start::<PrimaryBackup>(first).unwrap();
     assert_eq!(log.deadline(), Some(Instant::ZERO));
     let mine = |appointed| {
         let epoch = appoint(4, NodeId(1)).unwrap();
@@ -340,13 +322,7 @@ fn a_snapshot_ahead_of_the_log_says_who_the_members_are() {
 fn a_member_without_a_vote_is_a_learner_and_never_begins_by_itself() {
     let mut config = config();
     (config.id, config.learners) = (NodeId(4), vec![NodeId(4)]);
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
-    let log = PrimaryBackup::restore(config, Instant::ZERO, memory).unwrap();
+    let log = kit::start::<PrimaryBackup>(config).unwrap();
     assert_eq!(log.status().role, RoleKind::Learner);
     assert_eq!(log.deadline(), None);
     assert_eq!(log.configuration().to_string(), "1 2 3 +4");
@@ -355,14 +331,8 @@ fn a_member_without_a_vote_is_a_learner_and_never_begins_by_itself() {
 
 #[test]
 fn an_impossible_config_is_refused() {
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
     let nobody = PrimaryBackupConfig::new(NodeId(1), &[]);
-    let refused = PrimaryBackup::restore(nobody, Instant::ZERO, memory).unwrap_err();
+    let refused = kit::start::<PrimaryBackup>(nobody).unwrap_err();
     assert_eq!(refused, RestoreError::Config("no voter"));
 }
 

@@ -9,9 +9,4 @@ mod hostile;
 mod limits;
 mod restore;
 mod scripts;
-
-/// Members with a simple disk.
-mod support {
-    pub mod image;
-    pub mod member;
-}
+mod support;

@@ -6,6 +6,9 @@ use quorate_core::{
     PersistedState, Position, ReplicatedLog, RestoreError, SnapshotMeta, SurvivingLog,
 };
 use quorate_raft::{Configured, Point, Raft, RaftConfig, Record, Run, Term};
+use quorate_test_kit as kit;
+
+use crate::support::members;
 
 fn point(position: u64, term: u64) -> Point {
     let (position, term) = (Position(position), Term(term));
@@ -59,12 +62,7 @@ fn named(at: u64) -> Configured {
 }
 
 fn snapshot(position: u64, term: u64) -> SnapshotMeta {
-    SnapshotMeta {
-        position: Position(position),
-        epoch: Term(term).epoch(),
-        bytes: 1,
-        checksum: 1,
-    }
+    kit::snapshot(position, Term(term).epoch())
 }
 
 fn restore(
@@ -72,14 +70,7 @@ fn restore(
     records: &[Record],
     snapshot: Option<SnapshotMeta>,
 ) -> Result<Raft, RestoreError> {
-    let marks = (first..).map(Mark);
-    let memory = PersistedState {
-        records: &mut marks.zip(records.iter().cloned()),
-        durable: Mark(first + records.len() as u64 - 1),
-        snapshot,
-        configuration: None,
-    };
-    Raft::restore(config(), Instant::ZERO, memory)
+    kit::restore(config(), first, records, snapshot, None)
 }
 
 fn config() -> RaftConfig {
@@ -201,14 +192,7 @@ fn what_is_compacted_still_names_the_members() {
     let whole = with(forget(point(3, 1), Some(named(2))));
     let saved = Some(snapshot(3, 1));
     let start = |first: u64, records: &[Record], named: Option<Configured>| {
-        let marks = (first..).map(Mark);
-        let memory = PersistedState {
-            records: &mut marks.zip(records.iter().cloned()),
-            durable: Mark(first + records.len() as u64 - 1),
-            snapshot: saved,
-            configuration: named.map(|one| (one.at, *one.configuration)),
-        };
-        let raft = Raft::restore(config(), Instant::ZERO, memory);
+        let raft = kit::restore::<Raft>(config(), first, records, saved, named.map(members));
         raft.map(|raft| raft.status().configured)
     };
     assert_eq!(start(1, &whole, Some(named(2))), Ok(Position(2)));
@@ -232,27 +216,16 @@ fn what_is_compacted_still_names_the_members() {
 #[test]
 fn a_snapshot_beyond_the_log_says_who_the_members_are() {
     let records = [vote(1, 1), append(point(0, 0), 1)];
-    let memory = PersistedState {
-        records: &mut (1..).map(Mark).zip(records),
-        durable: Mark(2),
-        snapshot: Some(snapshot(9, 1)),
-        configuration: Some((Position(7), two())),
-    };
-    let raft = Raft::restore(config(), Instant::ZERO, memory).unwrap();
+    let configured = Some((Position(7), two()));
+    let raft: Raft = kit::restore(config(), 1, &records, Some(snapshot(9, 1)), configured).unwrap();
     assert_eq!(raft.status().configured, Position(7));
     assert_eq!(raft.configuration(), &two());
 }
 
 #[test]
 fn an_impossible_config_is_refused() {
-    let memory = PersistedState {
-        records: &mut std::iter::empty(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
-    };
     let nobody = RaftConfig::new(NodeId(1), &[]);
-    let refused = Raft::restore(nobody, Instant::ZERO, memory).unwrap_err();
+    let refused = kit::start::<Raft>(nobody).unwrap_err();
     assert_eq!(refused, RestoreError::Config("no voter"));
 }
 

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    BatchBuilder, CommandId, Input, Instant, Life, Mark, NodeId, Output, Position, ReplicatedLog,
-    SenderInfo, Status, Ticket, decode_with_info, encode_with_info,
+    Input, Instant, Mark, NodeId, Output, Position, ReplicatedLog, SenderInfo, Status, Ticket,
+    decode_with_info, encode_with_info,
 };
-use quorate_paxos::{Ballot, Lease, Message, PaxosConfig, Quorums};
+use quorate_paxos::{Ballot, Lease, Message, Paxos, PaxosConfig, Quorums};
+use quorate_test_kit::Out;
+use quorate_test_kit::script::batch;
 
-use crate::support::member::{Member, Out};
+use crate::support::Member;
 
 #[derive(Default)]
 #[allow(
@@ -57,7 +59,8 @@ impl Stage {
     ///   `lose A B`: drops held messages;
     /// - `delay A B`: later messages overtake the held ones until `arrive A B`; `double A B`: delivers held messages twice;
     /// - `slow N`: writes wait; `sync N [MARK]`: completes them; `fast N`; `crash N [MARK]`, `start N`;
-    /// - `compact N [POSITION]`: compacts after a snapshot; `status`;
+    /// - `compact N [POSITION]`: compacts after a snapshot; `holder N BY AT`: tells N that BY holds its newest snapshot, with a
+    ///   last configuration at AT; `status`;
     /// - operator commands: see [`Self::operate`].
     pub fn run(&mut self, line: &str) {
         let mut words = line.split_whitespace();
@@ -101,9 +104,12 @@ impl Stage {
             ("compact", [id]) => self.compact(*id, u64::MAX),
             ("compact", [id, upto]) => self.compact(*id, *upto),
             ("unfetched" | "fetched", []) => self.unfetched = verb == "unfetched",
-            ("holder", [id, by, configured]) => self.holder(*id, *by, Position(*configured)),
+            ("holder", [id, by, configured]) => {
+                self.step(*id, self.members[by].held(Position(*configured)));
+            }
             ("status", []) => self.status(),
-            _ => self.operate(verb, &numbers),
+            (_, [id, ..]) => self.operate(verb, *id, &words[1..]),
+            _ => panic!("no command {line}"),
         }
     }
 
@@ -123,7 +129,7 @@ impl Stage {
             {
                 config.append_bytes_max = bytes;
             }
-            self.members.insert(id, Member::new(config));
+            self.members.insert(id, Member::new(NodeId(id), config));
             self.members.get_mut(&id).unwrap().start(self.now).unwrap();
         }
     }
@@ -132,7 +138,7 @@ impl Stage {
         let voters: Vec<_> = voters.iter().copied().map(NodeId).collect();
         let mut config = self.members[&1].config.clone();
         (config.id, config.voters, config.learners) = (NodeId(id), voters, vec![NodeId(id)]);
-        self.members.insert(id, Member::new(config));
+        self.members.insert(id, Member::new(NodeId(id), config));
         self.members.get_mut(&id).unwrap().start(self.now).unwrap();
     }
 
@@ -174,27 +180,18 @@ impl Stage {
     }
 
     fn propose(&mut self, id: u64, words: &[&str]) {
-        let mut builder = BatchBuilder::new();
-        for word in words {
-            builder.push(word.as_bytes());
-        }
         let ticket = self.ticket();
-        let label = CommandId {
-            origin: NodeId(id),
-            life: Life(1),
-            sequence: ticket.get() * 100,
-            ..CommandId::default()
-        };
-        let batch = builder.finish(label).unwrap();
+        let batch = batch(id, ticket, words);
         self.step(id, Input::Propose { ticket, batch });
     }
 
     /// Completes writes first, then delivers messages link by link, until nothing is left to do.
     fn settle(&mut self) {
         loop {
-            let dirty = self.members.iter().find(|(id, member)| {
-                member.synced < member.written && !self.slow.contains(id) && member.paxos.is_some()
-            });
+            let dirty = self
+                .members
+                .iter()
+                .find(|(id, member)| member.is_unsynced() && !self.slow.contains(id));
             if let Some((id, member)) = dirty {
                 let (id, upto) = (*id, member.written);
                 self.sync(id, upto);
@@ -213,7 +210,7 @@ impl Stage {
             }
             let from = NodeId(from);
             let member = self.members.get_mut(&to);
-            if let Some(paxos) = member.and_then(|member| member.paxos.as_mut()) {
+            if let Some(paxos) = member.and_then(|member| member.log.as_mut()) {
                 paxos.on_sender(self.now, from, &info);
             }
             self.step(to, Input::Receive { from, message });
@@ -227,7 +224,7 @@ impl Stage {
             let timers = self
                 .members
                 .iter()
-                .filter_map(|(id, member)| Some((member.paxos.as_ref()?.deadline()?, *id)));
+                .filter_map(|(id, member)| Some((member.log.as_ref()?.deadline()?, *id)));
             let Some((at, id)) = timers.min().filter(|(at, _)| *at <= end) else {
                 self.now = end;
                 return;
@@ -281,29 +278,14 @@ impl Stage {
     }
 
     fn compact(&mut self, id: u64, upto: u64) {
-        let member = self.members.get_mut(&id).unwrap();
-        let taken = member.snapshot();
-        let snapshot = taken.0;
-        member.keep(taken);
+        let snapshot = self.members.get_mut(&id).unwrap().take_snapshot();
         let upto = Position(upto.min(snapshot.position.get()));
         self.step(id, Input::Compact { upto, snapshot });
     }
 
-    /// Tells a member that another one holds its newest snapshot, with this last configuration.
-    fn holder(&mut self, id: u64, by: u64, configured: Position) {
-        let (snapshot, _) = *self.members[&by].snapshots.last().expect("it holds one");
-        let by = NodeId(by);
-        let held = Input::Held {
-            by,
-            snapshot,
-            configured,
-        };
-        self.step(id, held);
-    }
-
     fn status(&mut self) {
         for (id, member) in &self.members {
-            let Some(paxos) = &member.paxos else { continue };
+            let Some(paxos) = &member.log else { continue };
             let Status {
                 role,
                 epoch,
@@ -328,15 +310,15 @@ impl Stage {
 
     pub fn step(&mut self, id: u64, input: Input<Message>) {
         let member = self.members.get_mut(&id);
-        let Some(member) = member.filter(|member| member.paxos.is_some()) else {
+        let Some(member) = member.filter(|member| member.log.is_some()) else {
             return;
         };
         let outputs = member.step(self.now, input);
-        assert_eq!(member.paxos.as_ref().unwrap().anomalies(), 0);
+        assert_eq!(member.running().anomalies(), 0);
         for output in outputs {
             self.carry_out(id, output);
         }
-        let Some(paxos) = &self.members[&id].paxos else {
+        let Some(paxos) = &self.members[&id].log else {
             return;
         };
         let status = paxos.status();
@@ -349,7 +331,7 @@ impl Stage {
         }
     }
 
-    fn carry_out(&mut self, id: u64, output: Out) {
+    fn carry_out(&mut self, id: u64, output: Out<Paxos>) {
         match output {
             Output::Send { to, message } => {
                 let link = (id, to.get());
@@ -357,7 +339,7 @@ impl Stage {
                     return;
                 }
                 let mut info = SenderInfo::default();
-                if let Some(paxos) = &self.members[&id].paxos {
+                if let Some(paxos) = &self.members[&id].log {
                     paxos.describe(&mut info);
                 }
                 let bytes = encode_with_info(&message, &info).to_bytes();
@@ -387,9 +369,12 @@ impl Stage {
                 if self.unfetched {
                     return;
                 }
-                let mut all = self.members.values().flat_map(|member| &member.snapshots);
-                let found = all.find(|(meta, _)| *meta == snapshot).unwrap().clone();
-                self.members.get_mut(&id).unwrap().keep(found);
+                let state = self
+                    .members
+                    .values()
+                    .find_map(|one| one.find_snapshot(snapshot));
+                let member = self.members.get_mut(&id).unwrap();
+                member.store_snapshot(snapshot, state.unwrap());
                 self.step(id, Input::Fetched { snapshot });
             }
             Output::Report(report) => self.on_report(id, report),

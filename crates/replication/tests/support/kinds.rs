@@ -10,7 +10,7 @@ use quorate_raft::{Raft, RaftConfig};
 
 /// Log that can be used with links in a test.
 pub trait Kind: 'static {
-    type Log: ReplicatedLog<Message: Message + Display, Record: Display>;
+    type Log: ReplicatedLog<Config: Clone, Message: Message + Display, Record: Display + PartialEq>;
     fn config(id: NodeId, voters: &[NodeId], seed: u64) -> <Self::Log as ReplicatedLog>::Config;
     const NAME: &'static str;
 }

@@ -1,16 +1,15 @@
 //! Member with its disk and its state machine, for any log.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
+use std::fmt::Display;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use quorate_core::{
-    Batch, Committed, Epoch, Input, Instant, Life, LinkEvent, LinkStatus, Mark, NodeId, Outbox,
-    Output, PersistedState, Position, ReplicatedLog, Rng, SnapshotMeta, Status, Ticket, decode,
-    encode,
+    Batch, Committed, Input, Instant, Life, LinkEvent, LinkStatus, Mark, NodeId, Output, Position,
+    ReplicatedLog, SnapshotMeta, Status, Ticket,
 };
 use quorate_replication::Frame;
+use quorate_test_kit::{Config, Member, Protocol, State};
 
 /// Request of a member to its environment.
 pub enum Wish<M> {
@@ -39,36 +38,16 @@ pub trait AnyHost<M> {
     fn deadline(&self) -> Option<Instant>;
     fn status(&self) -> Status;
     fn links(&self) -> Vec<LinkStatus>;
-    fn state(&self) -> State;
+    fn digest(&self) -> u64;
     fn life(&self) -> Life;
     /// Takes a snapshot of the state. The log may then remove the entries that the previous snapshot covers.
     fn snapshot(&mut self) -> Option<(Position, SnapshotMeta)>;
-    fn find(&self, meta: &SnapshotMeta) -> Option<State>;
+    fn find(&self, meta: SnapshotMeta) -> Option<State>;
     /// Stores a snapshot from another member.
     fn store(&mut self, meta: SnapshotMeta, state: State);
-    /// Returns the committed bytes that the member holds from a log index on.
-    fn chosen(&self, at: Position) -> Option<Committed>;
 }
 
-/// State of the state machine: a chain of hashes up to `position`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct State {
-    pub position: Position,
-    pub epoch: Epoch,
-    pub digest: u64,
-}
-
-impl State {
-    fn apply(&mut self, run: &Committed) {
-        assert_eq!(run.first, self.position.next(), "commits leave no gap");
-        for hash in hashes(&run.batch) {
-            self.digest = Rng::new(self.digest ^ hash).next();
-        }
-        (self.position, self.epoch) = (run.last(), run.epoch);
-    }
-}
-
-/// Returns a hash for every entry of a batch.
+/// Returns a hash for every entry of a batch. It takes whole words, because commands are large.
 pub fn hashes(batch: &Batch) -> Vec<u64> {
     if batch.is_noop() {
         return vec![1];
@@ -87,133 +66,93 @@ pub fn hashes(batch: &Batch) -> Vec<u64> {
     batch.commands().map(body).collect()
 }
 
-pub struct Host<T: ReplicatedLog> {
-    id: u64,
-    config: Box<dyn Fn(Life) -> T::Config>,
-    life: Life,
-    log: Option<T>,
-    journal: BTreeMap<Mark, Bytes>,
-    last: Mark,
-    synced: Mark,
-    state: State,
-    snapshots: Vec<(SnapshotMeta, State)>,
-    outbox: Outbox<T>,
+/// Any log, without a model of its records: the tests of the protocols check those.
+pub struct Unmodelled<T>(PhantomData<T>);
+
+impl<T: ReplicatedLog<Config: Clone, Record: Display + PartialEq>> Protocol for Unmodelled<T> {
+    type Log = T;
+    type Model = ();
+
+    fn apply((): &mut (), _: &T::Record) {}
+
+    fn hashes(batch: &Batch) -> Vec<u64> {
+        hashes(batch)
+    }
 }
 
-impl<T: ReplicatedLog> Host<T> {
-    pub fn new(id: u64, config: impl Fn(Life) -> T::Config + 'static) -> Self {
+pub struct Host<P: Protocol> {
+    member: Member<P>,
+    config: Box<dyn Fn(Life) -> Config<P>>,
+    life: Life,
+}
+
+impl<P: Protocol> Host<P> {
+    pub fn new(id: NodeId, config: impl Fn(Life) -> Config<P> + 'static) -> Self {
         Self {
-            id,
+            member: Member::new(id, config(Life::ZERO)),
             config: Box::new(config),
             life: Life::ZERO,
-            log: None,
-            journal: BTreeMap::new(),
-            last: Mark::ZERO,
-            synced: Mark::ZERO,
-            state: State::default(),
-            snapshots: Vec::new(),
-            outbox: Outbox::new(),
         }
-    }
-
-    fn log(&self) -> &T {
-        self.log.as_ref().expect("it is up")
     }
 }
 
-impl<M, T> AnyHost<M> for Host<T>
-where
-    T: ReplicatedLog<Message = Frame<M>, Record: std::fmt::Display>,
-    Frame<M>: quorate_core::Message,
-{
+impl<M, P: Protocol<Log: ReplicatedLog<Message = Frame<M>>>> AnyHost<M> for Host<P> {
     fn start(&mut self, now: Instant) {
-        let newest = self.snapshots.last().copied();
-        self.state = newest.map_or(State::default(), |(_, state)| state);
         self.life = self.life.next();
-        let records = self.journal.iter();
-        let mut records = records.map(|(mark, record)| {
-            let record = decode(record.clone()).expect("what was written is read");
-            (*mark, record)
-        });
-        let memory = PersistedState {
-            records: &mut records,
-            durable: self.synced,
-            snapshot: newest.map(|(meta, _)| meta),
-            configuration: None,
-        };
-        let log = T::restore((self.config)(self.life), now, memory);
-        self.log = Some(log.unwrap_or_else(|error| panic!("{} restarts: {error}", self.id)));
+        self.member.config = (self.config)(self.life);
+        let started = self.member.start(now);
+        started.unwrap_or_else(|error| panic!("{} restarts: {error}", self.member.id));
     }
 
     fn crash(&mut self) {
-        self.log = None;
-        self.outbox = Outbox::new();
-        self.journal.retain(|mark, _| *mark <= self.synced);
-        self.last = self.synced;
+        self.member.crash(self.member.synced);
     }
 
     fn step(&mut self, now: Instant, input: Input<Frame<M>>, wishes: &mut Vec<Wish<M>>) {
-        let log = self.log.as_mut().expect("it is up");
-        log.step(now, input, &mut self.outbox);
-        for output in self.outbox.drain() {
+        for output in self.member.step(now, input) {
             match output {
-                Output::Persist { mark, record } => {
-                    assert_eq!(mark, self.last.next(), "marks rise by one");
-                    self.last = mark;
-                    self.journal.insert(mark, encode(&record).to_bytes());
-                    wishes.push(Wish::Wrote(record.to_string()));
-                }
+                Output::Persist { record, .. } => wishes.push(Wish::Wrote(record.to_string())),
                 Output::Send { to, message } => wishes.push(Wish::Send(to, message)),
-                Output::Commit(run) => {
-                    self.state.apply(&run);
-                    wishes.push(Wish::Commit(run));
-                }
+                Output::Commit(run) => wishes.push(Wish::Commit(run)),
                 Output::ReadReady { ticket, at } => wishes.push(Wish::Ready(ticket, at)),
                 Output::Reject { ticket, .. } => wishes.push(Wish::Rejected(ticket)),
                 Output::Fetch { from, snapshot } => wishes.push(Wish::Fetch(from, snapshot)),
-                Output::Install { snapshot } => {
-                    let stored = self.snapshots.iter().find(|(meta, _)| *meta == snapshot);
-                    self.state = stored.expect("what was fetched is here").1;
-                    wishes.push(Wish::Installed(snapshot));
-                }
-                Output::Reclaim { below } => self.journal = self.journal.split_off(&below),
+                Output::Install { snapshot } => wishes.push(Wish::Installed(snapshot)),
+                Output::Reclaim { below } => self.member.journal.retain(|mark, _| *mark >= below),
                 Output::Link(event) => wishes.push(Wish::Link(event)),
                 Output::Snapshot { .. } | Output::Report(_) => {}
             }
         }
-        let status = log.status();
-        assert!(status.compacted <= status.committed && status.committed <= status.last);
-        assert!(status.durable <= status.last);
     }
 
     fn on_round_trip(&mut self, peer: NodeId, trip: Duration) {
-        let log = self.log.as_mut().expect("it is up");
+        let log = self.member.log.as_mut().expect("it is up");
         log.on_round_trip(peer, trip);
     }
 
     fn sync(&mut self) -> Mark {
-        self.synced = self.last;
-        self.synced
+        self.member.sync(self.member.written);
+        self.member.synced
     }
 
     fn is_up(&self) -> bool {
-        self.log.is_some()
+        self.member.log.is_some()
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.log.as_ref()?.deadline()
+        self.member.log.as_ref()?.deadline()
     }
 
     fn status(&self) -> Status {
-        self.log().status()
+        self.member.running().status()
     }
 
     fn links(&self) -> Vec<LinkStatus> {
-        self.log().links()
+        self.member.running().links()
     }
 
-    fn state(&self) -> State {
-        self.state
+    fn digest(&self) -> u64 {
+        self.member.state.digest
     }
 
     fn life(&self) -> Life {
@@ -221,35 +160,16 @@ where
     }
 
     fn snapshot(&mut self) -> Option<(Position, SnapshotMeta)> {
-        let covered = |(meta, _): &(SnapshotMeta, State)| meta.position;
-        let before = self.snapshots.last().map_or(Position::ZERO, covered);
-        if self.state.position <= before {
-            return None;
-        }
-        let meta = SnapshotMeta {
-            position: self.state.position,
-            epoch: self.state.epoch,
-            bytes: self.id,
-            checksum: self.state.digest as u32,
-        };
-        self.snapshots.push((meta, self.state));
-        if self.snapshots.len() > 2 {
-            self.snapshots.remove(0);
-        }
-        Some((before, meta))
+        let newest = self.member.snapshots.last();
+        let before = newest.map_or(Position::ZERO, |(meta, _)| meta.position);
+        (self.member.state.position > before).then(|| (before, self.member.take_snapshot()))
     }
 
-    fn find(&self, meta: &SnapshotMeta) -> Option<State> {
-        let found = self.snapshots.iter().find(|(known, _)| known == meta);
-        found.map(|(_, state)| *state)
+    fn find(&self, meta: SnapshotMeta) -> Option<State> {
+        self.member.find_snapshot(meta)
     }
 
     fn store(&mut self, meta: SnapshotMeta, state: State) {
-        self.snapshots.push((meta, state));
-        self.snapshots.sort_by_key(|(meta, _)| meta.position);
-    }
-
-    fn chosen(&self, at: Position) -> Option<Committed> {
-        self.log().chosen(at, u64::MAX)
+        self.member.store_snapshot(meta, state);
     }
 }

@@ -10,9 +10,10 @@ use quorate_core::{
     ReplicationMode, Rng, RoleKind, SnapshotMeta, Ticket, decode, encode,
 };
 use quorate_replication::{Frame, Learner, LearnerConfig, LinkLimits, Linked, LinkedConfig};
+use quorate_test_kit::State;
 
 use super::kinds::Kind;
-use super::member::{AnyHost, Host, State, Wish, hashes};
+use super::member::{AnyHost, Host, Unmodelled, Wish, hashes};
 use super::wires::{Meters, Wire, Wires};
 
 type Words<K> = <<K as Kind>::Log as ReplicatedLog>::Message;
@@ -100,7 +101,8 @@ impl<K: Kind> World<K> {
                 config.budget = setup.budget.clone();
                 config
             };
-            hosts.insert(id.0, Box::new(Host::<Linked<K::Log>>::new(id.0, config)));
+            let host = Host::<Unmodelled<Linked<K::Log>>>::new(id, config);
+            hosts.insert(id.0, Box::new(host));
         }
         for id in learners.clone() {
             let (setup, voters, learners) = (setup.clone(), voters.clone(), learners.clone());
@@ -110,7 +112,8 @@ impl<K: Kind> World<K> {
                 config.refresh = Duration::from_millis(100);
                 config
             };
-            hosts.insert(id.0, Box::new(Host::<Learner<K::Log>>::new(id.0, config)));
+            let host = Host::<Unmodelled<Learner<K::Log>>>::new(id, config);
+            hosts.insert(id.0, Box::new(host));
         }
         let mut world = Self {
             now: Instant::ZERO,
@@ -298,7 +301,7 @@ impl<K: Kind> World<K> {
     fn fetch(&mut self, id: u64, from: u64, meta: SnapshotMeta) {
         self.say(format!("  {id} fetch {} from {from}", meta.position));
         let reachable = !self.wires.get(&(from, id)).is_some_and(|wire| wire.cut);
-        let Some(state) = self.host(from).find(&meta).filter(|_| reachable) else {
+        let Some(state) = self.host(from).find(meta).filter(|_| reachable) else {
             return;
         };
         let life = self.host(id).life();
@@ -375,7 +378,7 @@ impl<K: Kind> World<K> {
             } if self.host(host).life() == life => {
                 let member = self.hosts.get_mut(&host).expect("a member");
                 if member.is_up() {
-                    if member.find(&meta).is_none() {
+                    if member.find(meta).is_none() {
                         member.store(meta, state);
                     }
                     self.step(host, Input::Fetched { snapshot: meta });
@@ -411,10 +414,10 @@ impl<K: Kind> World<K> {
     /// Checks that every member has all committed entries, and the same ones.
     pub fn assert_equal(&self) {
         let last = Position(self.ledger.len() as u64);
-        let first = self.host(1).state().digest;
+        let first = self.host(1).digest();
         for (id, host) in &self.hosts {
             assert_eq!(host.status().committed, last, "{id} has caught up");
-            assert_eq!(host.state().digest, first, "{id} has the same");
+            assert_eq!(host.digest(), first, "{id} has the same");
         }
     }
 
