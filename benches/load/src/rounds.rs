@@ -3,9 +3,9 @@
 //! The speed of a host drifts, so figures of different times cannot be compared. In a *round*, each
 //! contender runs once, and the drift cancels in the ratio of two figures of that round.
 //!
-//! [`Ratio`] is the trimmed mean of the logarithms of these ratios, with the interval of Tukey and
-//! McLaughlin. Logarithms make twice and half as fast equally far from equal. Trimming keeps a few
-//! rounds in which the host has stalled from widening the interval.
+//! [`Ratio`] is the trimmed mean of the logarithms of these ratios, with Student's interval for a
+//! trimmed mean. Logarithms make twice and half as fast equally far from equal. Trimming keeps a
+//! few rounds in which the host has stalled from widening the interval.
 
 use std::fmt;
 
