@@ -8,7 +8,7 @@
 //! - [`Connection`]: sends any command. [`Way`] connects a client to another member if its own does not accept connections.
 //! - [`timeline`], [`recovery`]: outcomes over time.
 //! - [`raw`]: limits of the host without a server.
-//! - [`rounds`]: the method by which all tables compare contenders.
+//! - [`rounds`]: the method by which all tables compare contenders. [`table`] prints them.
 //!
 //! A load runs in one thread, so it takes at most one core from the servers under test.
 
@@ -26,6 +26,7 @@ pub mod raw;
 pub mod recovery;
 mod resp;
 pub mod rounds;
+pub mod table;
 mod target;
 pub mod testing;
 pub mod timeline;

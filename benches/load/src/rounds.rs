@@ -123,7 +123,12 @@ impl Ratio {
 
     /// Returns a ratio of rates with its verdict, as in `1.23 (1.10 to 1.38), faster`.
     pub fn describe_rates(&self) -> String {
-        format!("{self}, {}", self.verdict().words("faster", "slower"))
+        self.describe("faster", "slower")
+    }
+
+    /// Returns the ratio with its verdict, given the words for a difference.
+    pub fn describe(&self, higher: &'static str, lower: &'static str) -> String {
+        format!("{self}, {}", self.verdict().words(higher, lower))
     }
 }
 

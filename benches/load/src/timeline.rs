@@ -81,6 +81,7 @@ pub struct Gap {
 }
 
 /// Record of a whole run.
+#[derive(Default)]
 pub struct Timeline {
     /// Length of each slot.
     pub slot: Duration,
@@ -106,6 +107,11 @@ impl Recorder {
             idle: Gaps::default(),
             unwritten: Gaps::default(),
         }
+    }
+
+    /// Returns the beginning of the load.
+    pub fn started(&self) -> Instant {
+        self.started
     }
 
     /// Returns the time since the load began.

@@ -1,4 +1,4 @@
-//! Faults that `demo` and `compare` inject into a cluster.
+//! Faults that scenarios inject into a cluster.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ const SLOW_LINK_MS: u32 = 100;
 const FALLING_BEHIND: Duration = Duration::from_millis(100);
 
 /// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Fault {
     /// The member is killed, and started again afterwards.
@@ -42,25 +42,60 @@ pub(crate) enum Fault {
     /// The member is killed and loses its disk. Started again, it gets its data back from the others.
     Wipe,
     /// No fault.
+    #[default]
     None,
 }
 
+/// A fault that will be injected. Times count from the beginning of the load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PlannedFault {
+    pub(crate) kind: Fault,
+    pub(crate) from: Duration,
+    pub(crate) lasts: Duration,
+}
+
+/// Names of a fault.
+pub(crate) struct Words {
+    /// The name that people type.
+    pub(crate) name: &'static str,
+    /// Its mark in a timeline.
+    pub(crate) mark: char,
+    /// Its heading in a comparison, where it hits the leader unless this says otherwise.
+    pub(crate) heading: &'static str,
+    /// The state of the member at its beginning, and at its end.
+    pub(crate) begins: &'static str,
+    pub(crate) ends: &'static str,
+}
+
 impl Fault {
-    /// Returns the name that people type.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Pause => "pause",
-            Self::Partition => "partition",
-            Self::PartialPartition => "partial-partition",
-            Self::OneWay => "one-way",
-            Self::SlowDisk => "slow-disk",
-            Self::SlowLinks => "slow-links",
-            Self::CorruptState => "corrupt-state",
-            Self::FlipBit => "bitflip",
-            Self::Wipe => "wipe",
-            Self::None => "none",
-        }
+    #[rustfmt::skip] // One fault a line.
+    pub(crate) const fn words(self) -> Words {
+        let (name, mark, heading, begins, ends) = match self {
+            Self::Kill => ("kill", 'K', "leader killed", "killed (SIGKILL)", "restarted"),
+            Self::Pause => ("pause", 'P', "leader paused", "paused (SIGSTOP)", "resumed (SIGCONT)"),
+            Self::Partition => ("partition", 'C', "leader cut off", "cut off", "connected again"),
+            Self::PartialPartition => ("partial-partition", 'C', "only one follower reaches a quorum", "cut off; only the next member reaches a quorum", "connected again"),
+            Self::OneWay => ("one-way", 'C', "leader sends nothing", "sends nothing", "connected again"),
+            Self::SlowDisk => ("slow-disk", 'S', "leader's disk +50 ms a sync", "disk slowed down", "disk fast again"),
+            Self::SlowLinks => ("slow-links", 'S', "all links +100 ms", "all links slowed down", "links fast again"),
+            Self::CorruptState => ("corrupt-state", 'D', "leader's state damaged", "state damaged in memory", "state repaired"),
+            Self::FlipBit => ("bitflip", 'B', "leader's journal damaged", "killed, and a bit of its journal flipped", "has its data back"),
+            Self::Wipe => ("wipe", 'W', "a follower's disk lost", "killed, and its disk lost", "has its data back"),
+            Self::None => ("none", ' ', "nothing", "no fault", "no fault"),
+        };
+        Words { name, mark, heading, begins, ends }
+    }
+
+    /// Returns `true` if the process of the member ends.
+    pub(crate) fn kills(self) -> bool {
+        matches!(self, Self::Kill | Self::FlipBit | Self::Wipe)
+    }
+
+    /// Returns `true` if an operator replaces an appointed leader that has this fault.
+    ///
+    /// After a partial partition, the only backup that reaches a quorum is behind.
+    pub(crate) fn needs_promotion(self) -> bool {
+        self.kills() || matches!(self, Self::Pause | Self::Partition | Self::OneWay)
     }
 
     /// Returns `true` if the member itself ends the fault, as soon as it can.
@@ -144,11 +179,11 @@ pub(crate) fn offered(
     faults: &'static [(Fault, &'static str)],
 ) -> impl TypedValueParser<Value = Fault> {
     let value =
-        |(fault, help): &(Fault, &'static str)| PossibleValue::new(fault.name()).help(*help);
+        |(fault, help): &(Fault, &'static str)| PossibleValue::new(fault.words().name).help(*help);
     let values = PossibleValuesParser::new(faults.iter().map(value));
     values.map(|name| {
         let mut faults = faults.iter().map(|(fault, _)| *fault);
-        let fault = faults.find(|fault| fault.name() == name);
+        let fault = faults.find(|fault| fault.words().name == name);
         fault.expect("only these are possible values")
     })
 }

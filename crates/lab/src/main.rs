@@ -1,6 +1,7 @@
 //! Clusters of real server processes, under load and faults. Started by `cargo xtask <verb>`.
 //!
-//! - `commands`: one module for each command.
+//! - `scenario`: the runner, which puts a load on a cluster, injects faults, and checks the cluster.
+//! - `commands`: one module for each command. All but `cluster` are presets of the runner.
 //! - `cluster`: starts members, gives them orders, and changes who they are.
 //! - `load`, `fault`: clients, and the faults that are injected meanwhile.
 //! - `check`: lost writes, stale reads, unequal states.
@@ -18,6 +19,7 @@ mod commands;
 mod fault;
 mod load;
 mod report;
+mod scenario;
 mod sync;
 mod workspace;
 

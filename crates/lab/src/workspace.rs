@@ -1,5 +1,6 @@
 //! The root of the workspace, the programs that were built with this one, and directories for data.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -38,8 +39,12 @@ pub(crate) fn root() -> PathBuf {
     root.expect("this package lies in `crates`").to_path_buf()
 }
 
-/// Returns the server program that `cargo xtask` has built together with this one.
-pub(crate) fn server(profile: Profile) -> Result<PathBuf> {
+/// Returns the server program: the `given` one, or that which `cargo xtask` has built with this one.
+pub(crate) fn server(given: Option<&Path>, profile: Profile) -> Result<PathBuf> {
+    if let Some(given) = given {
+        // A name that is no file here is looked for on the path.
+        return Ok(given.canonicalize().unwrap_or_else(|_| given.to_owned()));
+    }
     let program = std::env::current_exe().context("this program has no path")?;
     let server = program.with_file_name("quorate-kv");
     let built = program.parent().and_then(Path::file_name);
@@ -63,10 +68,10 @@ pub(crate) async fn build_etcd_load() -> Result<PathBuf> {
         .args(["--manifest-path", "benches/peers/Cargo.toml"])
         .args(["--no-default-features", "--features", "etcd"]);
     let mut build = Process::spawn(command).context("cannot start cargo")?;
-    let status = build.wait().await?;
-    if !status.success() {
-        bail!("cannot build quorate-peers ({status})");
-    }
+    build
+        .succeeds()
+        .await
+        .context("cannot build quorate-peers")?;
     Ok(target()?.join("release").join("quorate-peers"))
 }
 
@@ -88,30 +93,88 @@ fn target() -> Result<PathBuf> {
     target.context("this program is not in a target directory; start it with `cargo xtask`")
 }
 
-/// Returns the directory for the data and logs of members, and the guard that removes it again unless it is kept: `dir`,
-/// which has to be empty, or a temporary one.
-pub(crate) fn data_dir(dir: Option<&Path>, keep: bool) -> Result<(PathBuf, Option<TempDir>)> {
-    if let Some(dir) = dir {
-        if layout::is_occupied(dir) {
-            bail!(
-                "{} is not empty; choose another directory with --dir",
-                dir.display()
-            );
-        }
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        return Ok((dir.canonicalize()?, None));
-    }
-    let dir = TempDir::with_prefix("quorate-").context("cannot create a temporary directory")?;
-    if keep {
-        return Ok((dir.keep(), None));
-    }
-    Ok((dir.path().to_path_buf(), Some(dir)))
+/// Directory for the data and logs of members. A temporary one is removed when this is dropped.
+pub(crate) struct DataDir {
+    pub(crate) path: PathBuf,
+    temporary: Option<TempDir>,
 }
 
-/// Returns the command line as it was typed, without the paths of this host.
+impl DataDir {
+    /// Returns `dir`, which has to be empty, or a temporary directory. With `keep`, that stays.
+    pub(crate) fn new(dir: Option<&Path>, keep: bool) -> Result<Self> {
+        let Some(dir) = dir else {
+            return Self::temporary(&std::env::temp_dir(), "quorate-", keep);
+        };
+        if layout::is_occupied(dir) {
+            let dir = dir.display();
+            bail!("{dir} is not empty; choose another directory with --dir");
+        }
+        let (path, temporary) = (create(dir)?, None);
+        Ok(Self { path, temporary })
+    }
+
+    /// Returns a temporary directory beside the results, so that it is on a disk and not in memory.
+    pub(crate) fn beside(results: &Path) -> Result<Self> {
+        Self::temporary(results, "data-", false)
+    }
+
+    fn temporary(parent: &Path, prefix: &str, keep: bool) -> Result<Self> {
+        let dir = TempDir::with_prefix_in(prefix, parent);
+        let mut dir = dir.context("cannot create a temporary directory")?;
+        dir.disable_cleanup(keep);
+        let (path, temporary) = (dir.path().to_owned(), (!keep).then_some(dir));
+        Ok(Self { path, temporary })
+    }
+
+    /// Removes a temporary directory if the run has passed. Otherwise says where it is.
+    pub(crate) fn finish(self, passed: bool) {
+        if let Some(dir) = self.temporary.filter(|_| !passed) {
+            println!("data and logs are kept in {}", dir.keep().display());
+        }
+    }
+}
+
+/// Creates a directory, and returns its whole path.
+pub(crate) fn create(dir: &Path) -> Result<PathBuf> {
+    let created = fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+    created.with_context(|| format!("cannot create {}", dir.display()))
+}
+
+pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Origin of results: the command, the sources and the host.
 #[cfg(feature = "compare")]
-pub(crate) fn command_line() -> String {
-    without_paths(std::env::args().skip(1))
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Origin {
+    /// The command line as it was typed, without the paths of this host.
+    pub(crate) command: String,
+    /// The commit of the sources, with a `+` if they were changed since.
+    pub(crate) commit: String,
+    pub(crate) date: String,
+    pub(crate) machine: quorate_load::raw::Machine,
+}
+
+#[cfg(feature = "compare")]
+impl Origin {
+    /// Describes this run, whose data is in `dir`.
+    pub(crate) fn now(dir: &Path) -> Self {
+        use quorate_load::raw::{Machine, commit, date};
+
+        Self {
+            command: without_paths(std::env::args().skip(1)),
+            commit: commit(&root()),
+            date: date(),
+            machine: Machine::look(dir),
+        }
+    }
+
+    /// Notes the load of the host at the end of the run.
+    pub(crate) fn ended(mut self) -> Self {
+        self.machine.load.1 = quorate_load::raw::load_average();
+        self
+    }
 }
 
 #[cfg(feature = "compare")]

@@ -11,7 +11,7 @@ use quorate_load::testing::serve;
 
 use super::lost_writes::audit;
 use super::{Allowance, answers};
-use crate::load::{Load, Requests};
+use crate::load::{ClientPlan, Clients, Requests};
 
 /// The way in which the store breaks its promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,8 +149,13 @@ async fn run_on_shards(defect: Defect) -> (Vec<String>, u64, u64) {
 /// Runs a short load. Returns the claims that do not hold, and the numbers of lost and extra writes.
 async fn run_at(addresses: Vec<String>) -> (Vec<String>, u64, u64) {
     let members: Vec<_> = (1..).zip(addresses.clone()).collect();
-    let length = Duration::from_secs(2);
-    let mut load = Load::start(addresses, 6, 7, length, Requests::Mixed(Duration::ZERO));
+    let plan = ClientPlan {
+        count: 6,
+        requests: Requests::Mixed(Duration::ZERO),
+        seed: 7,
+        expected: Duration::from_secs(2),
+    };
+    let mut load = Clients::start(addresses, &plan);
     while load.recorder().totals().writes < 2_000 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -20,6 +20,8 @@ use super::lost_writes::Reader;
 use crate::load::client::{Addresses, Client, together};
 use crate::sync::lock;
 
+/// Number of clients, beside those of the load.
+const CLIENTS: usize = 4;
 /// Time for which a key is used.
 const WINDOW: Duration = Duration::from_secs(2);
 /// Pause of a client between two commands.
@@ -141,8 +143,8 @@ impl fmt::Display for Total {
 }
 
 impl History {
-    /// Starts this number of clients.
-    pub(crate) fn start(addresses: &Addresses, clients: usize, seed: u64) -> Self {
+    /// Starts the clients.
+    pub(crate) fn start(addresses: &Addresses, seed: u64) -> Self {
         let shared = Arc::new(Shared {
             began: Instant::now(),
             values: AtomicU64::new(1),
@@ -155,7 +157,7 @@ impl History {
             let client = Client::new(&addresses, number);
             record(Arc::clone(&of_clients), client, rng)
         };
-        let clients = together(move || (0..clients).map(start).collect());
+        let clients = together(move || (0..CLIENTS).map(start).collect());
         Self { shared, clients }
     }
 

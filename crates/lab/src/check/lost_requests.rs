@@ -20,32 +20,47 @@ pub(crate) struct Audit {
     pub(crate) broken: Vec<String>,
 }
 
-/// Looks through every member for each write of known outcome.
-pub(crate) async fn audit(
-    cluster: &Cluster,
-    opened: &Opened,
-    workload: &Workload,
-) -> Result<Audit> {
-    let mut audit = Audit::default();
-    let states = equal_states::check(cluster).await;
-    if !states.holds {
-        audit.broken.push(states.claim);
+impl Audit {
+    /// Looks through every member for each write of known outcome.
+    pub(crate) async fn of(
+        cluster: &Cluster,
+        opened: &Opened,
+        workload: &Workload,
+    ) -> Result<Self> {
+        let mut audit = Self::default();
+        let states = equal_states::check(cluster).await;
+        if !states.holds {
+            audit.broken.push(states.claim);
+        }
+        let by = |ending| {
+            let ends = opened.ends.iter();
+            let ends = ends.filter(move |end| end.write && end.ending == ending);
+            ends.map(|end| end.number).collect::<Vec<_>>()
+        };
+        let (written, refused) = (by(Ending::Written), by(Ending::Refused));
+        for address in cluster.addresses() {
+            let mut reader = Reader::new(&address);
+            let lost = absent(&mut reader, &written, workload).await?;
+            let absent = absent(&mut reader, &refused, workload).await?;
+            let extra = refused.iter().filter(|number| !absent.contains(number));
+            audit.lost.extend(lost);
+            audit.extra.extend(extra);
+        }
+        Ok(audit)
     }
-    let by = |ending| {
-        let ends = opened.ends.iter();
-        let ends = ends.filter(move |end| end.write && end.ending == ending);
-        ends.map(|end| end.number).collect::<Vec<_>>()
-    };
-    let (written, refused) = (by(Ending::Written), by(Ending::Refused));
-    for address in cluster.addresses() {
-        let mut reader = Reader::new(&address);
-        let lost = absent(&mut reader, &written, workload).await?;
-        let absent = absent(&mut reader, &refused, workload).await?;
-        let extra = refused.iter().filter(|number| !absent.contains(number));
-        audit.lost.extend(lost);
-        audit.extra.extend(extra);
+
+    /// Returns the broken promises in words. Lost writes count if the policy `keeps` them.
+    pub(crate) fn violations(&self, keeps: bool) -> Vec<String> {
+        let (lost, extra) = (self.lost.len(), self.extra.len());
+        let lost = (keeps && lost > 0).then(|| format!("{lost} acknowledged writes lost"));
+        let extra = (extra > 0).then(|| format!("{extra} rejected writes applied"));
+        self.broken
+            .iter()
+            .cloned()
+            .chain(lost)
+            .chain(extra)
+            .collect()
     }
-    Ok(audit)
 }
 
 /// Returns the writes that the member does not have as they were written.

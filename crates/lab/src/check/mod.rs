@@ -7,7 +7,6 @@ pub(crate) mod judge;
 pub(crate) mod ledger;
 #[cfg(feature = "soak")]
 pub(crate) mod linearizable;
-#[cfg(feature = "compare")]
 pub(crate) mod lost_requests;
 pub(crate) mod lost_writes;
 pub(crate) mod resting_keys;
@@ -18,7 +17,7 @@ use serde::Serialize;
 
 use self::ledger::Ledger;
 use crate::cluster::Cluster;
-use crate::load::{Findings, Load};
+use crate::load::{Clients, Findings};
 use crate::report::console::{Console, Tone};
 
 /// A claim about the cluster, and whether it holds.
@@ -49,19 +48,28 @@ impl Check {
         let wrong = wrong.into_iter().filter(|(applies, _)| *applies);
         Self::new(claim, wrong.map(|(_, text)| text).collect())
     }
+}
 
-    /// Prints the check.
-    pub(crate) fn print(&self, console: Console) {
-        let (tone, mark) = if self.holds {
+/// Returns `true` if every check holds.
+pub(crate) fn all_hold(checks: &[Check]) -> bool {
+    checks.iter().all(|check| check.holds)
+}
+
+/// Prints the checks. Returns `true` if every one holds.
+pub(crate) fn print(checks: &[Check], console: Console) -> bool {
+    println!();
+    for check in checks {
+        let (tone, mark) = if check.holds {
             (Tone::Good, "✓")
         } else {
             (Tone::Bad, "✗")
         };
-        println!("{} {}", console.paint(tone, mark), self.claim);
-        for detail in &self.details {
+        println!("{} {}", console.paint(tone, mark), check.claim);
+        for detail in &check.details {
             println!("    {detail}");
         }
     }
+    all_hold(checks)
 }
 
 /// Losses that a policy permits after the faults of a run.
@@ -92,7 +100,7 @@ impl Allowance {
 /// Checks everything that a load tells: answers, states, and the keys of all clients.
 pub(crate) async fn promises(
     cluster: &Cluster,
-    load: &Load,
+    load: &Clients,
     ledgers: &mut [Ledger],
     exposed: u64,
 ) -> Vec<Check> {

@@ -49,6 +49,17 @@ impl Choice {
         };
         Ok(meant.checked()?)
     }
+
+    /// Returns the policy that the flags choose, unless that may lose acknowledged writes.
+    pub(crate) fn safe_policy(self) -> Result<Policy> {
+        let policy = self.policy()?;
+        if !policy.keeps_acknowledged() {
+            bail!(
+                "policy {policy} may lose acknowledged writes, so there is nothing to check; choose another"
+            );
+        }
+        Ok(policy)
+    }
 }
 
 /// Returns the value of an option as people type it.
@@ -77,6 +88,25 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
+    /// Returns `nodes` members that accept faults, at the first block of free ports that has room
+    /// for `most` members.
+    pub(crate) fn new(
+        binary: &Path,
+        dir: &Path,
+        nodes: u16,
+        most: u16,
+        policy: Policy,
+    ) -> Result<Self> {
+        Ok(Self {
+            binary: binary.to_owned(),
+            dir: dir.to_owned(),
+            nodes,
+            base_port: free_ports(BASE_PORT, most)?,
+            policy,
+            allow_faults: true,
+        })
+    }
+
     /// Returns the ids of the members at the start, ascending.
     pub(crate) fn ids(&self) -> impl Iterator<Item = u16> + use<> {
         1..=self.nodes
@@ -99,10 +129,7 @@ impl Layout {
 
     /// Returns the files that take the output of member `id`.
     pub(crate) fn output(&self, id: u16) -> OutputFiles {
-        OutputFiles {
-            stdout: self.dir.join(format!("member-{id}.out")),
-            stderr: self.dir.join(format!("member-{id}.log")),
-        }
+        OutputFiles::named(&self.dir, &format!("member-{id}"))
     }
 
     /// Returns the command line of member `id`, which is told of `others` by `flag`, and listens for them at `listen`.

@@ -28,6 +28,7 @@ const IN_FLIGHT: usize = 4096;
 const GRAIN: Duration = Duration::from_micros(500);
 
 /// The relays of all members. They end when this value is dropped.
+#[derive(Debug)]
 pub(crate) struct Links {
     _relays: JoinSet<()>,
 }

@@ -4,8 +4,9 @@
 //! their processes for the next command.
 
 pub(crate) mod change;
+pub(crate) mod foreign;
 pub(crate) mod layout;
-pub(crate) mod links;
+mod links;
 pub(crate) mod operator;
 pub(crate) mod process;
 #[cfg(target_os = "linux")]
@@ -24,11 +25,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use quorate_core::Durability;
+use quorate_load::raw::Usage;
+use quorate_netsim::Condition;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::foreign::Foreign;
 use self::layout::Layout;
+use self::links::Links;
 use self::operator::Operator;
 use self::process::{Process, describe};
 use self::status::{Status, ask};
@@ -56,6 +61,15 @@ pub(crate) struct Cluster {
     /// The former members.
     #[serde(default)]
     removed: BTreeSet<u16>,
+    /// The kind of server, unless it is Quorate's. Such members can only be started and killed.
+    #[serde(skip)]
+    pub(crate) foreign: Option<Foreign>,
+    /// Time limit for a member to get ready, in place of [`READY`].
+    #[serde(skip)]
+    pub(crate) ready_within: Option<Duration>,
+    /// The relays between the members, and the number of messages of which one is lost.
+    #[serde(skip)]
+    network: Option<(Links, u64)>,
     /// Further flags for every member.
     #[serde(skip)]
     flags: Vec<String>,
@@ -84,6 +98,9 @@ impl Cluster {
             have_data: BTreeSet::new(),
             joined: BTreeMap::new(),
             removed: BTreeSet::new(),
+            foreign: None,
+            ready_within: None,
+            network: None,
             flags: Vec::new(),
             relay_offset: 0,
             bound: false,
@@ -96,12 +113,37 @@ impl Cluster {
         self
     }
 
-    /// Leaves the peer addresses of `count` members to relays, and lets the members listen at the next `count` ports. Returns
-    /// both addresses of each.
-    pub(crate) fn behind_relays(&mut self, count: u16) -> Vec<[String; 2]> {
+    /// Starts the members of a condition behind its links, and makes member 1 the leader.
+    pub(crate) async fn start_behind(&mut self, condition: &Condition) -> Result<()> {
+        // Relays take the peer addresses, and the members listen at the ports behind them.
+        let count = condition.members() as u16;
         self.relay_offset = count;
         let addresses = |id| [id, id + count].map(|id| self.layout.peer_addr(id));
-        (1..=count).map(addresses).collect()
+        let links = Links::start(condition, (1..=count).map(addresses).collect()).await?;
+        self.network = Some((links, condition.loss));
+        self.start_all().await?;
+        for _ in 0..condition.learners {
+            self.join(&[]).await?;
+        }
+        let operator = self.operator();
+        operator.transfer(Some(1)).await?;
+        let first_leads = |status: &Status| status.get("leader") == "1";
+        operator
+            .until("waiting for member 1 to lead", first_leads)
+            .await?;
+        self.lose_messages().await
+    }
+
+    /// Lets the members drop messages if their network does. A restart, and the end of a partition,
+    /// make them forget that.
+    pub(crate) async fn lose_messages(&self) -> Result<()> {
+        if let Some((_, loss @ 1..)) = self.network {
+            let order = format!("* in drop {}", 1.0 / loss as f64);
+            for id in self.ids() {
+                self.fault(id, &order).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the lasting cluster that is up, if one is.
@@ -165,7 +207,38 @@ impl Cluster {
 
     /// Waits for a leader and returns its id.
     pub(crate) async fn leader(&self) -> Result<u16> {
-        self.operator().leader().await.map(|(id, _)| id)
+        let Some(foreign) = &self.foreign else {
+            return self.operator().leader().await.map(|(id, _)| id);
+        };
+        let end = Instant::now() + READY;
+        while Instant::now() < end && self.running().len() == self.ids().len() {
+            if let Some(leader) = foreign.leader(&self.layout).await {
+                return Ok(leader);
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+        let dir = self.layout.dir.display();
+        bail!("a member has ended, or there was no leader for {READY:?}; see {dir}")
+    }
+
+    /// Returns the resources that all members have used so far.
+    pub(crate) async fn usage(&self) -> Result<Usage> {
+        let pids: Vec<_> = self.running().into_iter().map(|(_, pid)| pid).collect();
+        let mut usage = Usage::of(&pids, &self.layout.dir);
+        if let Some(foreign) = &self.foreign {
+            usage.sent_bytes = foreign.sent_bytes(&self.layout).await?;
+            return Ok(usage);
+        }
+        for (id, status) in self.operator().statuses().await {
+            let status = status.with_context(|| format!("member {id}"))?;
+            let field = |name| {
+                let number = status.number(name);
+                number.with_context(|| format!("member {id} does not say its {name}"))
+            };
+            *usage.sent_bytes.get_or_insert(0) += field("bytes_sent")?;
+            *usage.messages.get_or_insert(0) += field("frames_sent")?;
+        }
+        Ok(usage)
     }
 
     /// Starts all members and waits until they are ready and have a leader.
@@ -176,8 +249,7 @@ impl Cluster {
 
     /// Starts the members that do not run and waits until they are ready. Returns their number.
     pub(crate) async fn start_missing(&mut self) -> Result<usize> {
-        fs::create_dir_all(&self.layout.dir)
-            .with_context(|| format!("cannot create {}", self.layout.dir.display()))?;
+        workspace::create(&self.layout.dir)?;
         let mut starting = Vec::new();
         for id in self.ids() {
             if self.process(id).is_err() {
@@ -198,8 +270,10 @@ impl Cluster {
         Ok(began.elapsed())
     }
 
-    /// Returns the command line of member `id`, and the length of its output so far.
-    fn command(&self, id: u16) -> Result<(Command, u64)> {
+    fn command(&self, id: u16) -> Result<Command> {
+        if let Some(foreign) = &self.foreign {
+            return foreign.command(&self.layout, id);
+        }
         let founders: Vec<_> = self.layout.ids().collect();
         let others = match self.joined.get(&id) {
             None => ("--peers", &founders[..]),
@@ -213,12 +287,13 @@ impl Cluster {
             command.args(["--address", &self.layout.peer_addr(id)]);
         }
         command.args(&self.flags);
-        let from = self.layout.output(id).attach(&mut command)?;
-        Ok((command, from))
+        Ok(command)
     }
 
+    /// Starts the process of member `id`. Returns the length of its output so far.
     fn spawn(&mut self, id: u16) -> Result<u64> {
-        let (command, from) = self.command(id)?;
+        let mut command = self.command(id)?;
+        let from = self.layout.output(id).attach(&mut command)?;
         let process = if self.bound {
             Process::spawn(command)
         } else {
@@ -232,9 +307,13 @@ impl Cluster {
     }
 
     async fn wait_ready(&mut self, id: u16, from: u64) -> Result<()> {
-        let output = self.layout.output(id);
+        // Other servers print no such line.
+        if self.foreign.is_some() {
+            return Ok(());
+        }
+        let (output, limit) = (self.layout.output(id), self.ready_within.unwrap_or(READY));
         let process = self.members.get_mut(&id).expect("it was started just now");
-        let ready = process.ready(&output.stdout, from, READY).await;
+        let ready = process.ready(&output.stdout, from, limit).await;
         ready.with_context(|| format!("member {id}: see {}", output.stderr.display()))?;
         self.have_data.insert(id);
         self.note()
@@ -327,6 +406,13 @@ impl Cluster {
             }
             _ => self.note(),
         }
+    }
+
+    /// Kills all members, and deletes the directory of the cluster.
+    pub(crate) fn delete(self) -> Result<()> {
+        let dir = self.layout.dir.clone();
+        drop(self);
+        fs::remove_dir_all(&dir).with_context(|| format!("cannot delete {}", dir.display()))
     }
 
     /// Stops all members of a lasting cluster, and deletes what they and former members have left.

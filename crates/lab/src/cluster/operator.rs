@@ -122,6 +122,20 @@ impl Operator {
         }
     }
 
+    /// Transfers leadership to member `to`, or to the most up-to-date one. Returns the former
+    /// leader and the new one.
+    pub(crate) async fn transfer(&self, to: Option<u16>) -> Result<(u16, u16)> {
+        let (former, _) = self.leader().await?;
+        let to = to.map(|id| id.to_string());
+        let words: Vec<_> = ["TRANSFER"].into_iter().chain(to.as_deref()).collect();
+        let done = |status: &Status| match &to {
+            Some(to) => status.get("leader") == to,
+            None => status.get("leader") != former.to_string(),
+        };
+        self.order_unless(&words, done).await?;
+        Ok((former, self.leader().await?.0))
+    }
+
     /// Waits until `fact` holds of the leader's status, in a configuration that is in force. The error names `what`.
     pub(crate) async fn until(&self, what: &str, fact: impl Fn(&Status) -> bool) -> Result<()> {
         let end = Instant::now() + PATIENCE;

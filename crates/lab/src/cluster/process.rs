@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -95,12 +95,14 @@ impl Process {
         true
     }
 
-    /// Waits until a process that this command started ends on its own.
-    pub(crate) async fn wait(&mut self) -> Result<ExitStatus> {
+    /// Waits until a process that this command started ends on its own, and fails if that does.
+    pub(crate) async fn succeeds(&mut self) -> Result<()> {
         while self.state().is_some() {
             sleep(POLL).await;
         }
-        self.exit_status().context("another command started it")
+        let status = self.exit_status().context("another command started it")?;
+        ensure!(status.success(), "{status}");
+        Ok(())
     }
 
     /// Sends a signal to the process and to all it started.
@@ -182,6 +184,12 @@ pub(crate) struct OutputFiles {
 }
 
 impl OutputFiles {
+    /// Returns the files with this name in `dir`.
+    pub(crate) fn named(dir: &Path, name: &str) -> Self {
+        let [stdout, stderr] = ["out", "log"].map(|kind| dir.join(format!("{name}.{kind}")));
+        Self { stdout, stderr }
+    }
+
     /// Appends the output of `command` to these files. Returns the length of the first one before.
     pub(crate) fn attach(&self, command: &mut Command) -> io::Result<u64> {
         let open = |path: &Path| OpenOptions::new().create(true).append(true).open(path);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use quorate_core::{Durability, Protocol};
+use quorate_load::table::Table;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
@@ -13,7 +14,6 @@ use crate::cluster::operator::{ORDER, PATIENCE, take_snapshot};
 use crate::cluster::process::Process;
 use crate::cluster::status::{Status, ask_within, pairs};
 use crate::cluster::{Cluster, default_dir};
-use crate::report::table::Table;
 use crate::workspace::{self, Profile};
 
 /// Time limit for the first election. A cluster without a leader is shown as it is.
@@ -139,7 +139,10 @@ pub(crate) async fn run(verb: &Verb) -> Result<()> {
             println!("member {id} was removed");
         }
         Verb::Replace(Member { id }) => replace(&mut cluster, *id).await?,
-        Verb::Transfer { id } => transfer(&cluster, *id).await?,
+        Verb::Transfer { id } => {
+            let (_, leader) = cluster.operator().transfer(*id).await?;
+            println!("member {leader} leads");
+        }
         Verb::Snapshot { id } => snapshot(&cluster, *id).await?,
         Verb::Members => print_members(&cluster).await?,
         Verb::Down => {
@@ -151,7 +154,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<()> {
 }
 
 async fn bring_up(up: &Up) -> Result<()> {
-    let binary = workspace::server(Profile::of(up.release))?;
+    let binary = workspace::server(None, Profile::of(up.release))?;
     let mut cluster = match Cluster::find()? {
         Some(cluster) => cluster,
         None => Cluster::lasting(new_layout(up, binary)?),
@@ -308,18 +311,6 @@ async fn promote_another(cluster: &Cluster, gone: u16) -> Result<()> {
     })?;
     let member = promotion.member;
     println!("member {member} was promoted, because member {gone} was the primary");
-    Ok(())
-}
-
-async fn transfer(cluster: &Cluster, to: Option<u16>) -> Result<()> {
-    let to = to.map(|id| id.to_string());
-    let words: Vec<_> = ["TRANSFER"].into_iter().chain(to.as_deref()).collect();
-    let leads_already = |status: &Status| to.as_deref() == Some(status.get("leader"));
-    cluster
-        .operator()
-        .order_unless(&words, leads_already)
-        .await?;
-    println!("member {} leads", cluster.leader().await?);
     Ok(())
 }
 

@@ -1,8 +1,11 @@
-//! The load of `demo` and `soak`: many clients on all members, each with writes and reads of keys of its own.
+//! Loads. [`Clients`] write and read keys of their own on all members, and check every answer. The
+//! `generator` sends a seeded workload, for figures.
 
 pub(crate) mod client;
+#[cfg(all(feature = "compare", target_os = "linux"))]
+pub(crate) mod cores;
 #[cfg(feature = "compare")]
-pub(crate) mod open_loop;
+pub(crate) mod generator;
 pub(crate) mod redirections;
 
 use std::collections::BTreeMap;
@@ -38,8 +41,17 @@ pub(crate) enum Requests {
     },
 }
 
-/// A load that runs until it is told to stop.
-pub(crate) struct Load {
+/// Plan of [`Clients`].
+pub(crate) struct ClientPlan {
+    pub(crate) count: usize,
+    pub(crate) requests: Requests,
+    pub(crate) seed: u64,
+    /// Expected length of the load.
+    pub(crate) expected: Duration,
+}
+
+/// Clients that run until they are told to stop.
+pub(crate) struct Clients {
     shared: Arc<Shared>,
     clients: JoinHandle<Vec<Ledger>>,
 }
@@ -64,20 +76,15 @@ pub(crate) struct Findings {
     pub(crate) first: Vec<Finding>,
 }
 
-impl Load {
-    /// Starts `clients` clients, for the members at `addresses`.
-    pub(crate) fn start(
-        addresses: Vec<String>,
-        clients: usize,
-        seed: u64,
-        expected: Duration,
-        requests: Requests,
-    ) -> Self {
-        let ledgers: Vec<_> = (0..clients).map(Ledger::new).collect();
+impl Clients {
+    /// Starts clients of the members at `addresses`.
+    pub(crate) fn start(addresses: Vec<String>, plan: &ClientPlan) -> Self {
+        let seed = plan.seed;
+        let ledgers: Vec<_> = (0..plan.count).map(Ledger::new).collect();
         let shared = Arc::new(Shared {
             addresses: Addresses::new(addresses),
-            requests,
-            recorder: Recorder::new(expected),
+            requests: plan.requests.clone(),
+            recorder: Recorder::new(plan.expected),
             board: Board::new(ledgers.iter().map(|ledger| ledger.public_key().to_owned())),
             stop: AtomicBool::new(false),
             findings: Mutex::default(),
@@ -104,6 +111,10 @@ impl Load {
             ledgers.map(start).collect()
         });
         Self { shared, clients }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.shared.board.len() as u64
     }
 
     pub(crate) fn recorder(&self) -> &Recorder {

@@ -5,4 +5,4 @@ pub(crate) mod numbers;
 #[cfg(feature = "compare")]
 pub(crate) mod page;
 pub(crate) mod plot;
-pub(crate) mod table;
+pub(crate) mod samples;

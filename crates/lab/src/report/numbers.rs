@@ -1,5 +1,7 @@
 //! Figures as people read them.
 
+use std::time::Duration;
+
 /// Returns a count in few letters: 850, 12k, 1.5M.
 pub(crate) fn count(figure: f64) -> String {
     let (scaled, unit) = match figure {
@@ -19,8 +21,18 @@ pub(crate) fn time(us: f64) -> String {
     }
 }
 
+/// Returns a time in few letters.
+pub(crate) fn duration(duration: Duration) -> String {
+    time(duration.as_micros() as f64)
+}
+
+/// Returns a time of a run, to a tenth of a second.
+pub(crate) fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
+}
+
 /// Returns a time in milliseconds.
-pub(crate) fn millis(time: std::time::Duration) -> f64 {
+pub(crate) fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 

@@ -4,9 +4,9 @@ use std::fmt::Display;
 
 use quorate_load::raw::Limits;
 use quorate_load::recovery::Slot;
+use quorate_load::table::Columns;
 
 use super::results::{Event, Load, Results, Steady, Trial};
-use crate::report::table::Columns;
 
 /// Returns the names and texts of all files.
 pub(crate) fn all(results: &Results) -> Vec<(&'static str, String)> {
@@ -27,14 +27,14 @@ fn known<T: Display>(value: Option<T>) -> String {
 #[rustfmt::skip] // One column a line.
 fn named<'a, R: 'a>(results: &'a Results, contender: fn(&R) -> usize) -> Columns<'a, R> {
     let who = move |row: &R| &results.contenders[contender(row)];
-    let machine = &results.about.machine;
+    let machine = &results.about.origin.machine;
     Columns::new()
         .add("contender", move |row| who(row).name())
         .add("durability", move |row| who(row).durability())
         .add("strategy", move |row| who(row).strategy())
         .add("acknowledged", move |row| who(row).acknowledgement())
         .add("simulated", move |row| who(row).standing().words())
-        .add("commit", |_| &results.about.commit)
+        .add("commit", |_| &results.about.origin.commit)
         .add("machine", |_| format!("{} × {}", machine.cores, machine.processor))
 }
 
@@ -75,7 +75,7 @@ fn faults(results: &Results) -> String {
     let ms = |time: f64| format!("{time:.1}");
     let columns = named(results, |(trial, _): &(&Trial, &Event)| trial.contender)
         .add("trial", |(trial, _)| trial.number)
-        .add("fault", |(_, event)| event.fault.name())
+        .add("fault", |(_, event)| event.fault.words().name)
         .add("from_ms", |(_, event)| ms(event.from_ms))
         .add("to_ms", |(_, event)| ms(event.to_ms))
         .add("outage_ms", |(_, event)| ms(event.outage_ms))

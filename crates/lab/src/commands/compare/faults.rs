@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::fault::Fault;
+use crate::fault::{Fault, PlannedFault};
 
 /// The faults that `compare` offers.
 pub(crate) const FAULTS: [(Fault, &str); 7] = [
@@ -24,38 +24,6 @@ pub(crate) const FAULTS: [(Fault, &str); 7] = [
     (Fault::None, "Inject no fault"),
 ];
 
-/// Returns a fault as a heading.
-pub(crate) fn words(fault: Fault) -> &'static str {
-    match fault {
-        Fault::Kill => "leader killed",
-        Fault::OneWay => "leader sends nothing",
-        Fault::SlowDisk => "leader's disk +50 ms a sync",
-        Fault::SlowLinks => "all links +100 ms",
-        Fault::Wipe => "a follower's disk lost",
-        Fault::Pause => "leader paused",
-        Fault::Partition => "leader cut off",
-        Fault::PartialPartition => "only one follower reaches a quorum",
-        Fault::CorruptState => "leader's state damaged",
-        Fault::FlipBit => "leader's journal damaged",
-        Fault::None => "nothing",
-    }
-}
-
-/// Returns `true` if an operator has to promote another leader, where members do not elect one.
-pub(crate) fn needs_operator(fault: Fault) -> bool {
-    match fault {
-        Fault::Kill
-        | Fault::Pause
-        | Fault::Partition
-        | Fault::PartialPartition
-        | Fault::OneWay
-        | Fault::FlipBit => true,
-        Fault::SlowDisk | Fault::SlowLinks | Fault::CorruptState | Fault::Wipe | Fault::None => {
-            false
-        }
-    }
-}
-
 /// A fault run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Script {
@@ -69,14 +37,6 @@ pub(crate) struct Script {
     pub(crate) calm: Duration,
 }
 
-/// A fault that will be injected. Times count from the beginning of the load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PlannedFault {
-    pub(crate) fault: Fault,
-    pub(crate) from: Duration,
-    pub(crate) to: Duration,
-}
-
 impl Script {
     /// Draws a run from `seed`: the beginning of each fault within its share of the time.
     pub(crate) fn draw(faults: &[Fault], rate: u32, seed: u64, quick: bool) -> Self {
@@ -86,11 +46,10 @@ impl Script {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut at = calm;
         let mut planned = Vec::new();
-        for &fault in faults {
+        for &kind in faults {
             // The fault begins up to a fifth of the pause later.
             let from = at + rest.mul_f64(0.2 * rng.f64());
-            let to = from + lasts;
-            planned.push(PlannedFault { fault, from, to });
+            planned.push(PlannedFault { kind, from, lasts });
             at = at + lasts + rest;
         }
         Self {
@@ -116,10 +75,10 @@ mod tests {
             let mut last = script.calm;
             for planned in &script.faults {
                 assert!(
-                    planned.from >= last && planned.to > planned.from,
+                    planned.from >= last && !planned.lasts.is_zero(),
                     "{script:?}"
                 );
-                last = planned.to + Duration::from_secs(1);
+                last = planned.from + planned.lasts + Duration::from_secs(1);
             }
             assert!(
                 last < script.length + Duration::from_millis(1),

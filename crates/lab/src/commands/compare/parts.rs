@@ -1,14 +1,14 @@
-//! Measurements by the programs of the benchmarks, whose tables the page repeats.
+//! Further measurements, most by the programs of the benchmarks. The page repeats their tables.
 
 use std::fs::{self, File};
-use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Plan;
-use super::servers::{Programs, leader_time};
+use super::servers::Servers;
+use super::{keys, leader_time};
 use crate::cluster::process::Process;
 use crate::workspace;
 
@@ -65,7 +65,6 @@ impl Part {
     /// Returns the arguments with which cargo runs the program.
     const fn arguments(self) -> &'static str {
         match self {
-            Self::Keys => "run --release -p quorate-benches --example keys --",
             Self::Cores => "run --release --manifest-path benches/peers/Cargo.toml -- cores",
             Self::Cluster => "run --release --manifest-path benches/peers/Cargo.toml -- cluster",
             Self::Latency => "run --release -p quorate-benches --example latency",
@@ -74,38 +73,31 @@ impl Part {
             Self::Transport => "bench -p quorate-benches --bench transport -- ratios-only",
             Self::Recovery => "run --release -p quorate-benches --example recovery",
             Self::Growth => "run --release -p quorate-benches --example growth",
-            Self::Leader | Self::None => "",
+            Self::Leader | Self::Keys | Self::None => "",
         }
     }
 
-    /// Builds and runs the program, with its data below `dir`.
-    pub(crate) async fn measure(
-        self,
-        plan: &Plan,
-        programs: &Programs,
-        dir: &Path,
-    ) -> Result<Printed> {
-        if self == Self::Leader {
-            let text = leader_time::measure(plan, programs, dir).await?;
-            return Ok(Printed { part: self, text });
-        }
+    pub(crate) async fn measure(self, plan: &Plan, servers: &Servers) -> Result<Printed> {
+        let text = match self {
+            Self::Leader => leader_time::measure(plan, servers).await?,
+            Self::Keys => keys::measure(plan, servers).await?,
+            _ => self.run_program(&servers.dir).await?,
+        };
+        Ok(Printed { part: self, text })
+    }
+
+    /// Builds and runs the program, with its data below `dir`. Returns its output.
+    async fn run_program(self, dir: &std::path::Path) -> Result<String> {
         let output = dir.join("printed");
         let mut command = workspace::cargo()?;
         command
             .args(self.arguments().split(' '))
             .env("QUORATE_BENCH_DIR", dir)
             .stdout(File::create(&output).context("cannot write what a program prints")?);
-        if self == Self::Keys {
-            command.arg(&programs.server);
-            command.args(programs.has_redis.then_some(&programs.redis));
-        }
         let mut process = Process::spawn(command).context("cannot start cargo")?;
-        let status = process.wait().await?;
-        if !status.success() {
-            bail!("cargo {} failed ({status})", self.arguments());
-        }
+        let ended = process.succeeds().await;
+        ended.with_context(|| format!("cargo {} failed", self.arguments()))?;
         let text = fs::read_to_string(&output).context("a program printed no text")?;
-        let text = text.trim().to_owned();
-        Ok(Printed { part: self, text })
+        Ok(text.trim().to_owned())
     }
 }

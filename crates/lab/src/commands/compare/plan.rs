@@ -21,6 +21,8 @@ use crate::fault::{Fault, offered};
 pub(crate) const COST_CLIENTS: usize = 64;
 /// Number of clients on a connection in the loads that show what sharing gains.
 pub(crate) const SHARE: usize = 16;
+/// Largest number of requests in flight in an open loop.
+pub(crate) const OPEN_CLIENTS: usize = 256;
 /// Number of keys that are written.
 pub(crate) const KEYS: u64 = 10_000;
 /// Estimated time to start a cluster.
@@ -69,6 +71,9 @@ pub(crate) struct Args {
     /// Programs of the benchmarks to run as well, a list [default: all; quick: none].
     #[arg(long, value_enum, value_delimiter = ',')]
     parts: Vec<Part>,
+    /// Numbers of keys for the part `keys`, a list.
+    #[arg(long, value_delimiter = ',', default_values_t = [200_000, 2_000_000, 20_000_000])]
+    keys: Vec<u64>,
     /// Program of etcd.
     #[arg(long, value_name = "PATH", default_value = "etcd")]
     pub(crate) etcd: PathBuf,
@@ -122,6 +127,8 @@ pub(crate) struct Plan {
     pub(crate) script: Option<Script>,
     pub(crate) trials: u32,
     pub(crate) parts: Vec<Part>,
+    /// Numbers of keys for [`Part::Keys`].
+    pub(crate) keys: Vec<u64>,
     pub(crate) seed: u64,
 }
 
@@ -162,6 +169,7 @@ impl Plan {
         let members = list(&args.members, &[3, 5, 7]);
         let counts = members.iter().map(|&count| count.into());
         within("members", counts, 1, MAX_NODES.into())?;
+        within("keys", args.keys.iter().copied(), 1, 1 << 32)?;
         let rates = rates(args)?;
         let policies = list(&args.policies, &usual_policies());
         once("clients", &clients)?;
@@ -184,6 +192,7 @@ impl Plan {
             members,
             trials: pick(3, 1) as u32,
             parts: parts(args),
+            keys: args.keys.clone(),
             seed: args.seed,
         })
     }
@@ -315,4 +324,4 @@ fn script(args: &Args, policies: &[Policy], members: u16) -> Result<Option<Scrip
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use quorate_load::raw::Machine;
 use quorate_load::raw::{Cost, Limits};
 use quorate_load::recovery::Slot;
 use quorate_load::{Latency, Measured, Tally};
@@ -12,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::contender::Contender;
 use super::parts::Printed;
-use super::plan::SHARE;
-use super::servers::OPEN_CLIENTS;
+use super::plan::{OPEN_CLIENTS, SHARE};
 use crate::fault::Fault;
+use crate::workspace::{self, Origin};
 
 /// The file that holds them.
 pub(crate) const FILE: &str = "results.json";
@@ -41,10 +40,8 @@ pub(crate) struct Results {
 /// The run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct About {
-    pub(crate) command: String,
-    /// The commit of the sources, with a `+` if they were changed since.
-    pub(crate) commit: String,
-    pub(crate) date: String,
+    #[serde(flatten)]
+    pub(crate) origin: Origin,
     pub(crate) minutes: f64,
     pub(crate) seed: u64,
     pub(crate) rounds: u32,
@@ -57,7 +54,6 @@ pub(crate) struct About {
     /// The usual number of clients on a connection.
     #[serde(default = "former_share")]
     pub(crate) share: usize,
-    pub(crate) machine: Machine,
 }
 
 /// Returns the default of runs whose results do not name it.
@@ -183,9 +179,7 @@ pub(crate) struct Event {
 impl Results {
     /// Writes the results into `dir`.
     pub(crate) fn save(&self, dir: &Path) -> Result<()> {
-        let path = dir.join(FILE);
-        let text = serde_json::to_string(self).context("the results are no JSON")?;
-        fs::write(&path, text + "\n").with_context(|| format!("cannot write {}", path.display()))
+        workspace::write(&dir.join(FILE), &(serde_json::to_string(self)? + "\n"))
     }
 
     /// Reads the results from `dir`.

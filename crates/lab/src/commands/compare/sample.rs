@@ -11,6 +11,7 @@ use super::contender::Contender;
 use super::parts::{Part, Printed};
 use super::results::{About, Event, Load, Results, Steady, Trial};
 use crate::fault::Fault;
+use crate::workspace::Origin;
 
 /// Some of everything, with names that have to be escaped.
 pub(crate) fn results() -> Results {
@@ -73,9 +74,16 @@ pub(crate) fn results() -> Results {
 
 fn about() -> About {
     About {
-        command: "cargo xtask compare --quick".to_owned(),
-        commit: "0123456789ab".to_owned(),
-        date: "2000-01-01 00:00 UTC".to_owned(),
+        origin: Origin {
+            command: "cargo xtask compare --quick".to_owned(),
+            commit: "0123456789ab".to_owned(),
+            date: "2000-01-01 00:00 UTC".to_owned(),
+            machine: Machine {
+                processor: "Some, \"fast\" <one>".to_owned(),
+                cores: 2,
+                ..Machine::default()
+            },
+        },
         minutes: 1.5,
         seed: 1,
         rounds: 2,
@@ -83,11 +91,6 @@ fn about() -> About {
         members: 3,
         payload: 256,
         share: 1,
-        machine: Machine {
-            processor: "Some, \"fast\" <one>".to_owned(),
-            cores: 2,
-            ..Machine::default()
-        },
     }
 }
 

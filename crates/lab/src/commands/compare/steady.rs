@@ -1,18 +1,18 @@
 //! Measurements without faults, in rounds in which all contenders take their turn.
 
-use std::fs;
-use std::path::Path;
-
 use anyhow::{Context, Result};
-use quorate_core::{Policy, ReadLevel};
-use quorate_load::raw::{Cost, Limits};
+use quorate_core::ReadLevel;
+use quorate_load::raw::Limits;
 use quorate_load::{Keys, Workload};
 
 use super::contender::Contender;
 use super::plan::{COST_CLIENTS, KEYS, Plan, SHARE};
 use super::results::{Load, Steady};
-use super::servers::{LoadSpec, Programs, Servers};
+use super::servers::Servers;
+use crate::cluster::Cluster;
+use crate::load::generator::Generator;
 use crate::report::console::Progress;
+use crate::scenario::measure;
 
 /// One cluster and its loads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,85 +28,58 @@ struct Visit {
 /// Measures everything in all rounds.
 pub(crate) async fn run(
     plan: &Plan,
-    contenders: &[Contender],
-    programs: &Programs,
-    dir: &Path,
+    servers: &Servers,
     progress: &mut Progress,
 ) -> Result<(Vec<Limits>, Vec<Steady>)> {
     let (mut limits, mut steady) = (Vec::new(), Vec::new());
     for round in 0..plan.rounds {
-        progress.update(&format!(
-            "round {} of {}: limits of the host",
-            round + 1,
-            plan.rounds
-        ));
-        let (place, payload) = (dir.to_owned(), plan.payloads[0]);
+        let when = format!("round {} of {}", round + 1, plan.rounds);
+        progress.update(&format!("{when}: limits of the host"));
+        let (place, payload) = (servers.dir.clone(), plan.payloads[0]);
         let measured = tokio::task::spawn_blocking(move || Limits::measure(&place, payload)).await;
         let measured = measured.expect("measuring does not panic");
         limits.push(measured.context("cannot measure the disk and the loopback")?);
-        for visit in visits(plan, contenders, round) {
-            let contender = &contenders[visit.contender];
-            let home = dir.join("cluster");
-            fs::create_dir_all(&home)
-                .with_context(|| format!("cannot create {}", home.display()))?;
-            progress.update(&said(plan, round, contender, &visit));
-            let mut servers = start(plan, contender, &visit, &home, programs).await?;
+        for visit in visits(plan, &servers.contenders, round) {
+            let (name, members) = (servers.contenders[visit.contender].name(), visit.members);
+            let who = format!("{when}: {name}, {members} members");
+            progress.update(&who);
+            let mut cluster = start(plan, servers, &visit).await?;
             for &(payload, load) in &visit.loads {
-                let what = format!(
-                    "{}, {payload} B, {}",
-                    said(plan, round, contender, &visit),
-                    load.words()
-                );
-                progress.update(&what);
-                let measured = measure(plan, &mut servers, payload, load).await;
-                let (measured, cost) = measured.with_context(|| contender.name())?;
+                progress.update(&format!("{who}, {payload} B, {}", load.words()));
+                let before = cluster.usage().await?;
+                let measured = measure(&mut cluster, generator(plan, payload, load)).await;
+                let measured = measured.with_context(|| name.clone())?;
                 steady.push(Steady {
                     contender: visit.contender,
                     round,
-                    members: visit.members,
+                    members,
                     payload,
                     load,
+                    cost: cluster
+                        .usage()
+                        .await?
+                        .cost_since(&before, measured.whole.done),
                     measured,
-                    cost,
                 });
             }
-            drop(servers);
-            fs::remove_dir_all(&home)
-                .with_context(|| format!("cannot delete {}", home.display()))?;
+            cluster.delete()?;
         }
     }
     Ok((limits, steady))
 }
 
 /// Starts the cluster of a visit. If that begins with reads, writes the keys first.
-async fn start(
-    plan: &Plan,
-    contender: &Contender,
-    visit: &Visit,
-    home: &Path,
-    programs: &Programs,
-) -> Result<Servers> {
-    let contender = match (contender.policy(), visit.read_level) {
-        (Some(policy), Some(read_level)) => &Contender::Quorate(Policy {
-            read_level,
-            ..policy
-        }),
-        _ => contender,
-    };
-    let mut servers = Servers::start(contender, visit.members, home, programs).await?;
-    if let Some(&(payload, load)) = visit.loads.first().filter(|(_, load)| load.reads()) {
-        measure(plan, &mut servers, payload, Load::Shared(load.clients())).await?;
+async fn start(plan: &Plan, servers: &Servers, visit: &Visit) -> Result<Cluster> {
+    let mut contender = servers.contenders[visit.contender].clone();
+    if let (Contender::Quorate(policy), Some(level)) = (&mut contender, visit.read_level) {
+        policy.read_level = level;
     }
-    Ok(servers)
-}
-
-fn said(plan: &Plan, round: u32, contender: &Contender, visit: &Visit) -> String {
-    let (name, members) = (contender.name(), visit.members);
-    format!(
-        "round {} of {}: {name}, {members} members",
-        round + 1,
-        plan.rounds
-    )
+    let mut cluster = servers.start(&contender, visit.members).await?;
+    if let Some(&(payload, load)) = visit.loads.first().filter(|(_, load)| load.reads()) {
+        let writes = generator(plan, payload, Load::Shared(load.clients()));
+        measure(&mut cluster, writes).await?;
+    }
+    Ok(cluster)
 }
 
 /// Returns all clusters of a round. Each round begins with another contender, so that none is always first or last.
@@ -161,54 +134,39 @@ fn visits(plan: &Plan, contenders: &[Contender], round: u32) -> Vec<Visit> {
     visits
 }
 
-async fn measure(
-    plan: &Plan,
-    servers: &mut Servers,
-    payload: usize,
-    load: Load,
-) -> Result<(quorate_load::Measured, Cost)> {
-    let before = servers.usage().await?;
-    let spec = LoadSpec {
-        load,
-        share: if matches!(load, Load::Shared(_)) {
-            SHARE
-        } else {
-            plan.share
-        },
-        workload: Workload {
-            seed: plan.seed,
-            keys: Keys::Spread(KEYS),
-            payload,
-            reads: if load.reads() { 100 } else { 0 },
-        },
-        warm: plan.warm,
-        measure: plan.measure,
+fn generator(plan: &Plan, payload: usize, load: Load) -> Generator {
+    let workload = Workload {
+        seed: plan.seed,
+        keys: Keys::Spread(KEYS),
+        payload,
+        reads: if load.reads() { 100 } else { 0 },
     };
-    let measured = servers.carry(spec).await?;
-    let after = servers.usage().await?;
-    let cost = after.cost_since(&before, measured.whole.done);
-    Ok((measured, cost))
+    Generator {
+        share: match load {
+            Load::Shared(_) => SHARE,
+            _ => plan.share,
+        },
+        at_leader: true,
+        rate: load.rate(),
+        warm: plan.warm,
+        local_reads: matches!(load, Load::LocalReads(_)),
+        ..Generator::new(workload, load.clients(), plan.measure)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use clap::Parser;
+    use quorate_core::Policy;
 
-    use super::super::plan::Args;
+    use super::super::plan::tests::plan;
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: Args,
-    }
 
     #[test]
     fn each_round_begins_with_another_and_has_all() {
-        let line = "compare --policy raft --policy paxos --clients 1 --rate 9 --payload 8,16 --members 3,5";
-        let plan = Plan::new(&Line::try_parse_from(line.split(' ')).unwrap().args).unwrap();
+        let line = "--policy raft --policy paxos --clients 1 --rate 9 --payload 8,16 --members 3,5";
+        let plan = plan(line).unwrap();
         let contenders: Vec<_> = plan
             .policies
             .iter()
@@ -236,8 +194,8 @@ mod tests {
 
     #[test]
     fn reads_are_measured_only_at_the_levels_that_a_contender_has() {
-        let line = "compare --clients 64 --rate 0 --payload 8 --members 3";
-        let plan = Plan::new(&Line::try_parse_from(line.split(' ')).unwrap().args).unwrap();
+        let line = "--clients 64 --rate 0 --payload 8 --members 3";
+        let plan = plan(line).unwrap();
         let quorate = Contender::Quorate(Policy::default());
         let contenders = [quorate.clone(), quorate, Contender::Redis(String::new())];
         let visits = visits(&plan, &contenders, 0).into_iter().map(|visit| {

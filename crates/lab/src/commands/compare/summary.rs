@@ -1,105 +1,104 @@
-//! Medians and spreads over the rounds.
+//! Medians and ratios over the rounds.
 
-use quorate_load::raw::{Cost, Limits, Waited};
-use quorate_load::{Latency, Middle};
+use quorate_load::Latency;
+use quorate_load::raw::{Limits, Waited};
+use quorate_load::rounds::{Ratio, median};
 
 use super::results::{Load, Results, Steady, Trial};
 
+/// A figure of one round, if the contender reports it.
+pub(crate) type Figure = fn(&Steady) -> Option<f64>;
+
+/// Acknowledged requests a second.
+pub(crate) const RATE: Figure = |round| Some(round.measured.rate());
+pub(crate) const CPU: Figure = |round| Some(round.cost.cpu_us);
+pub(crate) const SENT: Figure = |round| round.cost.sent_bytes;
+pub(crate) const MESSAGES: Figure = |round| round.cost.messages;
+pub(crate) const DISK: Figure = |round| round.cost.disk_bytes;
+
 /// All rounds of one cell.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Cell {
+pub(crate) struct Cell<'a> {
     /// The index of the contender.
     pub(crate) contender: usize,
     pub(crate) members: u16,
     /// Bytes of a value.
     pub(crate) payload: usize,
     pub(crate) load: Load,
-    /// Acknowledged requests a second.
-    pub(crate) rate: Middle,
     /// All latencies of all rounds together.
     pub(crate) latency: Latency,
-    /// Requests that were not acknowledged, of all rounds together.
-    pub(crate) failed: u64,
-    /// Medians of the costs.
-    pub(crate) cost: Cost,
+    pub(crate) rounds: Vec<&'a Steady>,
+    /// The rounds of the first contender under the same load.
+    first: Vec<&'a Steady>,
+}
+
+impl Cell<'_> {
+    pub(crate) fn median(&self, figure: Figure) -> Option<f64> {
+        Some(median(&figures(&self.rounds, figure)?))
+    }
+
+    /// Returns the median of the first contender.
+    pub(crate) fn median_of_first(&self, figure: Figure) -> Option<f64> {
+        Some(median(&figures(&self.first, figure)?))
+    }
+
+    /// Returns the figure as a multiple of the first contender's, unless this is the first.
+    pub(crate) fn ratio(&self, figure: Figure) -> Option<Ratio> {
+        let (own, first) = (
+            figures(&self.rounds, figure)?,
+            figures(&self.first, figure)?,
+        );
+        (self.contender > 0 && own.len() == first.len()).then(|| Ratio::of(&own, &first))
+    }
+}
+
+/// Returns a figure of the rounds that have it, or `None` if none has.
+fn figures(rounds: &[&Steady], figure: Figure) -> Option<Vec<f64>> {
+    let known: Vec<_> = rounds.iter().filter_map(|round| figure(round)).collect();
+    (!known.is_empty()).then_some(known)
 }
 
 /// Returns all cells, in the order of the contenders and then of the measurements.
-pub(crate) fn cells(results: &Results) -> Vec<Cell> {
-    let mut cells = Vec::new();
-    for contender in 0..results.contenders.len() {
-        let mut seen = Vec::new();
-        for one in results
-            .steady
-            .iter()
-            .filter(|one| one.contender == contender)
-        {
-            let key = (one.members, one.payload, one.load);
-            if !seen.contains(&key) {
-                seen.push(key);
-                let rounds = results.steady.iter().filter(|other| {
-                    other.contender == contender
-                        && (other.members, other.payload, other.load) == key
-                });
-                cells.push(cell(&rounds.collect::<Vec<_>>()));
-            }
+pub(crate) fn cells<'a>(results: &'a Results) -> Vec<Cell<'a>> {
+    let key = |one: &Steady| (one.members, one.payload, one.load);
+    let cell = |one: &Steady| {
+        let of = |contender| -> Vec<&'a Steady> {
+            let same = results.steady.iter().filter(|it| key(it) == key(one));
+            same.filter(|it| it.contender == contender).collect()
+        };
+        let (rounds, mut latency) = (of(one.contender), Latency::default());
+        for round in &rounds {
+            latency.add(&round.measured.latency);
         }
-    }
-    cells
-}
-
-fn cell(rounds: &[&Steady]) -> Cell {
-    let mut latency = Latency::default();
-    for round in rounds {
-        latency.add(&round.measured.latency);
-    }
-    let first = rounds[0];
-    let rates = rounds.iter().map(|round| round.measured.rate());
-    Cell {
-        contender: first.contender,
-        members: first.members,
-        payload: first.payload,
-        load: first.load,
-        rate: Middle::of(rates).expect("a cell has a round"),
-        latency,
-        failed: rounds
-            .iter()
-            .map(|round| round.measured.tally.failed())
-            .sum(),
-        cost: cost(rounds),
-    }
-}
-
-fn cost(rounds: &[&Steady]) -> Cost {
-    let median = |figure: fn(&Cost) -> Option<f64>| {
-        let known = rounds.iter().filter_map(|round| figure(&round.cost));
-        Middle::of(known).map(|middle| middle.median)
+        Cell {
+            contender: one.contender,
+            members: one.members,
+            payload: one.payload,
+            load: one.load,
+            latency,
+            rounds,
+            first: of(0),
+        }
     };
-    Cost {
-        cpu_us: median(|cost| Some(cost.cpu_us)).unwrap_or_default(),
-        disk_bytes: median(|cost| cost.disk_bytes),
-        sent_bytes: median(|cost| cost.sent_bytes),
-        messages: median(|cost| cost.messages),
-    }
+    let first_round = results.steady.iter().filter(|one| one.round == 0);
+    let mut cells: Vec<_> = first_round.map(cell).collect();
+    cells.sort_by_key(|cell| cell.contender);
+    cells
 }
 
 /// Returns the limits of the host: medians over the rounds.
 pub(crate) fn limits(results: &Results) -> Option<Limits> {
-    let median = |figure: fn(&Limits) -> f64| {
-        let figures = results.limits.iter().map(figure);
-        Middle::of(figures).map(|middle| middle.median)
+    let waited = |of: fn(&Limits) -> Waited| {
+        let rounds = results.limits.iter().map(of);
+        let median = |us: fn(Waited) -> f64| median(&rounds.clone().map(us).collect::<Vec<_>>());
+        Waited {
+            quickest_us: median(|waited| waited.quickest_us),
+            median_us: median(|waited| waited.median_us),
+            p99_us: median(|waited| waited.p99_us),
+        }
     };
-    Some(Limits {
-        sync: Waited {
-            quickest_us: median(|limits| limits.sync.quickest_us)?,
-            median_us: median(|limits| limits.sync.median_us)?,
-            p99_us: median(|limits| limits.sync.p99_us)?,
-        },
-        round_trip: Waited {
-            quickest_us: median(|limits| limits.round_trip.quickest_us)?,
-            median_us: median(|limits| limits.round_trip.median_us)?,
-            p99_us: median(|limits| limits.round_trip.p99_us)?,
-        },
+    (!results.limits.is_empty()).then(|| Limits {
+        sync: waited(|limits| limits.sync),
+        round_trip: waited(|limits| limits.round_trip),
     })
 }
 
@@ -115,9 +114,7 @@ pub(crate) fn over_trials(
     contender: usize,
     event: usize,
     figure: impl Fn(&super::results::Event) -> Option<f64>,
-) -> Option<Middle> {
-    let figures: Option<Vec<_>> = trials(results, contender)
-        .map(|trial| trial.events.get(event).and_then(&figure))
-        .collect();
-    Middle::of(figures?)
+) -> Option<Vec<f64>> {
+    let events = trials(results, contender).map(|trial| trial.events.get(event));
+    events.map(|event| figure(event?)).collect()
 }

@@ -1,24 +1,32 @@
 //! The tables of a comparison, on the terminal and on the page.
 
-use quorate_load::Middle;
+use quorate_load::rounds::{LEGEND, Ratio, median};
+use quorate_load::table::{Columns, Table};
 
 use super::contender::Contender;
-use super::faults::words;
 use super::parts::Printed;
-use super::results::{Load, Results, Trial};
-use super::summary::{Cell, cells, limits, over_trials, trials};
+use super::results::{Event, Load, Results, Trial};
+use super::summary::{CPU, Cell, DISK, Figure, MESSAGES, RATE, SENT};
+use super::summary::{cells, limits, over_trials, trials};
 use crate::report::console::{Console, Tone};
 use crate::report::numbers::{digits, time};
-use crate::report::table::{Columns, Table};
+
+/// Columns in which anything but zero is a failure.
+pub(crate) const ALARMS: [&str; 4] = [
+    "lost",
+    "rejected, but applied",
+    "broken guarantees",
+    "failed",
+];
 
 /// Prints all tables.
 pub(crate) fn print(results: &Results, console: Console) {
-    let about = &results.about;
+    let (about, origin) = (&results.about, &results.about.origin);
     let (members, payload) = (about.members, about.payload);
-    println!("\n{}", about.machine.words());
+    println!("\n{}", origin.machine.words());
     println!(
         "commit {}, {}, {:.1} minutes, {}",
-        about.commit, about.date, about.minutes, about.command
+        origin.commit, origin.date, about.minutes, origin.command
     );
     let heading = |text: &str| println!("\n{}", console.paint(Tone::Strong, text));
     println!("\n{}", contenders(results));
@@ -31,7 +39,7 @@ pub(crate) fn print(results: &Results, console: Console) {
         "latency in open loop counts from the planned start of a request, and is one minute if it failed; costs are the sum of all members"
     );
     heading("writes, unless reads are named");
-    println!("{}", rates(results, &cells(results)));
+    println!("{}\n{LEGEND}", rates(results, &cells(results)));
     if let Some(limits) = limits(results) {
         println!(
             "limits of the host, shortest (median): write and fdatasync {:.0} ({:.0}, p99 {:.0}) µs, a round trip over \
@@ -45,7 +53,7 @@ pub(crate) fn print(results: &Results, console: Console) {
     }
     if !results.trials.is_empty() {
         heading(&format!(
-            "faults, at {} requests a second: longest outage / time to recovery, in milliseconds",
+            "faults, at {} requests a second",
             results.trials[0].rate
         ));
         println!("{}", outages(results));
@@ -93,34 +101,26 @@ pub(crate) fn contenders(results: &Results) -> Table {
         .table(&results.contenders)
 }
 
-/// Returns the effect of each fault on each policy: medians of all runs, and in brackets the least and the most.
+/// Returns the effect of each fault on each policy: medians of all runs.
+#[rustfmt::skip] // One column a line.
 pub(crate) fn outages(results: &Results) -> Table {
     let events = &results.trials[0].events;
-    let names = events.iter().map(|event| words(event.fault));
-    let first = "outage / recovery, ms";
-    let mut table = Table::new([first].into_iter().chain(names));
-    let text = |middle: Option<Middle>| match middle {
-        None => "never".to_owned(),
-        Some(Middle {
-            median,
-            least,
-            most,
-        }) if most - least > 1.0 => format!("{median:.0} ({least:.0}–{most:.0})"),
-        Some(middle) => format!("{:.0}", middle.median),
+    let outages = |event, place| over_trials(results, place, event, |event| Some(event.outage_ms));
+    let ms = |figure: fn(&Event) -> Option<f64>| move |&(event, place): &(usize, usize)| {
+        let runs = over_trials(results, place, event, figure);
+        runs.map_or("never".to_owned(), |runs| format!("{:.0}", median(&runs)))
     };
-    for (place, contender) in faulted(results) {
-        let outcome = |event| {
-            let outage = over_trials(results, place, event, |event| Some(event.outage_ms));
-            let recovered = over_trials(results, place, event, |event| event.recovered_ms);
-            format!("{} / {}", text(outage), text(recovered))
-        };
-        table.row(
-            [contender.name()]
-                .into_iter()
-                .chain((0..events.len()).map(outcome)),
-        );
-    }
-    table
+    let ratio = |&(event, place): &(usize, usize)| match (outages(event, place), outages(event, 0)) {
+        (Some(own), Some(first)) if place > 0 => Ratio::of(&own, &first).describe("longer", "shorter"),
+        _ => String::new(),
+    };
+    Columns::new()
+        .add("fault", |&(event, _): &(usize, usize)| events[event].fault.words().heading)
+        .add("contender", |&(_, place)| results.contenders[place].name())
+        .add("outage, ms", ms(|event| Some(event.outage_ms)))
+        .add("against the first", ratio)
+        .add("recovery, ms", ms(|event| event.recovered_ms))
+        .table((0..events.len()).flat_map(|event| faulted(results).map(move |(place, _)| (event, place))))
 }
 
 /// Returns the lost writes and stale reads.
@@ -139,7 +139,7 @@ pub(crate) fn losses(results: &Results) -> Table {
         let broken = trials(results, *place).flat_map(|trial| trial.broken.clone());
         broken.collect::<Vec<_>>().join("; ")
     };
-    let table = Columns::new()
+    Columns::new()
         .add("in the fault runs", |(_, contender): &Faulted| contender.name())
         .add("writes acknowledged", sum(|trial| trial.written))
         .add("lost", sum(|trial| trial.lost))
@@ -150,8 +150,7 @@ pub(crate) fn losses(results: &Results) -> Table {
         .add("stale", sum(|trial| trial.stale))
         .add("worst staleness", worst)
         .add("broken guarantees", broken)
-        .table(faulted(results));
-    table.with_alarms(&[2, 3, 9])
+        .table(faulted(results))
 }
 
 fn faulted(results: &Results) -> impl Iterator<Item = (usize, &Contender)> {
@@ -159,102 +158,97 @@ fn faulted(results: &Results) -> impl Iterator<Item = (usize, &Contender)> {
     all.filter(|(place, _)| trials(results, *place).next().is_some())
 }
 
-/// Returns the latency of one client beside the `limit` of the host, in microseconds.
+/// Returns the latency of one client beside the limit of the host in the same rounds.
 #[rustfmt::skip] // One column a line.
-pub(crate) fn alone(results: &Results, cells: &[Cell], limit: f64) -> Table {
-    let ratio = |us| format!("{:.1}", us as f64 / limit);
+pub(crate) fn alone(results: &Results, cells: &[Cell]) -> Table {
+    let ratio = |cell: &&Cell| {
+        let pairs = cell.rounds.iter().filter_map(|round| {
+            let limits = results.limits.get(round.round as usize)?;
+            Some((round.measured.latency.at(0.5)? as f64, limits.sync.quickest_us + limits.round_trip.quickest_us))
+        });
+        let (own, limit): (Vec<_>, Vec<_>) = pairs.unzip();
+        Ratio::of(&own, &limit)
+    };
     let alone = |cell: &&Cell| cell.load == Load::Closed(1) && is_usual(results, cell);
     Columns::new()
         .add("contender", |cell: &&Cell| results.contenders[cell.contender].name())
         .add("p50, ms", latency(0.5))
         .add("p99, ms", latency(0.99))
-        .add("p50 / limit", |cell| cell.latency.at(0.5).map(ratio).unwrap_or_default())
+        .add("p50 / limit", ratio)
         .table(cells.iter().filter(alone))
 }
 
 /// Returns the measurements in which another server beats the first policy, with both figures.
 #[rustfmt::skip] // One figure a line.
 pub(crate) fn better_peers(results: &Results, cells: &[Cell]) -> Table {
-    // Less is better in all but the rate, which an open loop prescribes.
-    let figures = |cell: &Cell| [
-        (if cell.load.reads() { "reads a second" } else { "writes a second" }, cell.load.rate().is_none().then_some(-cell.rate.median)),
-        ("p50, µs", cell.latency.at(0.5).map(|us| us as f64)),
-        ("p99, µs", cell.latency.at(0.99).map(|us| us as f64)),
-        ("CPU, µs", Some(cell.cost.cpu_us)),
-        ("sent, B", cell.cost.sent_bytes),
-        ("to disks, B", cell.cost.disk_bytes),
-    ];
-    let (who, key) = (&results.contenders, |cell: &Cell| (cell.members, cell.payload, cell.load));
-    let mut table = Table::new(["peer", "load", "better in", "the peer", &who[0].name()]);
+    let who = &results.contenders;
+    let mut table = Table::new(["peer", "load", "better in", "the peer", &who[0].name(), "ratio"]);
     for peer in cells.iter().filter(|cell| who[cell.contender].policy().is_none()) {
-        let own = cells.iter().filter(|own| own.contender == 0 && key(own) == key(peer));
-        for ((what, ours), (_, theirs)) in own.flat_map(figures).zip(figures(peer)) {
-            if let (Some(theirs), Some(ours)) = (theirs, ours) && theirs.round() < ours.round() {
-                let [theirs, ours] = [theirs, ours].map(|figure| format!("{:.0}", figure.abs()));
+        // Less is better in all but the rate, which an open loop prescribes.
+        let figures: [(&str, Figure, bool); 6] = [
+            (if peer.load.reads() { "reads a second" } else { "writes a second" }, RATE, true),
+            ("p50, µs", |round| round.measured.latency.at(0.5).map(|us| us as f64), false),
+            ("p99, µs", |round| round.measured.latency.at(0.99).map(|us| us as f64), false),
+            ("CPU, µs", CPU, false),
+            ("sent, B", SENT, false),
+            ("to disks, B", DISK, false),
+        ];
+        for (what, figure, more) in figures.into_iter().skip(peer.load.rate().is_some().into()) {
+            let (Some(theirs), Some(ours)) = (peer.median(figure), peer.median_of_first(figure)) else { continue };
+            if if more { theirs.round() > ours.round() } else { theirs.round() < ours.round() } {
+                let ratio = peer.ratio(figure).map(|ratio| ratio.describe("more", "less")).unwrap_or_default();
                 let load = format!("{}, {} B", peer.load.words(), peer.payload);
-                table.row([who[peer.contender].name(), load, what.to_owned(), theirs, ours]);
+                table.row([&who[peer.contender].name(), &load, what, &format!("{theirs:.0}"), &format!("{ours:.0}"), &ratio]);
             }
         }
     }
     table
 }
 
-/// Returns the rates of all contenders in closed loops, and how many times as many requests the first one answers as each peer.
+/// Returns the rates of all contenders in closed loops, load by load.
+#[rustfmt::skip] // One column a line.
 pub(crate) fn rates(results: &Results, cells: &[Cell]) -> Table {
-    let who = || results.contenders.iter().enumerate();
-    let peers = || who().filter(|(_, one)| one.policy().is_none());
-    let names = who().map(|(_, one)| one.name());
-    let ratios = peers().map(|(_, one)| format!("first / {}", one.name()));
-    let mut table = Table::new(
-        ["a second".to_owned()]
-            .into_iter()
-            .chain(names)
-            .chain(ratios),
-    );
-    let usual = || {
-        cells
-            .iter()
-            .filter(|cell| is_usual(results, cell) && cell.load.rate().is_none())
-    };
-    for first in usual().filter(|cell| cell.contender == 0) {
-        let text = |place, show: &dyn Fn(f64) -> String| {
-            let cell = usual().find(|cell| (cell.contender, cell.load) == (place, first.load));
-            cell.map(|cell| show(cell.rate.median)).unwrap_or_default()
-        };
-        let rates = who().map(|(place, _)| text(place, &|rate| format!("{rate:.0}")));
-        let ratios = peers()
-            .map(|(place, _)| text(place, &|rate| format!("{:.2}", first.rate.median / rate)));
-        table.row([first.load.words()].into_iter().chain(rates).chain(ratios));
-    }
-    table
+    let usual = || cells.iter().filter(|cell| is_usual(results, cell) && cell.load.rate().is_none());
+    let loads = usual().filter(|cell| cell.contender == 0).map(|cell| cell.load);
+    Columns::new()
+        .add("load", |cell: &&Cell| cell.load.words())
+        .add("contender", |cell| results.contenders[cell.contender].name())
+        .add("a second", whole(RATE))
+        .add("against the first", |cell| cell.ratio(RATE).map(|ratio| ratio.describe_rates()).unwrap_or_default())
+        .table(loads.flat_map(|load| usual().filter(move |cell| cell.load == load)))
 }
 
 /// Returns all cells.
 #[rustfmt::skip] // One column a line.
 pub(crate) fn rows(results: &Results, cells: &[Cell]) -> Table {
     let who = |cell: &&Cell| &results.contenders[cell.contender];
-    let sent = |cell: &&Cell| cell.cost.sent_bytes.map(|bytes| format!("{bytes:.0}"));
-    let written = |cell: &&Cell| cell.cost.disk_bytes.map(|bytes| format!("{bytes:.0}"));
-    let table = Columns::new()
+    Columns::new()
         .add("contender", move |cell| who(cell).name())
         .add("durability", move |cell| who(cell).durability())
         .add("mode", move |cell| who(cell).strategy())
         .add("members", |cell| cell.members)
         .add("value, B", |cell| cell.payload)
         .add("load", |cell| cell.load.words())
-        .add("a second", |cell| format!("{:.0}", cell.rate.median))
-        .add("spread", |cell| format!("{:.0} %", cell.rate.spread() * 100.0))
+        .add("a second", whole(RATE))
+        .add("against the first", |cell| cell.ratio(RATE).map(|ratio| ratio.to_string()).unwrap_or_default())
         .add("p50, ms", latency(0.5))
         .add("p99", latency(0.99))
         .add("p99.9", latency(0.999))
         .add("max", latency(1.0))
-        .add("failed", |cell| cell.failed)
-        .add("CPU, µs", |cell| format!("{:.0}", cell.cost.cpu_us))
-        .add("sent, B", move |cell| sent(cell).unwrap_or_default())
-        .add("messages", |cell| cell.cost.messages.map(digits).unwrap_or_default())
-        .add("to disks, B", move |cell| written(cell).unwrap_or_default())
-        .table(cells);
-    table.with_alarms(&[12])
+        .add("failed", |cell| cell.rounds.iter().map(|round| round.measured.tally.failed()).sum::<u64>())
+        .add("CPU, µs", whole(CPU))
+        .add("sent, B", whole(SENT))
+        .add("messages", |cell| cell.median(MESSAGES).map(digits).unwrap_or_default())
+        .add("to disks, B", whole(DISK))
+        .table(cells)
+}
+
+/// Returns a function that returns the median of a figure as a whole number.
+fn whole(figure: Figure) -> impl Fn(&&Cell) -> String {
+    move |cell| {
+        cell.median(figure)
+            .map_or_else(String::new, |it| format!("{it:.0}"))
+    }
 }
 
 /// Returns a function that returns a latency in milliseconds.

@@ -2,37 +2,10 @@
 
 use std::time::Duration;
 
-use crate::fault::Fault;
+use crate::fault::{Fault, PlannedFault};
 
 /// Longest duration of a fault.
 const LONGEST: Duration = Duration::from_secs(5);
-
-/// A fault that will be injected. Times count from the beginning of the load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PlannedFault {
-    pub(crate) kind: Fault,
-    pub(crate) from: Duration,
-    pub(crate) lasts: Duration,
-}
-
-/// A fault that was injected. Times count from the beginning of the load.
-#[derive(Clone, Debug)]
-pub(crate) struct InjectedFault {
-    pub(crate) kind: Fault,
-    pub(crate) member: u16,
-    /// `true` if that member led.
-    pub(crate) led: bool,
-    pub(crate) from: Duration,
-    pub(crate) to: Duration,
-    /// The time that the member took to get ready again, if it was killed.
-    pub(crate) restart: Option<Duration>,
-}
-
-impl InjectedFault {
-    pub(crate) fn lasted(&self) -> Duration {
-        self.to.saturating_sub(self.from)
-    }
-}
 
 /// Spreads the faults evenly over a load of this length; each lasts a third of its share, at most five seconds.
 pub(crate) fn plan(kinds: &[Fault], kills: u32, length: Duration) -> Vec<PlannedFault> {
@@ -51,28 +24,6 @@ pub(crate) fn plan(kinds: &[Fault], kills: u32, length: Duration) -> Vec<Planned
         PlannedFault { kind, from, lasts }
     });
     planned.collect()
-}
-
-/// Returns the beginning and the end of a fault in words, and its mark in the timeline.
-pub(crate) fn words(kind: Fault) -> (&'static str, &'static str, char) {
-    match kind {
-        Fault::Kill => ("killed (SIGKILL)", "restarted", 'K'),
-        Fault::Pause => ("paused (SIGSTOP)", "resumed (SIGCONT)", 'P'),
-        Fault::Partition => ("cut off", "connected again", 'C'),
-        Fault::PartialPartition => (
-            "cut off; only the next member reaches a quorum",
-            "connected again",
-            'C',
-        ),
-        Fault::FlipBit => (
-            "killed, and a bit of its journal flipped",
-            "has its data back",
-            'B',
-        ),
-        Fault::Wipe => ("killed, and its disk lost", "has its data back", 'W'),
-        Fault::CorruptState => ("state damaged in memory", "state repaired", 'D'),
-        _ => ("no fault", "no fault", ' '),
-    }
 }
 
 /// Returns the member that gets the next fault: the leader, or its successor if the leader had another kind of fault last.

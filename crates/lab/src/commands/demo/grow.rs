@@ -6,15 +6,15 @@ use anyhow::{Result, bail};
 use quorate_core::{Policy, Protocol};
 use tokio::time::sleep;
 
-use super::Demo;
-use super::faults::{InjectedFault, words};
+use super::Args;
 use super::growth::{Ended, Growth, Stage, Step};
 use crate::cluster::operator::PATIENCE;
 use crate::cluster::shards::{self, Change};
 use crate::cluster::status::text;
-use crate::fault::Fault;
-use crate::load::Load;
+use crate::fault::{Fault, PlannedFault};
+use crate::load::Clients;
 use crate::report::console::Tone;
+use crate::scenario::{Event, Run};
 
 /// Number of hosts in the end, and of shards, so that each host can lead one.
 pub(super) const HOSTS: u16 = 6;
@@ -42,62 +42,63 @@ pub(super) fn last_policy(first: Policy) -> Policy {
 
 /// An operator who grows the cluster of a demo.
 pub(super) struct Grower<'a, 'b> {
-    demo: &'a mut Demo<'b>,
-    load: &'a Load,
+    run: &'a mut Run<'b>,
+    /// Least length of the load.
+    least: Duration,
     rng: fastrand::Rng,
     growth: Growth,
-    faults: Vec<InjectedFault>,
     /// The fault that waits for a change to run, and its earliest time.
     due: Option<(Fault, Duration)>,
     /// The fault that lasts.
-    present: Option<InjectedFault>,
+    present: Option<Event>,
 }
 
 impl<'a, 'b> Grower<'a, 'b> {
-    pub(super) fn new(demo: &'a mut Demo<'b>, load: &'a Load) -> Self {
+    pub(super) fn new(run: &'a mut Run<'b>, args: &Args) -> Self {
         Self {
-            rng: fastrand::Rng::with_seed(demo.args.seed),
-            demo,
-            load,
+            run,
+            least: Duration::from_secs(args.seconds.unwrap_or(0)),
+            rng: fastrand::Rng::with_seed(args.seed),
             growth: Growth::default(),
-            faults: Vec::new(),
             due: None,
             present: None,
         }
     }
 
     /// Goes through all stages, and returns when the load has run its time.
-    pub(super) async fn run(mut self) -> Result<(Growth, Vec<InjectedFault>)> {
+    pub(super) async fn run(mut self, plan: &[PlannedFault]) -> Result<Growth> {
         for stage in Stage::ALL {
-            let from = self.now();
-            let mut planned = FAULTY.iter().zip(&self.demo.plan);
+            let from = self.run.now();
+            let mut planned = FAULTY.iter().zip(plan);
             if let Some((_, fault)) = planned.find(|(faulty, _)| **faulty == stage) {
                 let delay = Duration::from_millis(self.rng.u64(..DELAY_MAX));
                 self.due = Some((fault.kind, from + delay));
             }
             self.carry_out(stage).await?;
             if self.due.take().is_some() {
-                self.tell("no fault: the changes were too quick to hit", Tone::Faint);
+                self.run
+                    .tell("no fault: the changes were too quick to hit", Tone::Faint);
             }
+            let longest = self.run.clients.as_ref().map(Clients::take_longest_write);
             self.growth.steps.push(Step {
                 stage,
                 from,
-                to: self.now(),
-                longest_write: self.load.take_longest_write(),
+                to: self.run.now(),
+                longest_write: longest.unwrap_or_default(),
             });
         }
-        Ok((self.growth, self.faults))
+        Ok(self.growth)
     }
 
     async fn carry_out(&mut self, stage: Stage) -> Result<()> {
         match stage {
-            Stage::Before => self.demo.pass_until(CALM, self.load).await?,
+            Stage::Before => self.run.pass_until(CALM).await?,
             Stage::Add => {
-                for _ in self.demo.cluster.layout.nodes..HOSTS {
-                    let id = self.demo.cluster.join(&[]).await?;
-                    self.tell(&format!("host {id} has joined"), Tone::Good);
+                for _ in self.run.cluster.layout.nodes..HOSTS {
+                    let id = self.run.cluster.join(&[]).await?;
+                    self.run.tell(&format!("host {id} has joined"), Tone::Good);
                 }
-                self.load.addresses().set(self.demo.cluster.addresses());
+                self.run.publish(self.run.cluster.addresses());
             }
             Stage::Split => {
                 self.order("DATABASE 0 CLUSTER").await?;
@@ -108,14 +109,13 @@ impl<'a, 'b> Grower<'a, 'b> {
             }
             Stage::Rebalance => self.change(stage, "REBALANCE").await?,
             Stage::Policy => {
-                let policy = last_policy(self.demo.cluster.layout.policy);
+                let policy = last_policy(self.run.cluster.layout.policy);
                 let order = format!("DATABASE 0 POLICY {policy}");
                 self.change(stage, &order).await?;
             }
             Stage::After => {
-                let least = Duration::from_secs(self.demo.args.seconds.unwrap_or(0));
-                let end = least.max(self.now() + CALM);
-                self.demo.pass_until(end, self.load).await?;
+                let end = self.least.max(self.run.now() + CALM);
+                self.run.pass_until(end).await?;
             }
         }
         Ok(())
@@ -123,9 +123,9 @@ impl<'a, 'b> Grower<'a, 'b> {
 
     /// Gives an order, and returns the numbers of its changes.
     async fn order(&self, order: &str) -> Result<Vec<u64>> {
-        self.tell(&format!("QUORATE {order}"), Tone::Strong);
+        self.run.tell(&format!("QUORATE {order}"), Tone::Strong);
         let words: Vec<_> = order.split(' ').collect();
-        let operator = self.demo.cluster.operator();
+        let operator = self.run.cluster.operator();
         let answer = text(&operator.order_unless(&words, |_| false).await?);
         Ok(answer.split(',').flat_map(str::parse).collect())
     }
@@ -145,12 +145,12 @@ impl<'a, 'b> Grower<'a, 'b> {
 
     /// Waits until these changes have ended, and so has the fault that hits one of them.
     async fn follow(&mut self, stage: Stage, mut open: Vec<u64>) -> Result<()> {
-        let end = self.now() + PATIENCE;
+        let end = self.run.now() + PATIENCE;
         while !open.is_empty() || self.present.is_some() {
-            if self.now() > end {
+            if self.run.now() > end {
                 bail!("the changes {open:?} have not ended within {PATIENCE:?}");
             }
-            self.demo.pass_until(Duration::ZERO, self.load).await?;
+            self.run.pass_until(Duration::ZERO).await?;
             // A host that is too busy to answer is asked again.
             let mut changes = shards::changes(&self.witness()).await.unwrap_or_default();
             changes.retain(|change| open.contains(&change.number));
@@ -173,59 +173,41 @@ impl<'a, 'b> Grower<'a, 'b> {
     /// Returns the address of a host without a fault.
     fn witness(&self) -> String {
         let is_first_hit = self.present.as_ref().is_some_and(|it| it.member == 1);
-        let layout = &self.demo.cluster.layout;
+        let layout = &self.run.cluster.layout;
         layout.client_addr(if is_first_hit { 2 } else { 1 })
     }
 
     fn record(&mut self, stage: Stage, change: Change) {
-        let at = self.now();
+        let at = self.run.now();
         // The remaining changes may take less than the delay.
         self.due = self.due.map(|(kind, _)| (kind, at));
         let ended = Ended { stage, change, at };
         let is_undone = ended.change.is_undone();
         let tone = if is_undone { Tone::Bad } else { Tone::Good };
-        self.tell(&ended.to_string(), tone);
+        self.run.tell(&ended.to_string(), tone);
         self.growth.changes.push(ended);
     }
 
     /// Injects the fault that is due into the host on which a change depends most: that which copies, or is to lead after a move.
     async fn inject(&mut self, change: &Change) -> Result<()> {
-        let (from, member) = (self.now(), change.hosts[0]);
+        let (from, member) = (self.run.now(), change.hosts[0]);
         let Some((kind, _)) = self.due.take_if(|(_, earliest)| *earliest <= from) else {
             return Ok(());
         };
-        kind.inject(&mut self.demo.cluster, member).await?;
-        let (what, number) = (words(kind).0, change.number);
-        let what = format!("host {member}: {what} while change {number} runs");
-        self.tell(&what, Tone::Bad);
-        self.present = Some(InjectedFault {
-            kind,
-            member,
-            led: change.new_shard.is_some(),
-            from,
-            to: from + LASTS,
-            restart: None,
-        });
+        let who = format!("host {member} in change {}", change.number);
+        let mut event = self.run.inject(kind, member, &who).await?;
+        event.leader = change.new_shard.map(|_| member);
+        self.present = Some(event);
         Ok(())
     }
 
     /// Ends the fault that has lasted its time.
     async fn clear(&mut self) -> Result<()> {
-        let now = self.now();
-        if let Some(mut fault) = self.present.take_if(|fault| fault.to <= now) {
-            let InjectedFault { kind, member, .. } = fault;
-            fault.restart = kind.clear(&mut self.demo.cluster, member).await?;
-            self.tell(&format!("host {member}: {}", words(kind).1), Tone::Good);
-            self.faults.push(fault);
+        let now = self.run.now();
+        if let Some(mut event) = self.present.take_if(|event| event.from + LASTS <= now) {
+            self.run.clear(&mut event).await?;
+            self.run.events.push(event);
         }
         Ok(())
-    }
-
-    fn now(&self) -> Duration {
-        self.load.recorder().now()
-    }
-
-    fn tell(&self, what: &str, tone: Tone) {
-        self.demo.event(self.now(), what, tone);
     }
 }

@@ -4,6 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use quorate_load::table::{Columns, Table};
+use quorate_load::timeline::Timeline;
 use serde::{Serialize, Serializer};
 use tokio::time::{sleep, timeout};
 
@@ -12,9 +14,8 @@ use crate::check::{Check, equal_states, resting_keys};
 use crate::cluster::Cluster;
 use crate::cluster::operator::{Operator, PATIENCE};
 use crate::cluster::shards::{self, Change, Shard};
-use crate::load::Load;
-use crate::report::numbers::{millis, time};
-use crate::report::table::{Columns, Table};
+use crate::report::numbers::{duration, seconds};
+use crate::report::plot::Plot;
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -139,10 +140,10 @@ impl Growth {
     }
 
     /// Checks a run without faults.
-    pub(super) fn is_undisturbed(&self, load: &Load) -> Check {
+    pub(super) fn is_undisturbed(&self, timeline: &Timeline) -> Check {
         let undone = self.changes.iter().filter(|it| it.change.is_undone());
         let undone = undone.map(ToString::to_string);
-        let totals = load.recorder().totals();
+        let totals = timeline.whole().totals;
         let unknown = totals.unknown + totals.unanswered;
         let unknown = (unknown > 0).then(|| format!("{unknown} outcomes are unknown"));
         let claim = "without faults, no outcome is unknown and no change is undone";
@@ -154,6 +155,25 @@ impl Growth {
         waits.max().unwrap_or_default()
     }
 
+    /// Returns a letter where a stage begins, a line while it lasts, and a sign where a change ends.
+    pub(super) fn marks(&self, plot: &Plot) -> Vec<char> {
+        let steps = self.steps.iter();
+        let steps = steps.filter_map(|step| Some((step, step.stage.mark()?)));
+        let mut marks = plot.marks(steps.clone().map(|(step, _)| ('━', step.from, step.to)));
+        for ended in &self.changes {
+            let mark = &mut marks[plot.column(ended.at)];
+            let is_undone = ended.change.is_undone() || *mark == '✗';
+            *mark = if is_undone { '✗' } else { '✓' };
+        }
+        // A stage that is shorter than a column keeps its letter.
+        let mut free = 0;
+        for (step, mark) in steps {
+            let at = plot.column(step.from).max(free).min(marks.len() - 1);
+            (marks[at], free) = (mark, at + 1);
+        }
+        marks
+    }
+
     pub(super) fn stage_table(&self) -> Table {
         let count = |step: &Step, is_undone: bool| {
             let changes = self.changes.iter().filter(|it| it.stage == step.stage);
@@ -161,14 +181,13 @@ impl Growth {
                 .filter(|it| it.change.is_undone() == is_undone)
                 .count()
         };
-        let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
         Columns::<&Step>::new()
             .add("stage", |it| it.stage.name())
             .add("at", |it| seconds(it.from))
             .add("lasted", |it| seconds(it.to.saturating_sub(it.from)))
             .add("changes done", |it| count(it, false))
             .add("undone", |it| count(it, true))
-            .add("longest write", |it| time(millis(it.longest_write) * 1e3))
+            .add("longest write", |it| duration(it.longest_write))
             .table(&self.steps)
     }
 
@@ -207,4 +226,21 @@ fn joined(hosts: &[u16]) -> String {
 
 fn in_millis<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u128(time.as_millis())
+}
+
+#[test]
+fn a_stage_shorter_than_a_column_keeps_its_letter() {
+    let step = |stage, from, to| Step {
+        stage,
+        from: Duration::from_millis(from),
+        to: Duration::from_millis(to),
+        longest_write: Duration::ZERO,
+    };
+    let mut growth = Growth::default();
+    growth
+        .steps
+        .extend([step(Stage::Add, 110, 150), step(Stage::Split, 150, 450)]);
+    let slots = [quorate_load::recovery::Slot::default(); 6];
+    let plot = Plot::of_slots(&slots, crate::report::console::Console::plain());
+    assert_eq!(String::from_iter(growth.marks(&plot)), " AS━━ ");
 }

@@ -3,33 +3,27 @@
 mod faults;
 mod grow;
 mod growth;
-mod network;
-mod plot;
 mod report;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use quorate_netsim::Condition;
-use tokio::time::{Instant, sleep};
+use quorate_netsim::{Condition, Failure};
 
-use self::faults::{InjectedFault, PlannedFault};
 use self::grow::Grower;
-use self::report::Report;
-use crate::check::{promises, resting_keys};
+use crate::check::resting_keys;
 use crate::cluster::Cluster;
 use crate::cluster::layout::{self, Choice, Layout};
-use crate::cluster::promotion::BeforeFailover;
-use crate::fault::{Fault, offered};
-use crate::load::{Load, Requests};
-use crate::report::console::{Console, Progress, Tone};
-use crate::workspace::{self, Profile};
+use crate::fault::{Fault, PlannedFault, offered};
+use crate::load::{ClientPlan, Requests};
+use crate::report::console::{Console, Tone};
+use crate::scenario::{self, Checks, Load, Run, Scenario};
+use crate::workspace::{self, DataDir, Profile};
 
 /// Default length of the load, and the least for each fault.
 const SECONDS: u64 = 20;
 const SECONDS_PER_FAULT: u64 = 2;
-const TICK: Duration = Duration::from_millis(100);
 const FAULTS: [(Fault, &str); 8] = [
     (Fault::Kill, "Kill the member (SIGKILL), and restart it"),
     (Fault::Pause, "Pause the member (SIGSTOP), and continue it"),
@@ -105,15 +99,20 @@ impl Args {
     /// Returns the arguments with the defaults that depend on the network, or on growth.
     fn completed(mut self) -> Self {
         if let Some(condition) = &self.network {
-            (self.nodes, self.clients) = (network::voters(condition), condition.clients as u16);
+            let voters = condition.members() - condition.learners;
+            (self.nodes, self.clients) = (voters as u16, condition.clients as u16);
         }
         if self.fault.is_empty() && self.grow {
             (self.fault, self.kills) = (vec![Fault::Kill], self.kills.or(Some(3)));
         } else if self.fault.is_empty() {
-            self.fault = vec![Fault::Kill, Fault::Pause];
-            if let Some((fault, member)) = self.network.as_ref().map(network::failure) {
-                (self.fault, self.member) = (vec![fault], self.member.or(member));
-            }
+            let failure = self.network.as_ref().map(|condition| condition.failure);
+            self.fault = match failure {
+                None => vec![Fault::Kill, Fault::Pause],
+                Some(Failure::Leader | Failure::Follower) => vec![Fault::Kill],
+                Some(Failure::Partition) => vec![Fault::PartialPartition],
+            };
+            let last = (failure == Some(Failure::Follower)).then_some(self.nodes);
+            self.member = self.member.or(last);
         }
         self.release |= self.measures_growth();
         self
@@ -123,9 +122,23 @@ impl Args {
         self.grow && self.fault == [Fault::None]
     }
 
-    /// Returns the faults of a load of this length.
-    fn plan(&self, length: Duration) -> Vec<PlannedFault> {
-        faults::plan(&self.fault, self.kills.unwrap_or(1), length)
+    /// Returns the length of the load, and its faults.
+    fn plan(&self) -> (Duration, Vec<PlannedFault>) {
+        let plan = |length| faults::plan(&self.fault, self.kills.unwrap_or(1), length);
+        let least = plan(Duration::ZERO).len() as u64 * SECONDS_PER_FAULT;
+        let length = Duration::from_secs(self.seconds.unwrap_or(SECONDS.max(least)));
+        (length, plan(length))
+    }
+
+    /// Returns the size and the policy of the cluster, what they become, and its clients.
+    fn describe(&self, Layout { nodes, policy, .. }: &Layout) -> String {
+        let clients = self.clients;
+        if self.grow {
+            let (hosts, last) = (grow::HOSTS, grow::last_policy(*policy).protocol);
+            format!("{nodes} to {hosts} hosts, {policy} to {last}, {clients} clients")
+        } else {
+            format!("{nodes} members, {policy}, {clients} clients")
+        }
     }
 }
 
@@ -137,271 +150,115 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
     {
         bail!("--member {member}: members are 1 to {}", args.nodes);
     }
-    let plan = args.plan(Duration::ZERO);
+    let (_, plan) = args.plan();
     let fits = |it: &PlannedFault| matches!(it.kind, Fault::Kill | Fault::Pause | Fault::Wipe);
     if args.grow && (plan.len() > grow::FAULTY.len() || !plan.iter().all(fits)) {
         bail!(
             "--grow takes up to three of the faults kill, pause and wipe: change --fault or --kills"
         );
     }
-    let binary = match &args.server {
-        Some(server) => server.clone(),
-        None => workspace::server(Profile::of(args.release))?,
-    };
-    let (dir, temporary) = workspace::data_dir(args.dir.as_deref(), args.keep)?;
+    let binary = workspace::server(args.server.as_deref(), Profile::of(args.release))?;
+    let dir = DataDir::new(args.dir.as_deref(), args.keep)?;
     if args.measures_growth() {
         // The files of a build reach the disk half a minute later, and would hold up the syncs of the servers.
         rustix::fs::sync();
     }
-    let hosts = if args.grow { grow::HOSTS } else { args.nodes };
-    // A member behind a relay takes the ports of two.
-    let ports = args
-        .network
-        .as_ref()
-        .map_or(hosts, |condition| 2 * condition.members() as u16);
-    let layout = Layout {
-        binary,
-        dir,
-        nodes: args.nodes,
-        base_port: layout::free_ports(layout::BASE_PORT, ports)?,
-        policy: args.choice.policy()?,
-        allow_faults: true,
+    let most = match &args.network {
+        // A member behind a relay takes the ports of two.
+        Some(condition) => 2 * condition.members() as u16,
+        None if args.grow => grow::HOSTS,
+        None => args.nodes,
     };
-    let outcome = Demo::new(args, layout, console).run().await;
-    if let Some(dir) = temporary
-        && !matches!(outcome, Ok(true))
-    {
-        println!("data and logs are kept in {}", dir.keep().display());
-    }
+    let layout = Layout::new(&binary, &dir.path, args.nodes, most, args.choice.policy()?)?;
+    let outcome = show(args, Cluster::bound(layout), console).await;
+    dir.finish(matches!(outcome, Ok(true)));
     outcome
 }
 
-struct Demo<'a> {
-    args: &'a Args,
-    console: Console,
-    cluster: Cluster,
-    plan: Vec<PlannedFault>,
-    length: Duration,
-    progress: Progress,
-    /// Acknowledged writes that may be lost with killed primaries.
-    exposed: u64,
-}
-
-impl<'a> Demo<'a> {
-    fn new(args: &'a Args, layout: Layout, console: Console) -> Self {
-        let count = args.plan(Duration::from_secs(1)).len() as u64;
-        let seconds = args
-            .seconds
-            .unwrap_or(SECONDS.max(count * SECONDS_PER_FAULT));
-        let length = Duration::from_secs(seconds);
-        Self {
-            args,
-            console,
-            cluster: Cluster::bound(layout),
-            plan: args.plan(length),
-            length,
-            progress: console.progress(length),
-            exposed: 0,
-        }
-    }
-
-    async fn run(mut self) -> Result<bool> {
-        self.announce();
-        let (requests, _links) = if let Some(condition) = &self.args.network {
-            let links = network::start(condition, &mut self.cluster).await?;
-            (network::requests(condition), Some(links))
-        } else {
-            self.cluster.start_all().await?;
-            (Requests::Mixed(Duration::ZERO), None)
+async fn show(args: &Args, mut cluster: Cluster, console: Console) -> Result<bool> {
+    let (length, plan) = args.plan();
+    announce(args, &cluster, console);
+    let mut requests = Requests::Mixed(Duration::ZERO);
+    if let Some(condition) = &args.network {
+        cluster.start_behind(condition).await?;
+        requests = Requests::Registers {
+            members: condition.clients_at.clone(),
+            value_bytes: condition.value,
+            reads: condition.reads,
         };
-        if self.args.grow {
-            resting_keys::write(&self.cluster.layout.client_addr(1)).await?;
-        }
-        let mut load = Load::start(
-            self.cluster.addresses(),
-            self.args.clients.into(),
-            self.args.seed,
-            self.length,
+    } else {
+        cluster.start_all().await?;
+    }
+    if args.grow {
+        resting_keys::write(&cluster.layout.client_addr(1)).await?;
+    }
+    let mut growth = None;
+    let mut samples = scenario::run(Scenario {
+        cluster: &mut cluster,
+        load: Load::Clients(ClientPlan {
+            count: args.clients.into(),
             requests,
-        );
-        self.progress = self.console.progress(self.length);
-        let (mut growth, faults) = if self.args.grow {
-            let (growth, faults) = Grower::new(&mut self, &load).run().await?;
-            (Some(growth), faults)
-        } else {
-            (None, self.inject_all(&load).await?)
-        };
-        self.progress.clear();
-        let mut ledgers = load.stop().await;
-        let timeline = load.recorder().finish();
-        self.cluster.all_run()?;
-
-        println!("the load has ended; checking all members");
-        let began = Instant::now();
-        let mut checks = promises(&self.cluster, &load, &mut ledgers, self.exposed).await;
-        if let Some(growth) = &mut growth {
-            checks.extend(growth.check(&self.cluster).await?);
-            checks.extend(faults.is_empty().then(|| growth.is_undisturbed(&load)));
-        }
-        let took = format!("checked in {:.1} s", began.elapsed().as_secs_f64());
-        println!("{}", self.console.paint(Tone::Faint, &took));
-        self.cluster.all_run()?;
-        let layout = self.cluster.layout.clone();
-        let clients = self.args.clients.into();
-        let report = Report {
-            layout,
-            clients,
-            timeline,
-            faults,
-            checks,
-            growth,
-            errors: load.errors(),
-        };
-        report.print(self.console);
-        if let Some(path) = &self.args.json {
-            report.write_json(path)?;
-        }
-        self.conclude(&report);
-        Ok(report.holds())
-    }
-
-    fn announce(&self) {
-        let layout = &self.cluster.layout;
-        let cluster = report::describe(layout, self.args.grow);
-        let mut headline = format!("{cluster}, {} clients", self.args.clients);
-        if !self.args.grow {
-            headline = format!("{headline}, {} s", self.length.as_secs());
-        }
-        println!("{}", self.console.paint(Tone::Strong, &headline));
-        if let Some(Condition { name, about, .. }) = &self.args.network {
-            println!("network {name}: {about}");
-        }
-        let addresses = self.cluster.addresses().join(" ");
-        println!(
-            "clients at {addresses}; data and logs in {}",
-            layout.dir.display()
-        );
-        let build = match (&self.args.server, self.args.release) {
-            (Some(server), _) => server.display().to_string(),
-            (None, true) => "optimised build".to_owned(),
-            (None, false) => "quick build; --release builds a faster one".to_owned(),
-        };
-        println!("server: {build}");
-    }
-
-    /// Carries out the plan, and returns when the load has run its time.
-    async fn inject_all(&mut self, load: &Load) -> Result<Vec<InjectedFault>> {
-        let mut faults: Vec<InjectedFault> = Vec::new();
-        for planned in self.plan.clone() {
-            self.pass_until(planned.from, load).await?;
-            let last = faults.last().map(|fault| (fault.kind, fault.member));
-            faults.push(self.inject(planned, last, load).await?);
-        }
-        self.pass_until(self.length, load).await?;
-        Ok(faults)
-    }
-
-    async fn inject(
-        &mut self,
-        planned: PlannedFault,
-        last: Option<(Fault, u16)>,
-        load: &Load,
-    ) -> Result<InjectedFault> {
-        let kind = planned.kind;
-        let leader = self.cluster.leader().await?;
-        let member = self
-            .args
-            .member
-            .unwrap_or_else(|| faults::target(leader, last, kind, self.args.nodes));
-        let led = member == leader;
-        let acknowledged = || load.recorder().totals().writes;
-        let appoints = !self.cluster.layout.policy.protocol.is_consensus();
-        // After a partial partition, the only backup that reaches a quorum is behind.
-        let has_successor = !kind.ends_by_itself() && kind != Fault::PartialPartition;
-        let before = if appoints && led && has_successor {
-            Some(BeforeFailover::of(&self.cluster, member, acknowledged()).await?)
-        } else {
-            None
-        };
-        let from = load.recorder().now();
-        kind.inject(&mut self.cluster, member).await?;
-        let at_fault = acknowledged();
-        let role = if led { "the leader" } else { "a follower" };
-        self.event(
-            from,
-            &format!("member {member}, {role}: {}", faults::words(kind).0),
-            Tone::Bad,
-        );
-        if let Some(before) = before {
-            let promotion = self.cluster.promote_without(member).await?;
-            if matches!(kind, Fault::Kill | Fault::FlipBit | Fault::Wipe) {
-                // A primary that survives reports itself how many entries it had to remove.
-                let clients = self.args.clients.into();
-                self.exposed += before.exposed(promotion, at_fault, clients);
-            }
-            let what = format!("member {} was promoted", promotion.member);
-            self.event(load.recorder().now(), &what, Tone::Good);
-        }
-        // A fault that begins late, because the one before took long to heal, still lasts as long.
-        if !kind.ends_by_itself() {
-            self.pass_until(from + planned.lasts, load).await?;
-        }
-        let end = load.recorder().now();
-        let restart = kind.clear(&mut self.cluster, member).await?;
-        if let Some(condition) = &self.args.network {
-            network::lose_messages(condition, &self.cluster).await?;
-        }
-        let to = if kind.ends_by_itself() {
-            load.recorder().now()
-        } else {
-            end
-        };
-        self.event(
-            to,
-            &format!("member {member}: {}", faults::words(kind).1),
-            Tone::Good,
-        );
-        Ok(InjectedFault {
-            kind,
-            member,
-            led,
-            from,
-            to,
-            restart,
-        })
-    }
-
-    fn event(&self, at: Duration, what: &str, tone: Tone) {
-        let what = self.console.paint(tone, what);
-        self.progress
-            .line(&format!("  {:>4.1} s  {what}", at.as_secs_f64()));
-    }
-
-    /// Shows the progress, and fails if a member ends unexpectedly.
-    async fn pass_until(&mut self, time: Duration, load: &Load) -> Result<()> {
-        loop {
-            self.cluster.all_run()?;
-            let now = load.recorder().now();
-            let totals = load.recorder().totals();
-            let message = format!(
-                "{} writes and {} reads acknowledged, {} rejected, {} unknown",
-                totals.writes, totals.reads, totals.refused, totals.unknown
-            );
-            self.progress.update(&message);
-            if now >= time {
+            seed: args.seed,
+            expected: length,
+        }),
+        faults: async |run: &mut Run<'_>| {
+            if args.grow {
+                growth = Some(Grower::new(run, args).run(&plan).await?);
                 return Ok(());
             }
-            sleep(TICK.min(time.saturating_sub(now))).await;
+            run.follow(&plan, |leader, last, kind| {
+                let last = last.map(|event| (event.fault, event.member));
+                args.member
+                    .unwrap_or(faults::target(leader, last, kind, args.nodes))
+            })
+            .await?;
+            run.pass_until(length).await
+        },
+        checks: Checks::Promises,
+    })
+    .await?;
+    if let Some(growth) = &mut growth {
+        samples.checks.extend(growth.check(&cluster).await?);
+        if samples.events.is_empty() {
+            samples
+                .checks
+                .push(growth.is_undisturbed(&samples.timeline));
+        }
+        cluster.all_run()?;
+    }
+    let holds = report::print(
+        &args.describe(&cluster.layout),
+        &samples,
+        growth.as_ref(),
+        console,
+    );
+    if let Some(path) = &args.json {
+        let json = report::json(&cluster.layout, args.clients, &samples, growth.as_ref());
+        workspace::write(path, &format!("{json:#}\n"))?;
+    }
+    if !holds {
+        println!("\nlogs of the members:");
+        for id in cluster.ids() {
+            println!("  {}", cluster.layout.output(id).stderr.display());
         }
     }
+    Ok(holds)
+}
 
-    fn conclude(&self, report: &Report) {
-        if !report.holds() {
-            println!("\nlogs of the members:");
-            let layout = &self.cluster.layout;
-            for id in self.cluster.ids() {
-                println!("  {}", layout.output(id).stderr.display());
-            }
-        }
+fn announce(args: &Args, cluster: &Cluster, console: Console) {
+    let mut headline = args.describe(&cluster.layout);
+    if !args.grow {
+        headline = format!("{headline}, {} s", args.plan().0.as_secs());
+    }
+    println!("{}", console.paint(Tone::Strong, &headline));
+    if let Some(Condition { name, about, .. }) = &args.network {
+        println!("network {name}: {about}");
+    }
+    let (addresses, dir) = (cluster.addresses().join(" "), cluster.layout.dir.display());
+    println!("clients at {addresses}; data and logs in {dir}");
+    match (&args.server, args.release) {
+        (Some(server), _) => println!("server: {}", server.display()),
+        (None, true) => println!("server: optimised build"),
+        (None, false) => println!("server: quick build; --release builds a faster one"),
     }
 }

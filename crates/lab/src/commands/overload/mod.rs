@@ -1,32 +1,29 @@
 //! `cargo xtask overload`: a cluster before, during and after three times the load that it can sustain.
 
-mod cores;
 mod page;
 mod report;
 mod results;
 mod sustainable;
 mod watch;
 
-use std::fs;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use quorate_load::raw::{self, Machine};
-use quorate_load::{Keys, Open, Opened, RatePhase, Workload};
-use tempfile::TempDir;
+use anyhow::Result;
+use quorate_load::{Keys, RatePhase, Workload};
 
-use self::cores::Cores;
-use self::results::{About, Findings, Results};
-use self::sustainable::{CLIENTS, LoadTarget};
-use self::watch::Watch;
-use crate::check::lost_requests::audit;
+use self::results::{About, Results};
+use crate::check;
 use crate::cluster::Cluster;
-use crate::cluster::layout::{self, Choice, Layout};
-use crate::load::open_loop::{DRAIN, HEAD_START};
+use crate::cluster::layout::{Choice, Layout};
+use crate::load::cores::Cores;
+use crate::load::generator::{DRAIN, Generator};
 use crate::report::console::{Console, Tone};
-use crate::workspace::{self, Profile, command_line};
+use crate::scenario::{self, Checks, Load, Run, Scenario};
+use crate::workspace::{self, DataDir, Origin, Profile};
 
+/// Largest number of requests in flight. It is more than members admit, so that they have to reject some.
+const CLIENTS: usize = 9000;
 const MEMBERS: u16 = 3;
 /// Rate during the overload, as a multiple of the sustainable one.
 const OVERLOAD: u32 = 3;
@@ -64,134 +61,95 @@ pub(crate) struct Args {
 
 /// Overloads a cluster. Returns `true` if every check holds.
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
-    let policy = args.choice.policy()?;
-    if !policy.keeps_acknowledged() {
-        bail!(
-            "policy {policy} may lose acknowledged writes, so there is nothing to check; choose another"
-        );
-    }
-    let out = args
-        .out
-        .clone()
-        .unwrap_or_else(|| workspace::root().join("target/overload"));
-    fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
-    let out = out.canonicalize()?;
-    let binary = match &args.server {
-        Some(server) => server.canonicalize()?,
-        None => workspace::server(Profile::Release)?,
-    };
-    // Beside the results, so that it is on a disk and not in memory.
-    let dir =
-        TempDir::with_prefix_in("data-", &out).context("cannot create a directory for data")?;
-    let cluster = Cluster::bound(Layout {
-        binary,
-        dir: dir.path().to_owned(),
-        nodes: MEMBERS,
-        base_port: layout::free_ports(layout::BASE_PORT, MEMBERS)?,
-        policy,
-        allow_faults: false,
-    });
-    let results = measure(args, cluster, &out, console).await;
-    if !results.as_ref().is_ok_and(Results::holds) {
-        println!("data and logs are kept in {}", dir.keep().display());
-    }
+    let policy = args.choice.safe_policy()?;
+    let usual = workspace::root().join("target/overload");
+    let out = workspace::create(args.out.as_ref().unwrap_or(&usual))?;
+    let binary = workspace::server(args.server.as_deref(), Profile::Release)?;
+    let dir = DataDir::beside(&out)?;
+    let mut layout = Layout::new(&binary, &dir.path, MEMBERS, MEMBERS, policy)?;
+    layout.allow_faults = false;
+    let results = measure(args, Cluster::bound(layout), &out, console).await;
+    dir.finish(results.as_ref().is_ok_and(|it| check::all_hold(&it.checks)));
     let results = results?;
-    results.save(&out)?;
-    report::print(&results, console);
-    println!("\n{}", out.join(page::FILE).display());
-    Ok(results.holds())
+    for (name, text) in [
+        ("results.json", serde_json::to_string(&results)? + "\n"),
+        ("index.html", page::draw(&results)),
+        ("overload.svg", page::picture(&results)),
+    ] {
+        workspace::write(&out.join(name), &text)?;
+    }
+    let holds = report::print(&results, console);
+    println!("\n{}", out.join("index.html").display());
+    Ok(holds)
 }
 
 async fn measure(
     args: &Args,
     mut cluster: Cluster,
-    out: &std::path::Path,
+    out: &Path,
     console: Console,
 ) -> Result<Results> {
-    let (policy, date, mut machine) = (cluster.layout.policy, raw::date(), Machine::look(out));
-    let headline = format!(
-        "{MEMBERS} members, {policy}, {} B and {} small values a request",
-        args.payload, args.beside
-    );
+    let (policy, origin) = (cluster.layout.policy, Origin::now(out));
+    let (payload, beside) = (args.payload, args.beside);
+    let headline =
+        format!("{MEMBERS} members, {policy}, {payload} B and {beside} small values a request");
     println!("{}", console.paint(Tone::Strong, &headline));
     let cores = Cores::divide();
-    if let Some(cores) = cores {
-        cores.start_members();
-    }
+    cores.inspect(|cores| cores.start_members());
     let started = cluster.start_all().await;
-    if let Some(cores) = cores {
-        cores.together();
-    }
+    cores.inspect(|cores| cores.together());
     started?;
-    let target = LoadTarget {
-        addresses: cluster.addresses(),
-        beside: args.beside,
-        workload: Workload {
-            seed: args.seed,
-            keys: Keys::Fresh,
-            payload: args.payload as usize,
-            reads: 0,
-        },
-        cores,
-    };
+    let mut load = generator(args);
+    load.cores = cores;
     let sustainable = match args.sustainable {
         Some(rate) => rate,
-        None => target.sustainable().await?,
+        None => sustainable::find(&mut cluster, &load).await?,
     };
     println!(
         "the cluster sustains {sustainable} requests a second; sending {OVERLOAD} times as many"
     );
-    let plan = plan(args, sustainable);
-    let watch = Watch::start(cluster.addresses(), plan.begin);
-    let opened = target.ask(plan.clone()).await?;
-    let probes = watch.stop().await;
-    cluster.all_run()?;
-    println!(
-        "the load has ended; looking for {} writes on all members",
-        written(&opened)
-    );
-    let audit = audit(&cluster, &opened, &target.workload).await?;
-    machine.load.1 = raw::load_average();
+    let (length, mut probes) = (load.measure, Vec::new());
+    let surge = RatePhase {
+        from: length / 3,
+        to: length / 3 * 2,
+        rate: sustainable * OVERLOAD,
+    };
+    (load.rate, load.surge) = (Some((sustainable * COMFORTABLE / 100).max(1)), Some(surge));
+    let samples = scenario::run(Scenario {
+        cluster: &mut cluster,
+        load: Load::Generator(load),
+        faults: async |run: &mut Run<'_>| {
+            probes = watch::probe(run.cluster.addresses(), run.begin, length + DRAIN).await;
+            println!("the load has ended; looking for its writes on all members");
+            Ok(())
+        },
+        checks: Checks::Promises,
+    })
+    .await?;
     let about = About {
-        command: command_line(),
-        commit: raw::commit(&workspace::root()),
-        date,
+        origin: origin.ended(),
         policy,
         members: MEMBERS,
-        payload: args.payload,
-        beside: args.beside,
+        payload,
+        beside,
         apart: cores.is_some(),
         sustainable,
-        machine,
     };
-    let findings = Findings {
-        opened: &opened,
-        probes: &probes,
-        audit: &audit,
-    };
-    Ok(Results::new(about, &plan, &findings))
+    Ok(Results::new(about, surge, length, &samples, &probes))
 }
 
-fn plan(args: &Args, sustainable: u32) -> Open {
-    let part = Duration::from_secs(args.seconds);
-    Open {
-        clients: CLIENTS,
-        through: None,
-        rate: (sustainable * COMFORTABLE / 100).max(1),
-        rate_phase: Some(RatePhase {
-            from: part,
-            to: part * 2,
-            rate: sustainable * OVERLOAD,
-        }),
-        // Connecting this many clients takes a while.
-        begin: Instant::now() + HEAD_START * 5,
-        length: part * 3,
-        drain: DRAIN,
+/// Returns the load of all three phases, without its rates.
+fn generator(args: &Args) -> Generator {
+    let workload = Workload {
+        seed: args.seed,
+        keys: Keys::Fresh,
+        payload: args.payload as usize,
+        reads: 0,
+    };
+    Generator {
+        beside: args.beside,
         // Rejected requests are not repeated, so that they can be counted.
         insist: Duration::ZERO,
+        ..Generator::new(workload, CLIENTS, Duration::from_secs(args.seconds * 3))
     }
-}
-
-fn written(opened: &Opened) -> usize {
-    opened.ends.iter().filter(|end| end.served()).count()
 }

@@ -8,12 +8,6 @@ use crate::report::numbers::count;
 use crate::report::page;
 use crate::report::page::timeline::{Band, Common, Course, draw as draw_course};
 
-/// Name of the file.
-pub(crate) const FILE: &str = "index.html";
-
-/// Name of the file with the timeline alone.
-pub(crate) const PICTURE: &str = "overload.svg";
-
 /// Returns the timeline as a file of its own.
 pub(crate) fn picture(results: &Results) -> String {
     page::picture(timeline(results))
@@ -30,17 +24,12 @@ pub(crate) fn draw(results: &Results) -> String {
             " requests a second. For a while they get three times as many, each once, in open loop: latency counts from the planned start. "
             @if about.apart { "The load has its own processor." }
         }
-        p class="faint" {
-            (about.date) " · commit " code { (about.commit) } " · " (about.machine.words()) br; code { (about.command) }
-        }
-        figure {
-            (timeline(results))
-            figcaption {
-                "Above: latency of accepted requests, p50 strong and p99 faint, on a logarithmic scale. "
-                "Below: acknowledged requests a second in blue, rejected ones in red."
-            }
-        }
-        (table(&results.phases))
+        (about.origin)
+        (page::figure(&timeline(results), &html! {
+            "Above: latency of accepted requests, p50 strong and p99 faint, on a logarithmic scale. "
+            "Below: acknowledged requests a second in blue, rejected ones in red."
+        }))
+        (page::table(&table(&results.phases), &[]))
         ul {
             @for check in &results.checks {
                 li class=(if check.holds { "good" } else { "bad" }) {
@@ -65,10 +54,13 @@ fn timeline(results: &Results) -> Markup {
         to_ms: overload.to_ms,
         name: format!("{} requests a second", count(overload.asked)),
     };
-    let slots = (results.slot_ms, &results.slots[..]);
-    let course = Course::new("an overload", "c0", slots, vec![band]);
-    draw_course(
-        &Common::new(results.slots.iter(), most as f64, 110.0),
-        &course,
-    )
+    let course = Course {
+        title: "an overload",
+        colour: "c0",
+        slot_ms: results.slot_ms,
+        slots: &results.slots,
+        bands: vec![band],
+    };
+    let common = Common::new(results.slots.iter(), most as f64, 110.0);
+    draw_course(&common, &course)
 }

@@ -1,22 +1,18 @@
 //! The results of an overload, as they are kept beside the page.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
 use quorate_core::Policy;
-use quorate_load::raw::Machine;
 use quorate_load::recovery::{SLOT, Slot, fine, recovered, slots};
-use quorate_load::{End, Ending, Latency, Open, Opened};
+use quorate_load::{End, Ending, Latency, Opened, RatePhase};
 use serde::Serialize;
 
-use super::page;
 use super::watch::Probe;
 use crate::check::Check;
-use crate::check::lost_requests::Audit;
 use crate::report::numbers::millis;
+use crate::scenario::Samples;
+use crate::workspace::Origin;
 
 /// Limit of the latency (p99) of admitted requests.
 ///
@@ -33,10 +29,8 @@ const ELECTION: Duration = Duration::from_millis(300);
 /// The run.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct About {
-    pub(crate) command: String,
-    /// The commit of the sources.
-    pub(crate) commit: String,
-    pub(crate) date: String,
+    #[serde(flatten)]
+    pub(crate) origin: Origin,
     /// The policy of the members.
     pub(crate) policy: Policy,
     pub(crate) members: u16,
@@ -48,17 +42,6 @@ pub(crate) struct About {
     pub(crate) apart: bool,
     /// Requests a second that they can do.
     pub(crate) sustainable: u32,
-    pub(crate) machine: Machine,
-}
-
-/// Data from which the results are calculated.
-pub(crate) struct Findings<'a> {
-    /// The outcomes of all requests.
-    pub(crate) opened: &'a Opened,
-    /// The status requests during the run.
-    pub(crate) probes: &'a [Probe],
-    /// The differences between outcomes and states at the end.
-    pub(crate) audit: &'a Audit,
 }
 
 /// The results.
@@ -107,18 +90,24 @@ pub(crate) struct Phase {
 }
 
 impl Results {
-    /// Sums up a run.
-    pub(crate) fn new(about: About, plan: &Open, findings: &Findings<'_>) -> Self {
-        let overload = plan.rate_phase.expect("there is an overload");
-        let times = [Duration::ZERO, overload.from, overload.to, plan.length];
-        let names = ["before", "overload", "after"];
-        let phases = [0, 1, 2].map(|at| phase(names[at], (times[at], times[at + 1]), findings));
-        let slots = slots(findings.opened, plan.length, End::served);
-        let fine = fine(&slots, overload.from);
-        let recovered = recovered(&fine, overload.to, plan.length);
+    /// Sums up a run of this `length`, with the status requests during it.
+    pub(crate) fn new(
+        about: About,
+        overload: RatePhase,
+        length: Duration,
+        samples: &Samples,
+        probes: &[Probe],
+    ) -> Self {
+        let times = [Duration::ZERO, overload.from, overload.to, length];
+        let (names, opened) = (["before", "overload", "after"], &samples.opened);
+        let phases =
+            [0, 1, 2].map(|at| phase(names[at], (times[at], times[at + 1]), opened, probes));
+        let slots = slots(opened, length, End::served);
+        let recovered = recovered(&fine(&slots, overload.from), overload.to, length);
+        let nothing_lost = "every member has all acknowledged writes, and no rejected one";
         let checks = vec![
-            no_election(findings.probes),
-            nothing_lost(findings.audit),
+            no_election(probes),
+            Check::new(nothing_lost, samples.audit.violations(true)),
             refuses(&phases),
             asked(&phases[1]),
             bounded(&phases[1]),
@@ -134,29 +123,15 @@ impl Results {
             checks,
         }
     }
-
-    pub(crate) fn holds(&self) -> bool {
-        self.checks.iter().all(|check| check.holds)
-    }
-
-    /// Writes the page and the figures into `dir`.
-    pub(crate) fn save(&self, dir: &Path) -> Result<()> {
-        let json = serde_json::to_string(self).context("the results are no JSON")? + "\n";
-        let files = [
-            ("results.json", json),
-            (page::FILE, page::draw(self)),
-            (page::PICTURE, page::picture(self)),
-        ];
-        for (name, text) in files {
-            let path = dir.join(name);
-            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
-        }
-        Ok(())
-    }
 }
 
-fn phase(name: &'static str, (from, to): (Duration, Duration), findings: &Findings<'_>) -> Phase {
-    let ends = findings.opened.ends.iter();
+fn phase(
+    name: &'static str,
+    (from, to): (Duration, Duration),
+    opened: &Opened,
+    probes: &[Probe],
+) -> Phase {
+    let ends = opened.ends.iter();
     let ends = ends.filter(|end| (from..to).contains(&end.intended));
     let [mut latency, mut sent, mut told, mut late] = [(); 4].map(|()| Latency::default());
     let [mut admitted, mut refused, mut unknown] = [0; 3];
@@ -175,7 +150,7 @@ fn phase(name: &'static str, (from, to): (Duration, Duration), findings: &Findin
     }
     let each = |count: u64| count as f64 / to.saturating_sub(from).as_secs_f64();
     let millis_at = |share| told.at(share).map(|us| us as f64 / 1e3);
-    let probes = findings.probes.iter();
+    let probes = probes.iter();
     let probes = probes.filter(|probe| (from..to).contains(&probe.at));
     let said = probes.clone().filter_map(|probe| probe.said.as_ref());
     let longest =
@@ -208,18 +183,6 @@ fn no_election(probes: &[Probe]) -> Check {
     Check::unless(
         "the leader stayed the same",
         [(epochs.len() != 1, format!("epochs: {seen}"))],
-    )
-}
-
-fn nothing_lost(audit: &Audit) -> Check {
-    let (lost, extra) = (audit.lost.len(), audit.extra.len());
-    Check::unless(
-        "every member has all acknowledged writes, and no rejected one",
-        [
-            (!audit.broken.is_empty(), audit.broken.join("; ")),
-            (lost > 0, format!("{lost} acknowledged writes are lost")),
-            (extra > 0, format!("{extra} rejected writes were applied")),
-        ],
     )
 }
 
@@ -303,10 +266,13 @@ mod tests {
 
     use std::time::Instant;
 
-    use quorate_load::RatePhase;
+    use quorate_load::Open;
 
+    use super::super::page;
     use super::super::watch::Said;
     use super::*;
+    use crate::check::all_hold;
+    use crate::check::lost_requests::Audit;
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
@@ -366,30 +332,33 @@ mod tests {
 
     fn results((plan, opened): &(Open, Opened), probes: &[Probe], audit: &Audit) -> Results {
         let about = About {
-            command: "cargo xtask overload".to_owned(),
-            commit: "0123456789ab".to_owned(),
-            date: "2000-01-01 00:00 UTC".to_owned(),
+            origin: Origin::default(),
             policy: Policy::default(),
             members: 3,
             payload: 256,
             beside: 9,
             apart: true,
             sustainable: 100,
-            machine: Machine::default(),
         };
-        let findings = Findings {
-            opened,
+        let samples = Samples {
+            opened: opened.clone(),
+            audit: audit.clone(),
+            ..Samples::default()
+        };
+        Results::new(
+            about,
+            plan.rate_phase.unwrap(),
+            plan.length,
+            &samples,
             probes,
-            audit,
-        };
-        Results::new(about, plan, &findings)
+        )
     }
 
     #[test]
     fn an_overload_that_is_refused_in_part_and_soon_over_holds() {
         let probes = [probe(ms(500), "1", ms(50)), probe(ms(1500), "1", ms(90))];
         let results = results(&run(ms(200)), &probes, &Audit::default());
-        assert!(results.holds(), "{:?}", results.checks);
+        assert!(all_hold(&results.checks), "{:?}", results.checks);
         let during = &results.phases[1];
         let rates = [during.asked, during.admitted, during.refused];
         assert_eq!(

@@ -1,7 +1,5 @@
 //! Asks members for their status during an overload: they must still hear each other and answer.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -31,33 +29,17 @@ pub(crate) struct Said {
     pub(crate) silence: Option<Duration>,
 }
 
-/// Status requests that go on until they are stopped.
-pub(crate) struct Watch {
-    stop: Arc<AtomicBool>,
-    askers: JoinSet<Vec<Probe>>,
+/// Asks all members from now until `length` after `begin`, from which times count.
+pub(super) async fn probe(members: Vec<String>, begin: Instant, length: Duration) -> Vec<Probe> {
+    let askers = members
+        .into_iter()
+        .map(|address| ask(address, begin, length));
+    askers.collect::<JoinSet<_>>().join_all().await.concat()
 }
 
-impl Watch {
-    /// Asks all members from now on. Times count from `begin`.
-    pub(crate) fn start(members: Vec<String>, begin: Instant) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let mut askers = JoinSet::new();
-        for address in members {
-            askers.spawn(ask(address, begin, Arc::clone(&stop)));
-        }
-        Self { stop, askers }
-    }
-
-    /// Stops, and returns all requests.
-    pub(crate) async fn stop(self) -> Vec<Probe> {
-        self.stop.store(true, Ordering::Relaxed);
-        self.askers.join_all().await.concat()
-    }
-}
-
-async fn ask(address: String, begin: Instant, stop: Arc<AtomicBool>) -> Vec<Probe> {
+async fn ask(address: String, begin: Instant, length: Duration) -> Vec<Probe> {
     let mut probes = Vec::new();
-    while !stop.load(Ordering::Relaxed) {
+    while begin.elapsed() < length {
         let asked = Instant::now();
         let status = Status::of(&address).await;
         probes.push(Probe {

@@ -1,136 +1,160 @@
 //! Changes to the members of a soak.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::cluster::Cluster;
-use crate::cluster::status::Status;
+use super::plan::SoakStep;
+use super::watch::{Seen, Voter, Watch};
+use crate::fault::Fault;
+use crate::report::console::Tone;
+use crate::scenario::{Event, Run};
 
 /// This member stays from beginning to end, so that slow growth shows.
-pub(crate) const OLDEST_MEMBER: u16 = 1;
+const OLDEST_MEMBER: u16 = 1;
 
-/// A change that was made. Times count from the beginning of the load.
-#[derive(Clone, Debug)]
-pub(crate) struct Done {
-    pub(crate) what: String,
-    pub(crate) from: Duration,
-    pub(crate) to: Duration,
-    /// `true` if no member was killed. Then writes stop for no longer than an election.
-    pub(crate) planned: bool,
-}
-
-/// A member that runs and has a vote.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Voter {
-    pub(crate) id: u16,
-    /// The pid of its process.
-    pub(crate) pid: u32,
-    pub(crate) address: String,
-    pub(crate) dir: PathBuf,
-}
-
-/// The cluster, and the members that may leave next.
-pub(crate) struct Churn {
-    pub(crate) cluster: Cluster,
+/// An operator who changes the members all the time.
+pub(super) struct Churn<'a, 'b> {
+    run: &'a mut Run<'b>,
+    watch: Watch,
     /// The voters that are to stay for now, the oldest first.
     voters: Vec<u16>,
     transfers: u16,
+    wipes: u16,
 }
 
-impl Churn {
-    /// Returns the churn of a cluster whose members all run and vote.
-    pub(crate) fn new(cluster: Cluster) -> Self {
+impl<'a, 'b> Churn<'a, 'b> {
+    /// Watches a cluster whose members all run and vote. They take `snapshots` at this interval.
+    pub(super) fn new(run: &'a mut Run<'b>, snapshots: Duration) -> Self {
+        let voters = run.cluster.ids();
+        let watch = Watch::start(staying(run, &voters), snapshots);
+        run.remark = Box::new(watch.remark());
         Self {
-            voters: cluster.ids(),
-            cluster,
+            run,
+            watch,
+            voters,
             transfers: 0,
+            wipes: 0,
         }
     }
 
-    /// Returns the voters that run and are to stay for now, the oldest first.
-    pub(crate) fn voters(&self) -> Vec<Voter> {
-        let running = self.cluster.running().into_iter();
-        let voting = running.filter(|(id, _)| self.voters.contains(id));
-        let voter = |(id, pid)| Voter {
-            id,
-            pid,
-            address: self.cluster.layout.client_addr(id),
-            dir: self.cluster.layout.data_dir(id),
-        };
-        voting.map(voter).collect()
+    /// Carries out the steps, and returns when the load has reached its `length`.
+    pub(super) async fn run(
+        mut self,
+        plan: Vec<(Duration, SoakStep)>,
+        length: Duration,
+    ) -> Result<Seen> {
+        for (due, step) in plan {
+            self.run.pass_until(due).await?;
+            match step {
+                SoakStep::Transfer => self.transfer().await?,
+                SoakStep::Wipe => self.wipe().await?,
+                SoakStep::GrowAndShrink => {
+                    self.add().await?;
+                    self.add().await?;
+                    self.remove(true).await?;
+                    self.remove(false).await?;
+                }
+            }
+        }
+        self.run.pass_until(length).await?;
+        Ok(self.watch.stop())
     }
 
     /// Transfers leadership, alternately to a given member and to the most up-to-date one.
-    pub(crate) async fn transfer(&mut self) -> Result<String> {
-        let operator = self.cluster.operator();
-        let (leader, _) = operator.leader().await?;
+    async fn transfer(&mut self) -> Result<()> {
+        let (event, leader) = (self.begin(), self.run.cluster.leader().await?);
         self.transfers += 1;
         let others: Vec<_> = self.voters.iter().filter(|id| **id != leader).collect();
-        let to = others[usize::from(self.transfers / 2) % others.len()].to_string();
-        if self.transfers.is_multiple_of(2) {
-            let led_by_another = |status: &Status| status.get("leader") != leader.to_string();
-            operator.order_unless(&["TRANSFER"], led_by_another).await?;
+        let to = *others[usize::from(self.transfers / 2) % others.len()];
+        let to = (self.transfers % 2 == 1).then_some(to);
+        let (from, to) = self.run.cluster.operator().transfer(to).await?;
+        self.note(event, format!("leadership transferred from {from} to {to}"));
+        Ok(())
+    }
+
+    /// Kills a member, deletes its data, waits until it has everything back, and replaces it by a new member.
+    async fn wipe(&mut self) -> Result<()> {
+        self.wipes += 1;
+        let (member, leader) = self.choose(self.wipes % 2 == 1).await?;
+        let mut event = self.run.fail(Fault::Wipe, member, leader).await?;
+        self.run.clear(&mut event).await?;
+        let new = self.run.cluster.replace(member).await?;
+        self.voters.push(new);
+        let what = format!("{}; repaired, then replaced by member {new}", event.what);
+        self.note(event, what);
+        Ok(())
+    }
+
+    /// Adds a member, which gets its vote once it has caught up.
+    async fn add(&mut self) -> Result<()> {
+        let (event, new) = (self.begin(), self.run.cluster.add_voter().await?);
+        self.voters.push(new);
+        self.note(event, format!("member {new} was added"));
+        Ok(())
+    }
+
+    /// Removes a member, then stops it.
+    async fn remove(&mut self, leads: bool) -> Result<()> {
+        let (event, (member, leader)) = (self.begin(), self.choose(leads).await?);
+        self.run.cluster.remove(member).await?;
+        let role = if member == leader {
+            "the leader"
         } else {
-            let led_by_it = |status: &Status| status.get("leader") == to;
-            operator.order_unless(&["TRANSFER", &to], led_by_it).await?;
-        }
-        let (now, _) = operator.leader().await?;
-        Ok(format!("leadership transferred from {leader} to {now}"))
+            "a follower"
+        };
+        self.note(event, format!("member {member}, {role}, was removed"));
+        Ok(())
     }
 
     /// Chooses the member that leaves next: the leader, or another one, but never the oldest.
-    pub(crate) async fn choose(&mut self, leads: bool) -> Result<LeavingMember> {
-        let leader = self.cluster.leader().await?;
+    /// Returns it and the leader.
+    async fn choose(&mut self, leads: bool) -> Result<(u16, u16)> {
+        let leader = self.run.cluster.leader().await?;
         let mut others = self.voters.iter().filter(|id| **id != OLDEST_MEMBER);
         let member = others.find(|id| (**id == leader) == (leads && leader != OLDEST_MEMBER));
         let member = *member.context("no member is left that could be removed")?;
         self.voters.retain(|id| *id != member);
-        let led = member == leader;
-        Ok(LeavingMember { member, led })
+        self.publish();
+        Ok((member, leader))
     }
 
-    /// Kills a member, deletes its data, waits until it has everything back, and replaces it by a new member.
-    pub(crate) async fn wipe(&mut self, leaving: LeavingMember) -> Result<String> {
-        let LeavingMember { member, led } = leaving;
-        self.cluster.lose_disk(member)?;
-        if led && !self.cluster.layout.policy.protocol.is_consensus() {
-            self.cluster.promote_without(member).await?;
+    fn begin(&self) -> Event {
+        let from = self.run.now();
+        Event {
+            from,
+            ..Event::default()
         }
-        self.cluster.start_repaired(member).await?;
-        let new = self.cluster.replace(member).await?;
-        self.voters.push(new);
-        let role = leaving.role();
-        Ok(format!(
-            "member {member}, {role}, lost its disk, got its data back, and was replaced by member {new}"
-        ))
     }
 
-    /// Adds a member, which gets its vote once it has caught up.
-    pub(crate) async fn add(&mut self) -> Result<String> {
-        let new = self.cluster.add_voter().await?;
-        self.voters.push(new);
-        Ok(format!("member {new} was added"))
+    /// Records a change that has ended.
+    fn note(&mut self, mut event: Event, what: String) {
+        self.run.tell(&what, Tone::Good);
+        (event.what, event.to) = (what, self.run.now());
+        self.run.events.push(event);
+        self.publish();
     }
 
-    /// Removes a member, then stops it.
-    pub(crate) async fn remove(&mut self, leaving: LeavingMember) -> Result<String> {
-        let member = leaving.member;
-        self.cluster.remove(member).await?;
-        Ok(format!("member {member}, {}, was removed", leaving.role()))
+    /// Tells clients and watchers of the members that there are now.
+    fn publish(&self) {
+        let voters = staying(self.run, &self.voters);
+        let addresses = voters.iter().map(|voter| voter.address.clone());
+        self.run.publish(addresses.collect());
+        self.watch.set(voters);
     }
 }
 
-/// A member that is to leave.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LeavingMember {
-    member: u16,
-    led: bool,
-}
-
-impl LeavingMember {
-    fn role(self) -> &'static str {
-        if self.led { "the leader" } else { "a follower" }
-    }
+/// Returns those of `voters` that run, the oldest first.
+fn staying(Run { cluster, .. }: &Run<'_>, voters: &[u16]) -> Vec<Voter> {
+    let running = cluster.running().into_iter();
+    let voter = |(id, pid)| Voter {
+        id,
+        pid,
+        address: cluster.layout.client_addr(id),
+        dir: cluster.layout.data_dir(id),
+    };
+    running
+        .filter(|(id, _)| voters.contains(id))
+        .map(voter)
+        .collect()
 }

@@ -1,5 +1,6 @@
 //! Takes snapshots and samples memory and disk while the load runs.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,6 @@ use quorate_load::raw::{disk, memory};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::churn::Voter;
 use super::usage::Sample;
 use crate::cluster::operator::take_snapshot;
 use crate::sync::lock;
@@ -16,6 +16,16 @@ use crate::sync::lock;
 const LOOK: Duration = Duration::from_secs(2);
 /// Number of failures that are kept word for word.
 const TOLD: usize = 5;
+
+/// A member that runs and has a vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Voter {
+    pub(crate) id: u16,
+    /// The pid of its process.
+    pub(crate) pid: u32,
+    pub(crate) address: String,
+    pub(crate) dir: PathBuf,
+}
 
 /// Samples and snapshots so far.
 #[derive(Clone, Default)]
@@ -60,14 +70,23 @@ impl Watch {
         *lock(&self.shared.voters) = voters;
     }
 
-    pub(crate) fn seen(&self) -> Seen {
-        lock(&self.shared.seen).clone()
+    /// Returns a function that says how far snapshots, memory and disk are.
+    pub(crate) fn remark(&self) -> impl Fn() -> String + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || {
+            let seen = lock(&shared.seen);
+            let used = seen.samples.last().map(|last| {
+                let (memory, disk) = (last.most_memory, last.most_disk);
+                format!(", {memory:.0} MiB memory, {disk:.0} MiB disk at most")
+            });
+            format!("; {} snapshots{}", seen.snapshots, used.unwrap_or_default())
+        }
     }
 
     /// Ends both.
     pub(crate) fn stop(mut self) -> Seen {
         self.tasks.abort_all();
-        self.seen()
+        lock(&self.shared.seen).clone()
     }
 }
 

@@ -4,6 +4,9 @@ pub(crate) mod scale;
 pub(crate) mod timeline;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use quorate_load::table::Table;
+
+use crate::workspace::Origin;
 
 /// The style of every page.
 const STYLE: &str = include_str!("style.css");
@@ -23,6 +26,39 @@ pub(crate) fn document(title: &str, body: &Markup) -> String {
         }
     };
     page.into_string()
+}
+
+impl maud::Render for Origin {
+    fn render(&self) -> Markup {
+        html! {
+            p class="faint" {
+                (self.date) " · commit " code { (self.commit) } " · " (self.machine.words()) br; code { (self.command) }
+            }
+        }
+    }
+}
+
+/// Returns a table. In the columns named in `alarms`, any text but `0` and `-` shows as a failure.
+pub(crate) fn table(table: &Table, alarms: &[&str]) -> Markup {
+    let (header, rows) = table.rows().split_first().expect("a table has a header");
+    let kind = |cell: &str| cell.starts_with(char::is_alphabetic).then_some("text");
+    let class = |name: &str, cell: &str| {
+        let is_bad = alarms.contains(&name) && !matches!(cell, "" | "0" | "-");
+        if is_bad { Some("text bad") } else { kind(cell) }
+    };
+    html! {
+        div class="wide" { table {
+            tr { @for name in header { th class=[kind(name)] { (name) } } }
+            @for row in rows {
+                tr { @for (name, cell) in header.iter().zip(row) { td class=[class(name, cell)] { (cell) } } }
+            }
+        } }
+    }
+}
+
+/// Returns a drawing with a caption.
+pub(crate) fn figure(drawing: &Markup, caption: &Markup) -> Markup {
+    html! { figure { (drawing) figcaption { (caption) } } }
 }
 
 /// Returns a drawing as a file of its own.

@@ -28,12 +28,12 @@ pub(crate) struct Common {
 
 /// A load.
 pub(crate) struct Course<'a> {
-    title: String,
+    pub(crate) title: &'a str,
     /// The class that colours it.
-    colour: &'a str,
-    slot_ms: u64,
-    slots: &'a [Slot],
-    bands: Vec<Band>,
+    pub(crate) colour: &'a str,
+    pub(crate) slot_ms: u64,
+    pub(crate) slots: &'a [Slot],
+    pub(crate) bands: Vec<Band>,
 }
 
 /// A time in which something was different, in milliseconds.
@@ -56,24 +56,6 @@ impl Common {
     }
 }
 
-impl<'a> Course<'a> {
-    /// Returns a load with these bands.
-    pub(crate) fn new(
-        title: &str,
-        colour: &'a str,
-        (slot_ms, slots): (u64, &'a [Slot]),
-        bands: Vec<Band>,
-    ) -> Self {
-        Self {
-            title: format!("{title}: latency and answers a second over time"),
-            colour,
-            slot_ms,
-            slots,
-            bands,
-        }
-    }
-}
-
 /// Draws a load.
 pub(crate) fn draw(common: &Common, course: &Course<'_>) -> Markup {
     let length = course.slots.len() as f64 * course.slot_ms as f64;
@@ -84,7 +66,7 @@ pub(crate) fn draw(common: &Common, course: &Course<'_>) -> Markup {
     let lower =
         |rate: f64| below + (1.0 - common.served.place(rate).clamp(0.0, 1.0)) * common.below;
     html! {
-        svg viewBox=(format!("0 0 {WIDTH} {height}")) role="img" aria-label=(course.title) {
+        svg viewBox=(format!("0 0 {WIDTH} {height}")) role="img" aria-label=(format!("{}: latency and answers a second over time", course.title)) {
             @for band in &course.bands {
                 @let (from, to) = (across(band.from_ms), across(band.to_ms));
                 rect class="band" x=(place(from)) width=(place(to - from)) y=(place(top)) height=(place(below + common.below - top)) {}

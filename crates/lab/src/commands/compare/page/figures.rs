@@ -1,14 +1,14 @@
 //! The figures of the page.
 
-use maud::{Markup, html};
-use quorate_load::{Latency, Middle};
+use maud::Markup;
+use quorate_load::Latency;
 
 use super::bars::{self, Bar};
 use super::lines::{self, Axis, Line, Point};
 use super::look::Look;
 use crate::commands::compare::plan::COST_CLIENTS;
 use crate::commands::compare::results::{Load, Results};
-use crate::commands::compare::summary::Cell;
+use crate::commands::compare::summary::{CPU, Cell, Figure, RATE};
 use crate::commands::compare::tables::is_usual;
 use crate::report::numbers::{count, digits, time};
 use crate::report::page::scale::Scale;
@@ -20,14 +20,14 @@ const SHARES: [f64; 9] = [0.5, 0.75, 0.9, 0.95, 0.98, 0.99, 0.995, 0.998, 0.999]
 pub(crate) struct Source<'a> {
     pub(crate) results: &'a Results,
     /// The results, summed up over the rounds.
-    pub(crate) cells: &'a [Cell],
+    pub(crate) cells: &'a [Cell<'a>],
     /// The look of each contender.
     pub(crate) looks: &'a [Look],
 }
 
 impl Source<'_> {
     /// Returns the usual cells of one contender in closed loops, by clients.
-    fn ladder(&self, contender: usize) -> Vec<(usize, &Cell)> {
+    fn ladder(&self, contender: usize) -> Vec<(usize, &Cell<'_>)> {
         let cells = self
             .cells
             .iter()
@@ -43,7 +43,7 @@ impl Source<'_> {
     }
 
     /// Returns the usual cell of each contender under this load.
-    fn under(&self, load: Load) -> impl Iterator<Item = (&Look, &Cell)> {
+    fn under(&self, load: Load) -> impl Iterator<Item = (&Look, &Cell<'_>)> {
         let cells = self
             .cells
             .iter()
@@ -71,7 +71,7 @@ impl Source<'_> {
         let mut lines = Vec::new();
         for (contender, look) in self.looks.iter().enumerate() {
             let point = |(clients, cell): (usize, &Cell)| {
-                let (x, y) = (cell.rate.median, cell.latency.at(quantile)? as f64);
+                let (x, y) = (cell.median(RATE)?, cell.latency.at(quantile)? as f64);
                 let (rate, latency) = (count(x), time(y));
                 let title = format!(
                     "{}, {clients} clients: {rate}/s, {name} {latency}",
@@ -117,26 +117,23 @@ impl Source<'_> {
 
     /// Draws the acknowledged requests a second under one load.
     pub(crate) fn rates(&self, load: Load) -> Markup {
-        let figure = |cell: &Cell| Some(cell.rate);
-        self.bars(&load.words(), "acknowledged a second", load, figure)
+        self.bars(&load.words(), "acknowledged a second", load, RATE)
     }
 
     /// Draws one cost at the usual load, for the contenders that report it.
-    pub(crate) fn costs(&self, title: &str, axis: &str, cost: fn(&Cell) -> Option<f64>) -> Markup {
-        let figure = |cell: &Cell| Middle::of([cost(cell)?]);
-        self.bars(title, axis, Load::Closed(COST_CLIENTS), figure)
+    pub(crate) fn costs(&self, title: &str, axis: &str, cost: Figure) -> Markup {
+        self.bars(title, axis, Load::Closed(COST_CLIENTS), cost)
     }
 
-    fn bars(
-        &self,
-        title: &str,
-        axis: &str,
-        load: Load,
-        figure: impl Fn(&Cell) -> Option<Middle>,
-    ) -> Markup {
-        let bar = |(look, cell)| {
-            let figure = figure(cell)?;
-            Some(Bar { look, figure })
+    fn bars(&self, title: &str, axis: &str, load: Load, of: Figure) -> Markup {
+        let bar = |(look, cell): (_, &Cell)| {
+            let interval = cell.ratio(of).and_then(|ratio| ratio.interval());
+            let interval = interval.zip(cell.median_of_first(of));
+            Some(Bar {
+                look,
+                figure: cell.median(of)?,
+                interval: interval.map(|((low, high), first)| (low * first, high * first)),
+            })
         };
         let bars: Vec<_> = self.under(load).filter_map(bar).collect();
         bars::draw(title, axis, &bars, count)
@@ -156,7 +153,7 @@ impl Source<'_> {
             let cells =
                 cells.filter(|cell| cell.contender == contender && cell.load == usual && of(cell));
             let point = |cell: &Cell| {
-                let (x, y) = (size(cell), cell.cost.cpu_us);
+                let (x, y) = (size(cell), cell.median(CPU).unwrap_or_default());
                 let (at, cost) = (digits(x), time(y));
                 let title = format!("{}, {axis} {at}: {cost} of processor time", look.name);
                 Point { x, y, title }
@@ -220,11 +217,4 @@ fn percentiles(look: &Look, latency: &Latency) -> Vec<Point> {
 /// Returns the number of nines of a share, so that equal distances are equal ratios of slower requests.
 fn nines(share: f64) -> f64 {
     -(1.0 - share).log10()
-}
-
-/// Returns a drawing with a caption.
-pub(crate) fn figure(drawing: &Markup, caption: &Markup) -> Markup {
-    html! {
-        figure { (drawing) figcaption { (caption) } }
-    }
 }

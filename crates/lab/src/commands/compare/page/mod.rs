@@ -7,20 +7,20 @@ mod look;
 mod parts;
 
 use maud::{Markup, html};
-use quorate_load::Middle;
 use quorate_load::raw::Limits;
+use quorate_load::rounds::{LEGEND, median};
+use quorate_load::table::Table;
 
-use self::figures::{Source, figure};
+use self::figures::Source;
 use self::look::{Look, looks};
 use super::plan::COST_CLIENTS;
 use super::results::{Event, Load, Results, Trial};
-use super::summary::{self, cells, trials};
+use super::summary::{self, CPU, DISK, MESSAGES, SENT, cells, trials};
 use super::tables;
 use super::trial::OPERATOR;
-use crate::commands::compare::faults::words;
 use crate::report::numbers::{digits, time};
 use crate::report::page::timeline::{self, Band, Common, Course};
-use crate::report::page::{document, picture};
+use crate::report::page::{self, document, figure, picture};
 
 /// Draws it.
 pub(crate) fn draw(results: &Results) -> String {
@@ -37,7 +37,7 @@ pub(crate) fn draw(results: &Results) -> String {
         @if results.contenders.iter().any(|one| one.policy().is_none()) {
             h2 { "Where a peer is better" }
             p { "Every such figure is listed, however small the difference. Costs are those of one request. Parts name theirs below their tables." }
-            (tables::better_peers(results, &cells))
+            (table(&tables::better_peers(results, &cells)))
         }
         (percentiles(&source))
         @if !results.trials.is_empty() { (faults(results, &looks)) }
@@ -46,7 +46,7 @@ pub(crate) fn draw(results: &Results) -> String {
         }
         @if !results.parts.is_empty() { (parts::draw(&results.parts)) }
         h2 { "All rows" }
-        (tables::rows(results, &cells))
+        (table(&tables::rows(results, &cells)))
     };
     document("Quorate compared", &body)
 }
@@ -62,6 +62,10 @@ pub(crate) fn throughput_chart(results: &Results) -> String {
     picture(source.rates(Load::Closed(COST_CLIENTS)))
 }
 
+fn table(table: &Table) -> Markup {
+    page::table(table, &tables::ALARMS)
+}
+
 fn head(results: &Results) -> Markup {
     let about = &results.about;
     html! {
@@ -73,13 +77,11 @@ fn head(results: &Results) -> Markup {
             @if about.share == 1 { "Each client has its own connection. " } @else { "Up to " (about.share) " clients share a connection. " }
             "The contenders take turns, " (about.rounds) " rounds of " (digits(about.seconds))
             " s for each measurement, so that a host that changes its speed affects all alike. Figures are medians of the rounds."
+            " The run took " (digits(about.minutes)) " min."
         }
-        p class="faint" {
-            (about.date) " · commit " code { (about.commit) } " · " (about.machine.words()) " · "
-            (digits(about.minutes)) " min" br; code { (about.command) }
-        }
+        (about.origin)
         @for line in &results.skipped { p { (line) } }
-        (tables::contenders(results))
+        (table(&tables::contenders(results)))
         p class="faint" {
             "Compare only ratios within this page: absolute figures depend on this host, on which servers and clients share the cores."
         }
@@ -94,8 +96,8 @@ fn throughput(source: &Source) -> Markup {
         div class="panels" {
             @for load in &closed { (source.rates(*load)) }
         }
-        p class="faint" { "Bars are medians, whiskers reach from the slowest round to the fastest." }
-        (tables::rates(source.results, source.cells))
+        p class="faint" { "Bars are medians. A whisker is the interval of the ratio to the first contender, times the first bar. " (LEGEND) }
+        (table(&tables::rates(source.results, source.cells)))
         h3 { "Throughput against latency" }
         (figure(&source.throughput(0.5, "p50"), &html! {
             "Each line goes through the numbers of clients, fewest at the left. Lower and further right is better. "
@@ -141,7 +143,7 @@ fn limits(source: &Source) -> Markup {
             " (median " (time(round_trip.median_us)) ") for a value to another thread and back over loopback. A commit of one client takes at least about "
             (time(sum)) ". If a median is much longer, other processes used the host, and slowed down the servers as well."
         }
-        (tables::alone(source.results, source.cells, sum))
+        (table(&tables::alone(source.results, source.cells)))
     }
 }
 
@@ -188,14 +190,13 @@ fn faults(results: &Results, looks: &[Look]) -> Markup {
             "Where members do not elect a leader (primary-backup), an operator promotes another " (OPERATOR.as_millis())
             " ms after the fault, so the outage depends on the operator."
         }
-        (tables::outages(results))
+        (table(&tables::outages(results)))
         p class="faint" {
             "Outage: the longest time without any answer, until the next fault. Recovery: the time until the median latency of "
             "five consecutive slots is at most four times the usual one (or 20 ms) and no request fails; \"never\": not before the next fault. "
-            "Each fault lasted " (lasted(&first.events)) ". Medians"
-            @if results.trials.iter().any(|trial| trial.number > 0) { " of all runs, in brackets the least and the most" } "."
+            "Each fault lasted " (lasted(&first.events)) ". Figures are medians of all runs."
         }
-        (tables::losses(results))
+        (table(&tables::losses(results)))
         p class="faint" {
             "At the end, every acknowledged write is looked for on every member. A read looks for a write that was acknowledged before. "
             "If it is missing, the read is stale by the time since then. Rejected: not applied in any attempt within 2 s. "
@@ -216,8 +217,8 @@ fn faults(results: &Results, looks: &[Look]) -> Markup {
 }
 
 fn lasted(events: &[Event]) -> String {
-    let lasted = Middle::of(events.iter().map(|event| event.to_ms - event.from_ms));
-    lasted.map_or_else(String::new, |lasted| time(lasted.median * 1e3))
+    let lasted: Vec<_> = events.iter().map(|it| it.to_ms - it.from_ms).collect();
+    time(median(&lasted) * 1e3)
 }
 
 /// Returns the timeline of a fault run.
@@ -225,11 +226,15 @@ fn course<'a>(look: &'a Look, trial: &'a Trial) -> Course<'a> {
     let bands = trial.events.iter().map(|event| Band {
         from_ms: event.from_ms,
         to_ms: event.to_ms,
-        name: words(event.fault).to_owned(),
+        name: event.fault.words().heading.to_owned(),
     });
-    let slots = (trial.slot_ms, &trial.slots[..]);
-    let title = format!("{} under faults", look.name);
-    Course::new(&title, look.colour, slots, bands.collect())
+    Course {
+        title: &look.name,
+        colour: look.colour,
+        slot_ms: trial.slot_ms,
+        slots: &trial.slots,
+        bands: bands.collect(),
+    }
 }
 
 fn costs(source: &Source) -> Markup {
@@ -242,10 +247,10 @@ fn costs(source: &Source) -> Markup {
             " clients: the resources used during the whole load, divided by the number of acknowledged writes."
         }
         div class="panels" {
-            (source.costs("processor time", "µs a write", |cell| Some(cell.cost.cpu_us)))
-            (source.costs("sent between members", "bytes a write", |cell| cell.cost.sent_bytes))
-            (source.costs("messages between members", "messages a write", |cell| cell.cost.messages))
-            (source.costs("written to disks", "bytes a write", |cell| cell.cost.disk_bytes))
+            (source.costs("processor time", "µs a write", CPU))
+            (source.costs("sent between members", "bytes a write", SENT))
+            (source.costs("messages between members", "messages a write", MESSAGES))
+            (source.costs("written to disks", "bytes a write", DISK))
         }
         p class="faint" {
             "Each server counts the bytes that it sends: Quorate with headers and heartbeats, etcd those to its peers, Redis its replication stream. "
@@ -296,14 +301,17 @@ mod tests {
 
     #[test]
     fn a_peer_is_listed_only_with_the_figures_in_which_it_is_better() {
-        let results = sample::results();
-        let mut cells = cells(&results);
-        cells.retain(|cell| cell.contender < 5 && cell.load.clients() != 64);
-        cells[0].cost.cpu_us = 130.0;
-        let table = tables::better_peers(&results, &cells).csv();
+        let mut results = sample::results();
+        results
+            .steady
+            .retain(|it| it.contender < 5 && it.load.clients() != 64);
+        for first in results.steady.iter_mut().filter(|it| it.contender == 0) {
+            first.cost.cpu_us += 10.0 * f64::from(first.load == Load::Closed(1));
+        }
+        let table = tables::better_peers(&results, &cells(&results)).csv();
         let expected = [
-            r#"etcd 3.4.23,"1 client, 256 B",writes a second,1300,900"#,
-            r#"etcd 3.4.23,"1 client, 256 B","CPU, µs",120,130"#,
+            r#"etcd 3.4.23,"1 client, 256 B",writes a second,1300,900,"1.44 (1.44 to 1.45), more""#,
+            r#"etcd 3.4.23,"1 client, 256 B","CPU, µs",120,130,"0.92 (0.92 to 0.92), less""#,
         ];
         assert_eq!(table.lines().skip(1).collect::<Vec<_>>(), expected);
         assert!(draw(&results).contains("<h2>Where a peer is better</h2>"));

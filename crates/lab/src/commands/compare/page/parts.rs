@@ -1,7 +1,6 @@
 //! Tables that the programs of the benchmarks have printed.
 
 use maud::{Markup, html};
-use quorate_load::Middle;
 
 use super::bars::{self, Bar};
 use super::look::{Look, Mark};
@@ -41,8 +40,12 @@ fn panels(text: &str) -> Markup {
     let looks: Vec<_> = rows.iter().map(look).collect();
     let bars = |column: usize| {
         let bar = |(row, look): (&Vec<&str>, _)| {
-            let figure = Middle::of([row.get(column)?.parse().ok()?])?;
-            Some(Bar { look, figure })
+            let figure = row.get(column)?.parse().ok()?;
+            Some(Bar {
+                look,
+                figure,
+                interval: None,
+            })
         };
         rows.iter().zip(&looks).filter_map(bar).collect::<Vec<_>>()
     };

@@ -11,7 +11,7 @@ struct Line {
     args: Args,
 }
 
-fn plan(line: &str) -> Result<Plan> {
+pub(crate) fn plan(line: &str) -> Result<Plan> {
     let words = std::iter::once("compare").chain(line.split_whitespace());
     Plan::new(&Line::try_parse_from(words).unwrap().args)
 }
@@ -59,6 +59,7 @@ fn absurd_values_are_refused_with_the_flag() {
         ("--payload 2000000", "payload"),
         ("--members 0", "members"),
         ("--members 99", "members"),
+        ("--keys 0", "keys"),
         ("--fault-rate 0", "fault-rate"),
     ] {
         let refusal = refusal(line);

@@ -1,4 +1,4 @@
-//! Tables, on the terminal, on pages and in CSV.
+//! Tables of figures, for the terminal and as CSV.
 
 use std::fmt;
 
@@ -6,27 +6,27 @@ use std::fmt;
 type MakeCell<'a, R> = Box<dyn Fn(&R) -> String + 'a>;
 
 /// Columns whose cells are made from values of type `R`. Each has a name.
-pub(crate) struct Columns<'a, R>(Vec<(&'static str, MakeCell<'a, R>)>);
+pub struct Columns<'a, R>(Vec<(&'static str, MakeCell<'a, R>)>);
 
 impl<'a, R> Columns<'a, R> {
     /// Returns no columns.
-    pub(crate) fn new() -> Self {
+    #[allow(
+        clippy::new_without_default,
+        reason = "it only begins a chain of `add`"
+    )]
+    pub fn new() -> Self {
         Self(Vec::new())
     }
 
     /// Adds a column.
-    pub(crate) fn add<T: ToString>(
-        mut self,
-        name: &'static str,
-        cell: impl Fn(&R) -> T + 'a,
-    ) -> Self {
+    pub fn add<T: ToString>(mut self, name: &'static str, cell: impl Fn(&R) -> T + 'a) -> Self {
         let cell = move |row: &R| cell(row).to_string();
         self.0.push((name, Box::new(cell)));
         self
     }
 
     /// Returns the table with these rows.
-    pub(crate) fn table(&self, rows: impl IntoIterator<Item = R>) -> Table {
+    pub fn table(&self, rows: impl IntoIterator<Item = R>) -> Table {
         let mut table = Table::new(self.0.iter().map(|(name, _)| *name));
         for row in rows {
             table.row(self.0.iter().map(|(_, cell)| cell(&row)));
@@ -36,32 +36,38 @@ impl<'a, R> Columns<'a, R> {
 }
 
 /// Rows of cells below a header.
-pub(crate) struct Table {
+pub struct Table {
     rows: Vec<Vec<String>>,
-    /// The columns in which any text but `0` and `-` is a failure.
-    alarms: &'static [usize],
 }
 
 impl Table {
     /// Returns a table with this header.
-    pub(crate) fn new<T: ToString>(header: impl IntoIterator<Item = T>) -> Self {
-        let mut table = Self {
-            rows: Vec::new(),
-            alarms: &[],
-        };
+    pub fn new<T: ToString>(header: impl IntoIterator<Item = T>) -> Self {
+        let mut table = Self { rows: Vec::new() };
         table.row(header);
         table
     }
 
     /// Adds a row.
-    pub(crate) fn row<T: ToString>(&mut self, cells: impl IntoIterator<Item = T>) {
+    pub fn row<T: ToString>(&mut self, cells: impl IntoIterator<Item = T>) {
         let cells = cells.into_iter().map(|cell| cell.to_string());
         self.rows.push(cells.collect());
     }
 
+    /// Returns all rows, the header first.
+    pub fn rows(&self) -> &[Vec<String>] {
+        &self.rows
+    }
+
+    /// Returns the table with its rows as columns.
+    pub fn transposed(mut self) -> Self {
+        let column = |at: usize| self.rows.iter().map(|row| row[at].clone()).collect();
+        self.rows = (0..self.rows[0].len()).map(column).collect();
+        self
+    }
+
     /// Returns the table in CSV, as RFC 4180 describes it.
-    #[cfg(feature = "compare")]
-    pub(crate) fn csv(&self) -> String {
+    pub fn csv(&self) -> String {
         let quoted = |cell: &String| {
             if cell.contains([',', '"', '\n']) {
                 format!("\"{}\"", cell.replace('"', "\"\""))
@@ -72,35 +78,6 @@ impl Table {
         let lines = self.rows.iter();
         let lines = lines.map(|row| row.iter().map(quoted).collect::<Vec<_>>().join(","));
         lines.map(|line| line + "\n").collect()
-    }
-
-    /// Shows every text but `0` and `-` as a failure in these columns of a page.
-    #[cfg(feature = "compare")]
-    pub(crate) fn with_alarms(mut self, columns: &'static [usize]) -> Self {
-        self.alarms = columns;
-        self
-    }
-}
-
-#[cfg(feature = "compare")]
-impl maud::Render for Table {
-    fn render(&self) -> maud::Markup {
-        let class = |column: usize, cell: &str| {
-            if self.alarms.contains(&column) && !matches!(cell, "" | "0" | "-") {
-                Some("text bad")
-            } else {
-                cell.starts_with(char::is_alphabetic).then_some("text")
-            }
-        };
-        let header = &self.rows[0];
-        maud::html! {
-            div class="wide" { table {
-                tr { @for name in header { th class=[class(usize::MAX, name)] { (name) } } }
-                @for row in &self.rows[1..] {
-                    tr { @for (column, cell) in row.iter().enumerate() { td class=[class(column, cell)] { (cell) } } }
-                }
-            } }
-        }
     }
 }
 

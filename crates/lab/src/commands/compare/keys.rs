@@ -1,0 +1,338 @@
+//! Measures a server with more and more keys: how fast they are loaded, how long a write takes
+//! meanwhile, the memory for each key, the time until the server writes again after it was killed,
+//! and the time in which a new member of its cluster gets all keys. Also the time of its first
+//! start, and the space that it takes then.
+//!
+//! Redis is measured beside it. They take turns. So do the numbers of keys, because the speed of a
+//! host drifts.
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use quorate_core::Policy;
+use quorate_load::raw::{disk, memory};
+use quorate_load::rounds::{Ratio, median};
+use quorate_load::{Answer, Latency};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::contender::Contender;
+use super::plan::Plan;
+use super::servers::Servers;
+use crate::cluster::Cluster;
+use crate::cluster::status::ask;
+
+const VALUE_BYTES: usize = 100;
+/// Connections that load keys, and the commands that each sends at once.
+const LOADERS: u64 = 8;
+const BATCH: u64 = 128;
+/// Pause between two writes whose latency is measured.
+const PROBE_EVERY: Duration = Duration::from_millis(2);
+/// Time that a new server gets for its files.
+const REST: Duration = Duration::from_secs(1);
+/// A disk is quiet if no sync was slow for some time. After the longest wait, the next server is measured anyway.
+const SLOW_SYNC: Duration = Duration::from_millis(30);
+const QUIET: Duration = Duration::from_secs(3);
+const QUIET_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Columns of the table behind the number of keys, with their decimal places. Less is better in all but the first.
+const COLUMNS: [(&str, usize); 9] = [
+    ("keys a second", 0),
+    ("write p50, ms", 1),
+    ("write p99, ms", 1),
+    ("longest write, ms", 1),
+    ("memory a key, B", 0),
+    ("restart, s", 2),
+    ("new member, s", 2),
+    ("first start, s", 2),
+    ("its files, MiB", 0),
+];
+
+/// One figure for each column. Not a number if not measured.
+type Figures = [f64; COLUMNS.len()];
+
+/// One server with one number of keys.
+struct Row<'a> {
+    contender: &'a Contender,
+    keys: u64,
+    rounds: Vec<Figures>,
+}
+
+/// Measures all rounds. Returns a table in Markdown, and where Redis is better.
+pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<String> {
+    let quorate = Contender::Quorate(Policy::default());
+    let redis = servers
+        .contenders
+        .iter()
+        .filter(|it| matches!(it, Contender::Redis(_)));
+    let mut rows = Vec::new();
+    for &keys in &plan.keys {
+        let row = |contender| Row {
+            contender,
+            keys,
+            rounds: Vec::new(),
+        };
+        rows.extend([&quorate].into_iter().chain(redis.clone()).map(row));
+    }
+    for _ in 0..plan.rounds {
+        for row in &mut rows {
+            let dir = servers.dir.clone();
+            spawn_blocking(move || await_quiet_disk(&dir)).await??;
+            let mut cluster = servers.cluster(row.contender, 1, 2)?;
+            row.rounds.push(round(&mut cluster, row.keys).await?);
+            cluster.delete()?;
+        }
+    }
+    Ok(report(&rows))
+}
+
+/// Waits until the disk has freed the files of the last server. That delays syncs for seconds, which would count against the next.
+fn await_quiet_disk(dir: &Path) -> io::Result<()> {
+    rustix::fs::sync();
+    let mut file = std::fs::File::create(dir.join("probe"))?;
+    let began = Instant::now();
+    let mut quiet_since = began;
+    while quiet_since.elapsed() < QUIET && began.elapsed() < QUIET_WAIT_MAX {
+        let asked = Instant::now();
+        file.write_all(&[1; 4096])?;
+        file.sync_data()?;
+        if asked.elapsed() > SLOW_SYNC {
+            quiet_since = Instant::now();
+        }
+        thread::sleep(PROBE_EVERY);
+    }
+    Ok(())
+}
+
+impl Row<'_> {
+    fn name(&self) -> &str {
+        match self.contender {
+            Contender::Quorate(_) => "quorate-kv",
+            Contender::Etcd(version) | Contender::Redis(version) => version,
+        }
+    }
+
+    fn column(&self, column: usize) -> Vec<f64> {
+        self.rounds.iter().map(|figures| figures[column]).collect()
+    }
+}
+
+fn report(rows: &[Row<'_>]) -> String {
+    let mut lines = vec![
+        format!(
+            "| server | keys | {} |",
+            COLUMNS.map(|(name, _)| name).join(" | ")
+        ),
+        format!("|---|---:|{}", "---:|".repeat(COLUMNS.len())),
+    ];
+    for row in rows {
+        let cell = |(column, (_, digits)): (usize, (&str, usize))| match median(&row.column(column))
+        {
+            figure if figure.is_nan() => " - |".to_owned(),
+            figure => format!(" {figure:.digits$} |"),
+        };
+        let cells: String = COLUMNS.into_iter().enumerate().map(cell).collect();
+        lines.push(format!("| {} | {} |{cells}", row.name(), row.keys));
+    }
+    lines.push(String::new());
+    for pair in rows.chunk_by(|one, next| one.keys == next.keys) {
+        let [ours, theirs] = pair else { continue };
+        for (column, (what, _)) in COLUMNS.into_iter().enumerate() {
+            let ratio = Ratio::of(&theirs.column(column), &ours.column(column));
+            let ratio = match column {
+                0 if ratio.value() > 1.0 => ratio.describe("better", "worse"),
+                1.. if ratio.value() < 1.0 => ratio.describe("worse", "better"),
+                _ => continue,
+            };
+            let (name, keys) = (theirs.name(), theirs.keys);
+            lines.push(format!(
+                "With {keys} keys, {name} against quorate-kv in {what}: {ratio}."
+            ));
+        }
+    }
+    lines.join("\n")
+}
+
+async fn round(cluster: &mut Cluster, keys: u64) -> Result<Figures> {
+    // Many keys take long to read again.
+    (cluster.ready_within, cluster.layout.allow_faults) = (Some(Duration::from_secs(3600)), false);
+    let first_start = start(cluster).await?;
+    // It prepares further files.
+    sleep(REST).await;
+    let (files, pid) = (disk(&cluster.layout.data_dir(1)), cluster.process(1)?.pid());
+    let (empty, address) = (memory(pid), cluster.layout.client_addr(1));
+    let (took, latency) = spawn_blocking(move || load(&address, keys)).await??;
+    let bytes = (memory(pid) - empty).max(0.0) * f64::from(1 << 20) / keys as f64;
+    cluster.kill(1)?;
+    let restart = start(cluster).await?;
+    let (began, mut join) = (Instant::now(), f64::NAN);
+    if cluster.foreign.is_none() {
+        // To answer a read, a new member needs all keys.
+        let new = cluster.join(&[]).await?;
+        until(cluster, new, &["EXISTS", "started"], &Answer::Number(1)).await?;
+        join = began.elapsed().as_secs_f64();
+    }
+    let rate = keys as f64 / took.as_secs_f64();
+    let [half, most, longest] =
+        [0.5, 0.99, 1.0].map(|share| latency.at(share).unwrap_or_default() as f64 / 1e3);
+    Ok([
+        rate,
+        half,
+        most,
+        longest,
+        bytes,
+        restart,
+        join,
+        first_start,
+        files,
+    ])
+}
+
+/// Starts the server. Returns the seconds until it has acknowledged a write.
+async fn start(cluster: &mut Cluster) -> Result<f64> {
+    let began = Instant::now();
+    cluster.start_missing().await?;
+    until(
+        cluster,
+        1,
+        &["SET", "started", "1"],
+        &Answer::Text("OK".into()),
+    )
+    .await?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+/// Repeats a command until member `id` gives this answer.
+async fn until(cluster: &mut Cluster, id: u16, words: &[&str], expected: &Answer) -> Result<()> {
+    let address = cluster.layout.client_addr(id);
+    while !ask(&address, words).await.is_ok_and(|it| it == *expected) {
+        cluster.all_run()?;
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok(())
+}
+
+fn connect(address: &str) -> io::Result<TcpStream> {
+    let connection = TcpStream::connect(address)?;
+    connection.set_nodelay(true)?;
+    Ok(connection)
+}
+
+/// Appends a command without an allocation, because the clients share the processors with the server.
+fn push_set(commands: &mut Vec<u8>, key: u64) {
+    write!(
+        commands,
+        "*3\r\n$3\r\nSET\r\n$20\r\n{key:020}\r\n${VALUE_BYTES}\r\n"
+    )
+    .expect("a vector takes all");
+    commands.extend_from_slice(&[b'v'; VALUE_BYTES]);
+    commands.extend_from_slice(b"\r\n");
+}
+
+/// Returns the ends of lines in `answers`.
+fn lines(answers: &[u8]) -> impl Iterator<Item = &u8> {
+    answers.iter().filter(|byte| **byte == b'\n')
+}
+
+/// Sends `commands` and reads as many answers. Returns `false` if one is an error.
+fn pipeline(connection: &mut TcpStream, commands: &[u8], answers: usize) -> io::Result<bool> {
+    connection.write_all(commands)?;
+    let (mut seen, mut fine) = (0, true);
+    let mut buffer = [0; 4096];
+    while seen < answers {
+        let count = connection.read(&mut buffer)?;
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        seen += lines(&buffer[..count]).count();
+        fine &= !buffer[..count].contains(&b'-');
+    }
+    Ok(fine)
+}
+
+/// Writes `count` keys, and measures single writes meanwhile.
+fn load(address: &str, count: u64) -> Result<(Duration, Latency)> {
+    let next = AtomicU64::new(0);
+    let done = AtomicBool::new(false);
+    let began = Instant::now();
+    thread::scope(|scope| {
+        let loaders: Vec<_> = (0..LOADERS)
+            .map(|_| scope.spawn(|| load_some(address, &next, count)))
+            .collect();
+        let probe = scope.spawn(|| probe(address, &done));
+        let mut outcome = Ok(());
+        for loader in loaders {
+            outcome = outcome.and(loader.join().expect("a loader does not panic"));
+        }
+        let took = began.elapsed();
+        done.store(true, Ordering::Relaxed);
+        let latency = probe.join().expect("the probe does not panic")?;
+        outcome?;
+        Ok((took, latency))
+    })
+}
+
+fn load_some(address: &str, next: &AtomicU64, count: u64) -> io::Result<()> {
+    let mut connection = connect(address)?;
+    let mut commands = Vec::new();
+    loop {
+        let first = next.fetch_add(BATCH, Ordering::Relaxed);
+        let end = count.min(first + BATCH);
+        if first >= end {
+            return Ok(());
+        }
+        commands.clear();
+        for key in first..end {
+            // Scattered, as most keys are.
+            push_set(&mut commands, key.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        }
+        while !pipeline(&mut connection, &commands, (end - first) as usize)? {
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// Writes one key again and again, also while earlier writes wait. Latencies count from the planned start.
+fn probe(address: &str, done: &AtomicBool) -> io::Result<Latency> {
+    let mut connection = connect(address)?;
+    let mut answers = connection.try_clone()?;
+    let mut command = Vec::new();
+    push_set(&mut command, u64::MAX);
+    let began = Instant::now();
+    let sent = AtomicU64::new(0);
+    thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            let mut latency = Latency::default();
+            let mut buffer = [0; 4096];
+            let mut seen = 0;
+            while !done.load(Ordering::Relaxed) || seen < sent.load(Ordering::Relaxed) {
+                let count = answers.read(&mut buffer)?;
+                if count == 0 || buffer[..count].contains(&b'-') {
+                    return Err(io::Error::other("a write was refused"));
+                }
+                for _ in lines(&buffer[..count]) {
+                    seen += 1;
+                    let planned = began + PROBE_EVERY * seen as u32;
+                    latency.record(planned.elapsed());
+                }
+            }
+            Ok(latency)
+        });
+        for number in 1.. {
+            let planned = began + PROBE_EVERY * number;
+            thread::sleep(planned.saturating_duration_since(Instant::now()));
+            let last = done.load(Ordering::Relaxed);
+            sent.fetch_add(1, Ordering::Relaxed);
+            connection.write_all(&command)?;
+            if last {
+                break;
+            }
+        }
+        reader.join().expect("the reader does not panic")
+    })
+}
