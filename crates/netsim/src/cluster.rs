@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Effect, Effects, Event, Instant, Mark, NodeId, Replica, ReplicaMessage, ReplicatedLog,
-    RequestError, Rng, SenderInfo, Ticket, Timestamp, encode_with_info,
+    Clock, Instant, Mark, NodeId, Replica, ReplicaMessage, ReplicatedLog, RequestError, Rng,
+    SenderInfo, Ticket, Timestamp,
 };
+use quorate_host::engine::Request;
 use quorate_netsim::Condition;
 
 use crate::link::Link;
 use crate::machine::Writes;
-use crate::snapshots::Snapshots;
+use crate::member::{Member, Output};
 
 /// Header that the transport puts before each message, in bytes.
 const FRAME_HEADER: u64 = 16;
@@ -27,6 +28,8 @@ pub(crate) struct Cluster<'a, L: ReplicatedLog> {
     pub(crate) hosts: Vec<Host<L>>,
     /// Members of all logs. With one log, a member has the index of its host.
     pub(crate) members: Vec<Member<L>>,
+    /// Log, host and timer of each member.
+    places: Vec<Place>,
     /// Pairs of hosts between which all messages are lost.
     pub(crate) cut: Vec<(usize, usize)>,
     /// Future events by time and, within one time, in the order in which they were added.
@@ -46,13 +49,11 @@ pub(crate) struct Host<L: ReplicatedLog> {
     is_syncing: bool,
 }
 
-/// One log on one host.
-pub(crate) struct Member<L: ReplicatedLog> {
+#[derive(Clone, Copy)]
+struct Place {
     log: usize,
     host: usize,
-    pub(crate) replica: Replica<L, Writes>,
-    snapshots: Snapshots,
-    /// Time of the next tick on the agenda.
+    /// Time of the next wake-up on the agenda.
     wake: Option<Instant>,
 }
 
@@ -127,6 +128,7 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
             now: Instant::ZERO,
             hosts: (0..condition.members()).map(host).collect(),
             members: Vec::new(),
+            places: Vec::new(),
             cut: Vec::new(),
             agenda: BTreeMap::new(),
             added: 0,
@@ -138,14 +140,10 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     pub(crate) fn start(&mut self, log: usize, id: NodeId, replica: Replica<L, Writes>) -> usize {
         let (host, member) = (index(id), self.members.len());
         self.hosts[host].members.insert(log, member);
-        self.members.push(Member {
-            log,
-            host,
-            replica,
-            snapshots: Snapshots::default(),
-            wake: None,
-        });
-        self.turn(member, |_, _, _| {});
+        self.members.push(Member::new(replica));
+        let wake = None;
+        self.places.push(Place { log, host, wake });
+        self.run(member);
         member
     }
 
@@ -166,13 +164,14 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
                     self.hosts[host].is_syncing = false;
                     self.sync(host);
                     for (member, upto) in marks {
-                        self.step(member, Event::Durable { upto });
+                        self.members[member].inputs.durable = Some(upto);
+                        self.run(member);
                     }
                 }
                 Task::Wake { member } => {
                     let now = self.now;
-                    if self.members[member].wake.take_if(|at| *at == now).is_some() {
-                        self.step(member, Event::Tick);
+                    if self.places[member].wake.take_if(|at| *at == now).is_some() {
+                        self.run(member);
                     }
                 }
             }
@@ -181,67 +180,52 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
         None
     }
 
-    /// Runs one iteration of a member's event loop, with the input that `feed` gives it.
-    pub(crate) fn turn(
-        &mut self,
-        member: usize,
-        feed: impl FnOnce(&mut Replica<L, Writes>, Clock, &mut Effects<L, Writes>),
-    ) {
-        if self.hosts[self.members[member].host].is_dead {
+    /// Passes the request of a client or an operator to a member.
+    pub(crate) fn request(&mut self, member: usize, request: Request) {
+        self.members[member].inputs.requests.push(request);
+        self.run(member);
+    }
+
+    /// Runs a member on its inputs, and passes its outputs to the links and the disk.
+    fn run(&mut self, member: usize) {
+        let (now, Place { log, host, .. }) = (self.now, self.places[member]);
+        if self.hosts[host].is_dead {
             return;
         }
-        let wall = Timestamp::ZERO.plus_millis(1_800_000_000_000 + self.now.as_nanos() / 1_000_000);
-        let (now, mut out) = (self.now, Vec::new());
-        let clock = Clock { now, wall };
-        let replica = &mut self.members[member].replica;
-        feed(replica, clock, &mut out);
-        replica.flush(clock, &mut out);
-        while self.members[member].replica.apply(u64::MAX, &mut out) || !out.is_empty() {
-            for effect in std::mem::take(&mut out) {
-                self.perform(member, clock, effect, &mut out);
+        let wall = Timestamp::ZERO.plus_millis(1_800_000_000_000 + now.as_nanos() / 1_000_000);
+        for output in self.members[member].run(Clock { now, wall }) {
+            match output {
+                Output::Message { to, content, bytes } => self.send(Envelope {
+                    log,
+                    from: host,
+                    to: index(to),
+                    bytes: FRAME_HEADER + bytes,
+                    content,
+                }),
+                Output::Reply(ticket, error) => self.answer(host, REPLY, Answer { ticket, error }),
+                Output::Value(ticket) => {
+                    let error = None;
+                    self.answer(host, self.condition.value as u64, Answer { ticket, error });
+                }
+                Output::Written(mark) => {
+                    self.hosts[host].unsynced.insert(member, mark);
+                    self.sync(host);
+                }
             }
         }
-        let Member { replica, wake, .. } = &mut self.members[member];
-        let deadline = replica.deadline().map(|at| at.max(now));
+        let wake = &mut self.places[member].wake;
+        let deadline = self.members[member].wake_at().map(|at| at.max(now));
         if let Some(at) = deadline.filter(|at| wake.is_none_or(|wake| wake > *at)) {
             *wake = Some(at);
             self.add(at, Task::Wake { member });
         }
     }
 
-    fn step(&mut self, member: usize, event: Event<L::Message>) {
-        self.turn(member, |replica, clock, out| {
-            replica.step(clock, event, out);
-        });
-    }
-
-    fn perform(
-        &mut self,
-        member: usize,
-        clock: Clock,
-        effect: Effect<L, Writes>,
-        out: &mut Effects<L, Writes>,
-    ) {
-        let host = self.members[member].host;
-        let (ticket, bytes, error) = match effect {
-            Effect::Reply { ticket, .. } => (ticket, REPLY, None),
-            Effect::Read { ticket, .. } => (ticket, self.condition.value as u64, None),
-            Effect::Fail { ticket, failure } => (ticket, REPLY, Some(failure)),
-            Effect::Send { to, parcel } => return self.send(member, clock, to, parcel),
-            Effect::Persist { mark, .. } => {
-                self.hosts[host].unsynced.insert(member, mark);
-                return self.sync(host);
-            }
-            effect => {
-                let member = &mut self.members[member];
-                if let Some(event) = member.snapshots.perform(effect, &mut member.replica, out) {
-                    member.replica.step(clock, event, out);
-                }
-                return;
-            }
-        };
-        let answer = Payload::Answer(Answer { ticket, error });
-        if self.hosts[host].outbound.write(TO_CLIENTS, bytes, answer) {
+    fn answer(&mut self, host: usize, bytes: u64, answer: Answer) {
+        if self.hosts[host]
+            .outbound
+            .write(TO_CLIENTS, bytes, Payload::Answer(answer))
+        {
             self.pump(host, false);
         }
     }
@@ -256,38 +240,15 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
         }
     }
 
-    fn send(
-        &mut self,
-        sender: usize,
-        clock: Clock,
-        to: NodeId,
-        message: ReplicaMessage<L::Message>,
-    ) {
-        let (member, is_bulk) = (&mut self.members[sender], message.is_bulk());
-        let (log, from) = (member.log, member.host);
-        let info = if is_bulk {
-            SenderInfo::default()
-        } else {
-            member.replica.sender_info(clock, to, &message)
-        };
-        let bytes = FRAME_HEADER + encode_with_info(&message, &info).len() as u64;
-        let (to, content) = (index(to), (message, info));
+    fn send(&mut self, envelope: Envelope<L::Message>) {
+        let (from, to, bytes) = (envelope.from, envelope.to, envelope.bytes);
         // A connection to a host that does not answer soon stops sending.
         if self.hosts[to].is_dead || self.cut.contains(&(from.min(to), from.max(to))) {
             return;
         }
-        let envelope = Box::new(Envelope {
-            log,
-            from,
-            to,
-            bytes,
-            content,
-        });
-        let (link, connection) = (
-            &mut self.hosts[from].outbound,
-            2 * to + usize::from(is_bulk),
-        );
-        if link.write(connection, bytes, Payload::Message(envelope)) {
+        let connection = 2 * to + usize::from(envelope.content.0.is_bulk());
+        let payload = Payload::Message(Box::new(envelope));
+        if self.hosts[from].outbound.write(connection, bytes, payload) {
             self.pump(from, false);
         }
     }
@@ -330,11 +291,15 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     }
 
     fn deliver(&mut self, envelope: Envelope<L::Message>) {
-        let (from, content) = (id(envelope.from), envelope.content);
         let member = self.hosts[envelope.to].members[&envelope.log];
-        self.turn(member, |replica, clock, out| {
-            replica.receive(clock, from, content, out);
-        });
+        let inputs = &mut self.members[member].inputs;
+        let lane = if envelope.content.0.is_bulk() {
+            &mut inputs.entries
+        } else {
+            &mut inputs.control
+        };
+        lane.push((id(envelope.from), envelope.content));
+        self.run(member);
     }
 
     fn add(&mut self, at: Instant, task: Task<L::Message>) {

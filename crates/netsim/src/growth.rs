@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::{NodeId, Policy, Position, Rng, RoleKind, Ticket};
+use quorate_host::engine::{Request, WriteKind};
 use quorate_kv::catalog::{Catalog, Goal, Order, Shard, ShardId};
 use quorate_kv::store::{Slots, slot_of};
 use quorate_netsim::{Condition, ROOM};
@@ -153,10 +154,9 @@ impl Shards<'_> {
         }
         self.idle();
         for (member, leader) in planned {
-            if self.cluster.members[member].replica.status().role == RoleKind::Leader {
-                self.cluster.turn(member, |replica, clock, out| {
-                    replica.transfer(clock, Ticket::ZERO, Some(leader), out);
-                });
+            if self.cluster.members[member].replica().status().role == RoleKind::Leader {
+                let transfer = Request::Transfer(Ticket::ZERO, Some(leader));
+                self.cluster.request(member, transfer);
             }
         }
         self.idle();
@@ -195,15 +195,14 @@ impl Shards<'_> {
         self.last_ticket = self.last_ticket.next();
         let ticket = self.last_ticket;
         let command = Writes::command(ticket.0, self.condition.value);
-        self.cluster.turn(member, |replica, clock, out| {
-            replica.submit(clock, ticket, command, out);
-        });
+        self.cluster
+            .request(member, Request::Write(ticket, WriteKind::Plain, command));
     }
 
     /// Returns the number of acknowledged writes that the logs of a host have applied.
     fn writes_on(&self, host: usize) -> usize {
         let writes_in = |member: &usize| {
-            let machine = self.cluster.members[*member].replica.machine();
+            let machine = self.cluster.members[*member].replica().machine();
             let tickets = self.acknowledged.iter();
             tickets.filter(|ticket| machine.contains(ticket.0)).count()
         };

@@ -1,13 +1,14 @@
 //! Measures policies on simulated networks, in virtual time.
 //!
-//! Members run the production code, `Replica` over `Linked` over a protocol, with the server's default settings. The model has a
-//! rate and a queue for each link, a round trip for each pair of hosts, and a duration for each sync. Processors take no time.
-//! The same command always prints the same figures.
+//! Members run the production code, the engine over `Linked` over a protocol, with the server's
+//! default settings. The model has a rate and a queue for each link, a round trip for each pair of
+//! hosts, and a duration for each sync. Processors take no time. The same command always prints the
+//! same figures.
 //!
 //! | file | content |
 //! |---|---|
 //! | `condition.rs` | networks and loads |
-//! | `link.rs`, `cluster.rs`, `snapshots.rs`, `machine.rs` | the model |
+//! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
 //! | `run.rs` | one measurement |
 //! | `ranking.rs` | all policies under one condition |
 //! | `growth.rs`, `chart.rs` | one data set on more and more hosts |
@@ -20,10 +21,10 @@ mod cluster;
 mod growth;
 mod link;
 mod machine;
+mod member;
 mod page;
 mod ranking;
 mod run;
-mod snapshots;
 #[cfg(test)]
 mod tests;
 

@@ -7,6 +7,7 @@ use quorate_core::{
     ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
     ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
 };
+use quorate_host::engine::{Request, WriteKind};
 use quorate_netsim::{Condition, Failure};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
@@ -19,8 +20,6 @@ use crate::machine::Writes;
 /// Default of the server, which is shorter than that of the library. A test compares the two, because a dependency on the
 /// server would take long to build.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
-/// Disk reserve of a server whose journal has segments of the full size: half of one.
-pub(crate) const DISK_RESERVE: u64 = 32 << 20;
 pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
 /// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
 const STEPS: u32 = 24;
@@ -107,7 +106,6 @@ pub(crate) fn replica<L: ReplicatedLog>(
     let mut replica = Replica::new(config, log, state);
     replica.split_batches();
     replica.catch_up_at_start();
-    replica.set_disk_reserve(DISK_RESERVE);
     replica
 }
 
@@ -143,7 +141,7 @@ struct Run<'a, L: ReplicatedLog> {
     condition: &'a Condition,
     policy: Policy,
     cluster: Cluster<'a, L>,
-    open: BTreeMap<Ticket, Request>,
+    open: BTreeMap<Ticket, Pending>,
     last_ticket: Ticket,
     /// Earliest time of the next request.
     next_request: Instant,
@@ -154,7 +152,7 @@ struct Run<'a, L: ReplicatedLog> {
     figures: Figures,
 }
 
-struct Request {
+struct Pending {
     client: usize,
     host: usize,
     sent: Instant,
@@ -168,9 +166,10 @@ impl<L: ReplicatedLog> Run<'_, L> {
             self.run_for(Duration::from_secs(2));
             match self.leader() {
                 Some(0) => return Some(()),
-                Some(leader) => self.cluster.turn(leader, |replica, clock, out| {
-                    replica.transfer(clock, Ticket::ZERO, Some(id(0)), out);
-                }),
+                Some(leader) => {
+                    let transfer = Request::Transfer(Ticket::ZERO, Some(id(0)));
+                    self.cluster.request(leader, transfer);
+                }
                 None => {}
             }
         }
@@ -178,7 +177,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
     }
 
     fn load(&mut self) {
-        let epoch = self.cluster.members[0].replica.status().epoch;
+        let epoch = self.cluster.members[0].replica().status().epoch;
         for client in 0..self.condition.clients {
             self.schedule(client, Duration::ZERO);
         }
@@ -199,8 +198,11 @@ impl<L: ReplicatedLog> Run<'_, L> {
         figures.p50 = percentile(50).unwrap_or_default();
         figures.p99 = percentile(99).unwrap_or_default();
         figures.leader_bytes = (hosts[0].outbound.sent - sent) / times.len().max(1) as u64;
-        let status = members[0].replica.status();
-        let applied = members.iter().map(|one| one.replica.applied().get()).min();
+        let status = members[0].replica().status();
+        let applied = members
+            .iter()
+            .map(|one| one.replica().applied().get())
+            .min();
         figures.lag = status.committed.get().saturating_sub(applied.unwrap_or(0));
         figures.deposed = status.epoch != epoch || status.role != RoleKind::Leader;
     }
@@ -226,9 +228,12 @@ impl<L: ReplicatedLog> Run<'_, L> {
             if elapsed >= OPERATOR && !std::mem::replace(&mut promoted, true) {
                 // Only force replaces a primary that may be alone with acknowledged writes.
                 let force = self.policy.write_ack != WriteAck::Quorum;
-                self.cluster.turn(self.successor(), |replica, clock, out| {
-                    replica.promote(clock, Ticket::ZERO, (None, force), out);
-                });
+                let promotion = Request::Promote {
+                    ticket: Ticket::ZERO,
+                    round: None,
+                    force,
+                };
+                self.cluster.request(self.successor(), promotion);
             }
             self.run_for(RETRY);
         }
@@ -239,7 +244,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
         // A follower may answer before the leader has applied the entry.
         self.run_for(Duration::from_millis(500));
         let leader = self.leader().unwrap_or(1);
-        let machine = self.cluster.members[leader].replica.machine();
+        let machine = self.cluster.members[leader].replica().machine();
         let lost = acknowledged.iter().filter(|one| !machine.contains(one.0));
         self.figures = Figures {
             outage,
@@ -276,14 +281,14 @@ impl<L: ReplicatedLog> Run<'_, L> {
             return 1;
         }
         let backups = (1..self.condition.members() - self.condition.learners).rev();
-        let last = |host: &usize| self.cluster.members[*host].replica.status().last;
+        let last = |host: &usize| self.cluster.members[*host].replica().status().last;
         backups.max_by_key(last).unwrap_or(1)
     }
 
     fn leader(&self) -> Option<usize> {
         let members = self.cluster.members.iter().enumerate();
         let alive = members.filter(|(index, _)| !self.cluster.hosts[*index].is_dead);
-        let statuses = alive.map(|(index, member)| (index, member.replica.status()));
+        let statuses = alive.map(|(index, member)| (index, member.replica().status()));
         let leaders = statuses.filter(|(_, status)| status.role == RoleKind::Leader);
         Some(leaders.max_by_key(|(_, status)| status.epoch)?.0)
     }
@@ -311,25 +316,20 @@ impl<L: ReplicatedLog> Run<'_, L> {
         }
         self.last_ticket = self.last_ticket.next();
         let (ticket, is_write) = (self.last_ticket, self.rng.below(100) >= condition.reads);
-        let request = Request {
+        let request = Pending {
             client,
             host,
             sent: self.cluster.now,
             is_write,
         };
         self.open.insert(ticket, request);
-        self.cluster.turn(host, |replica, clock, out| {
-            if is_write {
-                replica.submit(
-                    clock,
-                    ticket,
-                    Writes::command(ticket.0, condition.value),
-                    out,
-                );
-            } else {
-                replica.read(clock, ticket, level, out);
-            }
-        });
+        let request = if is_write {
+            let command = Writes::command(ticket.0, condition.value);
+            Request::Write(ticket, WriteKind::Plain, command)
+        } else {
+            Request::Read(ticket, level.into())
+        };
+        self.cluster.request(host, request);
     }
 
     fn on_answer(&mut self, answer: &Answer) {

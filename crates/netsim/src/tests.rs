@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use quorate_netsim::{Condition, ROOM};
 
-use crate::run::{DISK_RESERVE, Figures, REQUEST_TIMEOUT, measure};
+use crate::run::{Figures, REQUEST_TIMEOUT, measure};
 use crate::{Command, advice, chart, growth, page};
 
 fn named(name: &str) -> Condition {
@@ -33,8 +33,6 @@ fn members_have_the_defaults_of_the_server() {
     let millis = REQUEST_TIMEOUT.as_millis();
     let line = format!("const REQUEST_TIMEOUT_MS: u64 = {millis};");
     assert!(include_str!("../../kv/src/config/settings.rs").contains(&line));
-    let journal = quorate_journal::JournalConfig::default();
-    assert_eq!(DISK_RESERVE, journal.segment_bytes / 2);
 }
 
 #[test]
