@@ -13,15 +13,8 @@ mod foreign_client;
 mod full_disk;
 #[cfg(feature = "server")]
 mod golden;
-#[cfg(all(feature = "server", unix))]
-mod membership;
 mod model;
 mod old_names;
-#[cfg(all(feature = "server", unix))]
-#[path = "../../transport/tests/ports.rs"]
-mod ports;
-#[cfg(all(feature = "server", unix))]
-mod process;
 mod replay;
 #[cfg(feature = "server")]
 mod server;

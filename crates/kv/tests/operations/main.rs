@@ -1,13 +1,15 @@
-//! Operation of real processes: backup, restore, and the way out of a lost quorum.
+//! Operation of real processes: start and stop, changes of members, backup, restore and shards.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 #[path = "../../../transport/tests/authority.rs"]
 mod authority;
 mod backup;
+mod binary;
 mod data_sets;
 mod help;
 mod limits;
+mod membership;
 #[cfg(target_os = "linux")]
 mod memory;
 mod metrics;

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 use crate::ports::reserved_address;
 
 /// Time limit that only a failure reaches.
-const LONG: Duration = Duration::from_secs(60);
+pub(crate) const LONG: Duration = Duration::from_secs(60);
+
+/// Address with a port that the system chooses.
+pub(crate) const ANY: &str = "127.0.0.1:0";
 
 /// Server of this version.
 pub(crate) const NEW: &str = env!("CARGO_BIN_EXE_quorate-kv");
@@ -35,15 +38,43 @@ pub(crate) fn field<'a>(said: &'a str, name: &str) -> &'a str {
         .unwrap_or_else(|| panic!("no {name} in {said}"))
 }
 
-fn command(program: &str, words: &[&str]) -> Command {
+/// Runs a command that is to fail. Returns its exit code and its standard error.
+pub(crate) fn refused(command: &mut Command) -> (i32, String) {
+    let output = command.output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    (output.status.code().unwrap(), said)
+}
+
+/// Returns a command without variables and without input.
+pub(crate) fn command(program: &str, words: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.args(words).env_clear().stdin(Stdio::null());
     command
 }
 
+/// Returns the command of a member. It takes clients at any free port, unless `more` names one.
+pub(crate) fn member(program: &str, id: u64, dir: &Path, more: &[&str]) -> Command {
+    let mut command = command(program, &["--id", &id.to_string()]);
+    command.arg("--data").arg(dir).args(more);
+    if !more.contains(&"--client-addr") {
+        command.args(["--client-addr", ANY]);
+    }
+    command
+}
+
+/// Returns the command of member 1 alone, after these commands of the shell.
+pub(crate) fn alone_after(commands: &str, dir: &Path, more: &[&str]) -> Command {
+    let script = format!("{commands} && exec \"$0\" \"$@\"");
+    let mut command = command("sh", &["-c", &script, NEW, "--peer-addr", ANY]);
+    command.args(member(NEW, 1, dir, more).get_args());
+    command
+}
+
 /// Running member. It is killed when this is dropped.
 pub(crate) struct Member {
-    child: Child,
+    pub(crate) child: Child,
+    /// First line of its output.
+    pub(crate) ready: String,
     pub(crate) client: String,
 }
 
@@ -66,43 +97,31 @@ impl Member {
         more: &[&str],
         log: Stdio,
     ) -> Self {
-        let (id, dir) = (id.to_string(), dir.to_str().unwrap());
-        let words = ["--id", &id, "--data", dir, "--client-addr", "127.0.0.1:0"];
-        let words = &words[..if more.contains(&"--client-addr") {
-            4
-        } else {
-            6
-        }];
-        let mut command = command(program, &[words, more].concat());
-        command.stderr(log);
-        Self::spawn(command)
+        Self::ready(member(program, id, dir, more).stderr(log))
     }
 
     /// Starts member 1 alone, after these commands of the shell.
     pub(crate) fn start_after(commands: &str, dir: &Path, more: &[&str]) -> Self {
-        let script = format!("{commands}; exec \"$0\" \"$@\"");
-        let words = [
-            "-c",
-            &script,
-            NEW,
-            "--id",
-            "1",
-            "--data",
-            dir.to_str().unwrap(),
-        ];
-        let any = ["--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"];
-        Self::spawn(command("sh", &[&words[..], &any, more].concat()))
+        Self::ready(&mut alone_after(commands, dir, more))
     }
 
-    fn spawn(mut command: Command) -> Self {
-        command.stdout(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        let mut line = String::new();
-        let said = child.stdout.take().unwrap();
-        BufReader::new(said).read_line(&mut line).unwrap();
-        assert!(line.starts_with("ready "), "{line}");
-        let client = field(&line, "client").to_owned();
-        Self { child, client }
+    /// Starts a process, and does not wait for it.
+    pub(crate) fn spawn(command: &mut Command) -> Self {
+        Self {
+            child: command.stdout(Stdio::piped()).spawn().unwrap(),
+            ready: String::new(),
+            client: String::new(),
+        }
+    }
+
+    /// Starts a process, and waits until it is ready.
+    pub(crate) fn ready(command: &mut Command) -> Self {
+        let mut this = Self::spawn(command);
+        let said = this.child.stdout.take().unwrap();
+        BufReader::new(said).read_line(&mut this.ready).unwrap();
+        assert!(this.ready.starts_with("ready "), "{}", this.ready);
+        field(&this.ready, "client").clone_into(&mut this.client);
+        this
     }
 
     /// Returns the answers to these inline requests as text.
@@ -144,9 +163,14 @@ impl Member {
     }
 
     /// Stops the member as an operator does.
-    pub(crate) fn stop(mut self) {
-        self.signal("-TERM");
-        assert_eq!(self.child.wait().unwrap().code(), Some(0));
+    pub(crate) fn stop(self) {
+        assert_eq!(self.end("-TERM"), Some(0));
+    }
+
+    /// Sends a signal and waits for the end. Returns the exit code, unless the signal has killed it.
+    pub(crate) fn end(mut self, signal: &str) -> Option<i32> {
+        self.signal(signal);
+        self.child.wait().unwrap().code()
     }
 
     /// Returns its exit code if it has ended.
@@ -156,13 +180,8 @@ impl Member {
 
     pub(crate) fn signal(&self, signal: &str) {
         let kill = format!("kill {signal} {}", self.child.id());
-        assert!(
-            Command::new("sh")
-                .args(["-c", &kill])
-                .status()
-                .unwrap()
-                .success()
-        );
+        let status = Command::new("sh").args(["-c", &kill]).status().unwrap();
+        assert!(status.success(), "{kill}");
     }
 }
 
@@ -185,10 +204,16 @@ pub(crate) fn peers() -> (String, Vec<String>) {
 
 /// Waits for a state that has to come.
 #[track_caller]
-pub(crate) fn until(mut reached: impl FnMut() -> bool) {
+pub(crate) fn until(reached: impl FnMut() -> bool) {
+    wait_for("the state", reached);
+}
+
+/// Does the same, and names `what` if it does not come.
+#[track_caller]
+pub(crate) fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !reached() {
-        assert!(begun.elapsed() < LONG, "not reached in time");
+        assert!(begun.elapsed() < LONG, "not reached in time: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -1,10 +1,10 @@
 //! Members of real processes that come, go, are wiped and hand leadership over, as an operator does it.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, sleep};
@@ -13,29 +13,28 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use crate::ports::reserved_address;
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::process::{LONG, Member, NEW, member, refused, wait_for};
 
 /// Processes of one cluster; killed when the test ends.
 struct Cluster {
     dir: TempDir,
     addresses: BTreeMap<u64, String>,
-    running: BTreeMap<u64, (Child, String)>,
+    running: BTreeMap<u64, Member>,
 }
 
 impl Cluster {
-    /// Three founders.
-    fn start() -> Self {
-        Self::start_with(&[])
-    }
-
-    /// Three founders with more options.
-    fn start_with(more: &[&str]) -> Self {
-        let mut this = Self {
+    /// Returns a cluster in which no member runs yet.
+    fn new() -> Self {
+        Self {
             dir: tempfile::tempdir().unwrap(),
             addresses: (1..=6).map(|id| (id, reserved_address())).collect(),
             running: BTreeMap::new(),
-        };
+        }
+    }
+
+    /// Starts three founders with more options.
+    fn start(more: &[&str]) -> Self {
+        let mut this = Self::new();
         let founders = this.peers(&[1, 2, 3]);
         for id in 1..=3 {
             this.run(id, &[&["--peers", &founders], more].concat());
@@ -59,81 +58,39 @@ impl Cluster {
         self.dir.path().join(id.to_string())
     }
 
-    fn spawn(&self, id: u64, more: &[&str]) -> Child {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-kv"));
-        command.args(["--id", &id.to_string(), "--client-addr", "127.0.0.1:0"]);
+    fn command(&self, id: u64, more: &[&str]) -> Command {
+        let mut command = member(NEW, id, &self.data(id), more);
         command.args(["--peer-addr", &self.peer(id), "--log", "warn"]);
-        command.arg("--data").arg(self.data(id)).args(more);
-        command.env_clear().stdin(Stdio::null());
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().unwrap()
+        command
     }
 
     /// Starts a member that is to refuse these options with exit code 78; returns what it says.
     fn refused(&self, id: u64, more: &[&str]) -> String {
-        let output = self.spawn(id, more).wait_with_output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(78), "{said}");
+        let (code, said) = refused(&mut self.command(id, more));
+        assert_eq!(code, 78, "{said}");
         said
     }
 
     fn run(&mut self, id: u64, more: &[&str]) {
-        let mut child = self.spawn(id, more);
-        let mut line = String::new();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        stdout.read_line(&mut line).unwrap();
-        let address = line
-            .split("client=")
-            .nth(1)
-            .unwrap_or_else(|| panic!("{id} says {line:?}"));
-        let address = address.split(' ').next().unwrap().to_owned();
-        // The test needs no later output, but it must not fill the pipe.
-        let mut stderr = child.stderr.take().unwrap();
-        thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
-        self.running.insert(id, (child, address));
+        let member = Member::ready(self.command(id, more).stderr(Stdio::null()));
+        self.running.insert(id, member);
     }
 
     fn kill(&mut self, id: u64) {
-        let (mut child, _) = self.running.remove(&id).unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
-    }
-
-    /// Stops a member as it stands, or lets it go on.
-    fn signal(&self, id: u64, signal: &str) {
-        let kill = format!("kill {signal} {}", self.running[&id].0.id());
-        let status = Command::new("sh").args(["-c", &kill]).status().unwrap();
-        assert!(status.success(), "{kill}");
+        drop(self.running.remove(&id).unwrap());
     }
 
     /// Returns the answer of member `id` to one inline request.
     fn ask(&self, id: u64, request: &str) -> String {
-        let mut client = TcpStream::connect(&self.running[&id].1).unwrap();
-        client.set_read_timeout(Some(PATIENCE)).unwrap();
-        client
-            .write_all(format!("{request}\nQUIT\n").as_bytes())
-            .unwrap();
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).unwrap();
-        answer.strip_suffix("+OK\r\n").unwrap_or(&answer).to_owned()
+        self.running[&id].ask(&format!("{request}\n"))
     }
 
     fn field(&self, id: u64, name: &str) -> String {
-        let info = self.ask(id, "INFO");
-        let prefix = format!("{name}:");
-        let mut lines = info.lines();
-        lines
-            .find_map(|line| line.strip_prefix(&prefix))
-            .unwrap_or_default()
-            .to_owned()
+        self.running[&id].status(name)
     }
 
     fn until(&self, what: &str, mut fact: impl FnMut(&Self) -> bool) {
-        let end = Instant::now() + PATIENCE;
-        while !fact(self) {
-            assert!(Instant::now() < end, "never came true: {what}");
-            sleep(Duration::from_millis(20));
-        }
+        wait_for(what, || fact(self));
     }
 
     fn leader(&self) -> u64 {
@@ -182,18 +139,9 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for (child, _) in self.running.values_mut() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 #[test]
 fn a_member_starts_again_only_with_its_founders() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start(&[]);
     let before = cluster.increment();
     cluster.kill(3);
     let others = [&[3][..], &[1, 3], &[1, 2, 3, 4]].map(|ids| cluster.peers(ids));
@@ -211,7 +159,7 @@ fn a_member_starts_again_only_with_its_founders() {
 
 #[test]
 fn a_new_founder_with_another_list_ends_and_may_still_join() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start(&[]);
     let before = cluster.increment();
     let list = cluster.peers(&[1, 2, 3, 4]);
     let said = cluster.refused(4, &["--peers", &list]);
@@ -227,7 +175,7 @@ fn a_new_founder_with_another_list_ends_and_may_still_join() {
 
 #[test]
 fn a_wiped_member_is_refused_and_its_place_is_taken_by_a_new_one() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start(&[]);
     let before = cluster.increment();
     cluster.agree();
     let leader = cluster.leader();
@@ -236,16 +184,10 @@ fn a_wiped_member_is_refused_and_its_place_is_taken_by_a_new_one() {
     std::fs::remove_dir_all(cluster.data(victim)).unwrap();
     let founders = cluster.peers(&[1, 2, 3]);
 
-    let mut again = cluster.spawn(victim, &["--peers", &founders, "--require-data"]);
-    assert_eq!(
-        again.wait().unwrap().code(),
-        Some(78),
-        "its directory is gone"
-    );
-    let again = cluster.spawn(victim, &["--peers", &founders]);
-    let output = again.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(66), "{said}");
+    // Its directory is gone.
+    cluster.refused(victim, &["--peers", &founders, "--require-data"]);
+    let (code, said) = refused(&mut cluster.command(victim, &["--peers", &founders]));
+    assert_eq!(code, 66, "{said}");
     assert!(said.contains("rejoin under a new id with --join"), "{said}");
 
     let rest: Vec<_> = cluster.running.keys().copied().collect();
@@ -275,7 +217,7 @@ fn a_wiped_member_is_refused_and_its_place_is_taken_by_a_new_one() {
 
 #[test]
 fn leadership_and_priorities_are_ordered_and_members_are_listed() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start(&[]);
     cluster.increment();
     cluster.agree();
     let leader = cluster.leader();
@@ -306,12 +248,12 @@ fn leadership_and_priorities_are_ordered_and_members_are_listed() {
 /// and what it was answered.
 fn read_leases(address: &str, done: &AtomicBool) -> Vec<(Instant, Answer)> {
     let client = TcpStream::connect(address).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(LONG)).unwrap();
     let (asked, asking) = mpsc::channel();
     thread::scope(|scope| {
         scope.spawn(|| {
             let begun = Instant::now();
-            while !done.load(Ordering::Relaxed) && begun.elapsed() < PATIENCE {
+            while !done.load(Ordering::Relaxed) && begun.elapsed() < LONG {
                 asked.send(Instant::now()).unwrap();
                 let question = b"QUORATE READ LEASE GET n\n";
                 (&client).write_all(question).unwrap();
@@ -364,10 +306,10 @@ impl Answer {
 /// Increments `n` all the time: what it was then, and when that was acknowledged.
 fn write_on(address: &str, done: &AtomicBool) -> Vec<(Instant, u64)> {
     let client = TcpStream::connect(address).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(LONG)).unwrap();
     let (mut answers, mut written) = (BufReader::new(&client), Vec::new());
     let begun = Instant::now();
-    while !done.load(Ordering::Relaxed) && begun.elapsed() < PATIENCE {
+    while !done.load(Ordering::Relaxed) && begun.elapsed() < LONG {
         (&client).write_all(b"INCR n\n").unwrap();
         let mut line = String::new();
         answers.read_line(&mut line).unwrap();
@@ -381,7 +323,7 @@ fn write_on(address: &str, done: &AtomicBool) -> Vec<(Instant, u64)> {
 /// before, meanwhile and after is answered by what had been acknowledged when it was asked, or refused.
 fn no_lease_outlives_a_stop(protocol: &str) {
     let options = ["--protocol", protocol, "--lease-drift-ppm", "1000"];
-    let cluster = Cluster::start_with(&options);
+    let cluster = Cluster::start(&options);
     cluster.increment();
     for _ in 0..4 {
         let leader = cluster.leader();
@@ -390,19 +332,19 @@ fn no_lease_outlives_a_stop(protocol: &str) {
             answer.contains("$5\r\nlease\r\n")
         });
         let other = leader % 3 + 1;
-        let address = |id| cluster.running[&id].1.clone();
+        let address = |id| cluster.running[&id].client.clone();
         let done = AtomicBool::new(false);
         let (reads, writes, stopped) = thread::scope(|scope| {
             let reads = scope.spawn(|| read_leases(&address(leader), &done));
             let writes = scope.spawn(|| write_on(&address(other), &done));
             sleep(Duration::from_millis(100));
-            cluster.signal(leader, "-STOP");
+            cluster.running[&leader].signal("-STOP");
             let stopped = Instant::now();
             cluster.until("a write through another", |this| {
                 this.ask(other, "INCR n").starts_with(':')
             });
             sleep(Duration::from_millis(100));
-            cluster.signal(leader, "-CONT");
+            cluster.running[&leader].signal("-CONT");
             sleep(Duration::from_millis(300));
             done.store(true, Ordering::Relaxed);
             (reads.join().unwrap(), writes.join().unwrap(), stopped)
@@ -436,14 +378,10 @@ fn a_paxos_leader_that_was_stopped_answers_no_old_lease_read() {
 
 #[test]
 fn the_log_names_the_commands_of_the_server() {
-    let mut cluster = Cluster {
-        dir: tempfile::tempdir().unwrap(),
-        addresses: (1..=3).map(|id| (id, reserved_address())).collect(),
-        running: BTreeMap::new(),
-    };
-    let mut child = cluster.spawn(1, &["--peers", &cluster.peers(&[1, 2, 3]), "--repair"]);
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-    cluster.running.insert(1, (child, String::new()));
+    let cluster = Cluster::new();
+    let mut command = cluster.command(1, &["--peers", &cluster.peers(&[1, 2, 3]), "--repair"]);
+    let mut member = Member::spawn(command.stderr(Stdio::piped()));
+    let mut lines = BufReader::new(member.child.stderr.take().unwrap()).lines();
     let said = lines.find_map(|line| line.ok().filter(|line| line.contains("has no vote")));
     assert!(said.unwrap().contains("QUORATE FOUND goes on"));
 }
