@@ -2,12 +2,14 @@
 //!
 //! It first prints the ratio of both, from alternating rounds, and then criterion's results.
 
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use quorate_benches::journal::{Writer, directory};
 use quorate_benches::raw::RawFile;
 use quorate_benches::rounds::alternate;
+use quorate_journal::{JournalEvent, JournalThread};
 
 const RECORD: usize = 256;
 /// Bytes of a record's header in the journal.
@@ -82,12 +84,41 @@ fn syncs(criterion: &mut Criterion) {
     }
 }
 
+/// Prints the rate of group commit: the journal's thread, with many records in flight.
+fn group_commit(_: &mut Criterion) {
+    const IN_FLIGHT: u64 = 256;
+    const LAST: u64 = 50_000;
+    let dir = directory();
+    let mut writer = Writer::open(dir.path(), RECORD);
+    writer.tidy();
+    let mut entries = writer.entries(LAST).into_iter();
+    let (send, events) = channel();
+    let thread = JournalThread::spawn(writer.into_journal(), move |event| drop(send.send(event)));
+    let thread = thread.expect("a thread starts");
+    let (begun, mut given, mut durable) = (Instant::now(), 0, 0);
+    while durable < LAST {
+        let more = entries
+            .by_ref()
+            .take((durable + IN_FLIGHT - given) as usize);
+        thread.append(more).expect("the thread runs");
+        given = durable + IN_FLIGHT;
+        match events.recv().expect("the thread runs") {
+            JournalEvent::Durable(mark) => durable = mark.0,
+            JournalEvent::Room(_) => {}
+            JournalEvent::Failed(error) => panic!("{error}"),
+        }
+    }
+    let rate = LAST as f64 / begun.elapsed().as_secs_f64();
+    thread.stop().expect("the disk syncs");
+    println!("group commit, {IN_FLIGHT} in flight: {rate:.0} records/s");
+}
+
 criterion_group! {
     name = benches;
     config = Criterion::default()
         .sample_size(10)
         .warm_up_time(Duration::from_millis(300))
         .measurement_time(Duration::from_secs(1));
-    targets = syncs
+    targets = syncs, group_commit
 }
 criterion_main!(benches);

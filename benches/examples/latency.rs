@@ -21,7 +21,8 @@ use std::time::{Duration, Instant};
 use quorate_benches::cluster::Apart;
 use quorate_benches::journal::directory;
 use quorate_benches::raw::{RawFile, RawTcp};
-use quorate_benches::rounds::alternate;
+use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
+use quorate_load::table::Table;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 
@@ -31,17 +32,15 @@ const TIMES: usize = 100;
 /// Clients whose slowest commits are measured, and the pause between two syncs beside them.
 const MANY: usize = 64;
 const SYNC_EVERY: Duration = Duration::from_millis(2);
+/// Rounds that compare the slowest commits. Each is as long as all those of one client together.
+const SLOWEST_ROUNDS: usize = 5;
 /// Length of a round with many clients.
 const ROUND: Duration = Duration::from_millis(100);
 /// Limit for inline syncs. It is longer than any sync, so the member always syncs on its own thread.
 const HERE: Duration = Duration::from_secs(1);
 
-/// An operation to measure, and its latencies.
-struct Waited<'a> {
-    name: &'static str,
-    wait: Box<dyn FnMut() -> Vec<Duration> + 'a>,
-    took: Vec<Duration>,
-}
+/// An operation that returns its latencies in one round.
+type Operation<'a> = &'a mut dyn FnMut() -> Vec<Duration>;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let rounds: usize = std::env::args()
@@ -55,39 +54,50 @@ fn main() -> Result<(), Box<dyn Error>> {
     let raft = Apart::start::<Raft>(&homes[0], HERE);
     let paxos = Apart::start::<Paxos>(&homes[1], HERE);
     let threaded = Apart::start::<Raft>(&homes[2], Duration::ZERO);
-    let mut waited = [
-        waited("fdatasync", || syncs(&mut file)),
-        waited("fdatasync of three files at once", || three.syncs()),
-        waited("round trip", || round_trips(&mut tcp)),
-        waited("raft", || raft.commits(1, PAYLOAD, TIMES)),
-        waited("paxos", || paxos.commits(1, PAYLOAD, TIMES)),
-        waited("raft, sync by another thread", || {
+    let mut operations: [(&str, Operation<'_>); 6] = [
+        ("fdatasync", &mut || {
+            (0..TIMES).map(|_| sync(&mut file)).collect()
+        }),
+        ("fdatasync of three files at once", &mut || three.syncs()),
+        ("round trip", &mut || round_trips(&mut tcp)),
+        ("raft", &mut || raft.commits(1, PAYLOAD, TIMES)),
+        ("paxos", &mut || paxos.commits(1, PAYLOAD, TIMES)),
+        ("raft, sync by another thread", &mut || {
             threaded.commits(1, PAYLOAD, TIMES)
         }),
     ];
-    for round in 0..=rounds {
-        for one in &mut waited {
-            let took = (one.wait)();
-            // The first round is a warm-up.
-            if round > 0 {
-                one.took.extend(took);
-            }
-        }
+    let took = alternate(rounds, &mut operations, |(_, operation)| operation());
+    let medians = |place: usize| {
+        took[place]
+            .iter()
+            .map(|round| at(round, 50))
+            .collect::<Vec<_>>()
+    };
+    let with_trip = |place| {
+        let pairs = medians(place).into_iter().zip(medians(2));
+        pairs.map(|(sync, trip)| sync + trip).collect::<Vec<_>>()
+    };
+    println!(
+        "with three files at once the limit is {:.0} µs",
+        median(&with_trip(1))
+    );
+    let mut table = Table::new([
+        "",
+        "p50, µs",
+        "p90, µs",
+        "p99, µs",
+        "p50 / (fdatasync + round trip)",
+    ]);
+    for (place, (name, _)) in operations.iter().enumerate() {
+        let all = took[place].concat();
+        let [half, most, worst] = [50, 90, 99].map(|share| format!("{:.0}", at(&all, share)));
+        let ratio = Ratio::of(&medians(place), &with_trip(0)).to_string();
+        table.row([*name, &half, &most, &worst, &ratio]);
     }
-    let [file, three, trip] = [0, 1, 2].map(|place: usize| at(&mut waited[place].took, 50));
-    let limit = file + trip;
-    println!("with three files at once the limit is {:?}", three + trip);
-    println!("| | p50, µs | p90, µs | p99, µs | p50 / (fdatasync + round trip) |");
-    println!("|---|---|---|---|---|");
-    for one in &mut waited {
-        let [half, most, worst] = [50, 90, 99].map(|share| at(&mut one.took, share));
-        let ratio = half.as_secs_f64() / limit.as_secs_f64();
-        let [half, most, worst] = [half, most, worst].map(|time| time.as_micros());
-        println!("| {} | {half} | {most} | {worst} | {ratio:.2} |", one.name);
-    }
-    drop(waited);
+    println!("{table}");
     slowest(rounds, &raft, raw.path())?;
     rates(rounds, &raft, &threaded);
+    println!("{LEGEND}");
     for cluster in [raft, paxos, threaded] {
         cluster.stop();
     }
@@ -96,60 +106,72 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Compares the slowest commits of many clients with the slowest syncs of another file at the same time.
 fn slowest(rounds: usize, raft: &Apart, dir: &Path) -> Result<(), Box<dyn Error>> {
-    let mut file = RawFile::create(&dir.join("beside"), 64 << 20)?;
-    let done = AtomicBool::new(false);
-    let (mut commits, mut syncs) = thread::scope(|scope| {
-        let beside = scope.spawn(|| {
-            let mut took = Vec::new();
-            while !done.load(Ordering::Relaxed) {
-                let begun = Instant::now();
-                file.append(&[7; PAYLOAD]).expect("the disk writes");
-                took.push(begun.elapsed());
-                thread::sleep(SYNC_EVERY);
-            }
-            took
-        });
-        let commits = raft.commits(MANY, PAYLOAD, rounds * TIMES);
-        done.store(true, Ordering::Relaxed);
-        (commits, beside.join().expect("the disk writes"))
-    });
-    let [commit, sync] = [&mut commits, &mut syncs].map(|took| at(took, 99));
-    let ratio = commit.as_secs_f64() / sync.as_secs_f64();
-    let [commit, sync] = [commit, sync].map(|time| time.as_micros());
-    println!("| clients | p99 of a commit, µs | p99 of an fdatasync meanwhile, µs | ratio |");
-    println!("|---|---|---|---|");
-    println!("| {MANY} | {commit} | {sync} | {ratio:.2} |");
+    let file = RawFile::create(&dir.join("beside"), 64 << 20)?;
+    let round = |file: &mut RawFile| {
+        let done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let beside = scope.spawn(|| {
+                let mut took = vec![sync(file)];
+                while !done.load(Ordering::Relaxed) {
+                    thread::sleep(SYNC_EVERY);
+                    took.push(sync(file));
+                }
+                took
+            });
+            let commits = raft.commits(MANY, PAYLOAD, rounds * TIMES);
+            done.store(true, Ordering::Relaxed);
+            let syncs = beside.join().expect("the disk writes");
+            (at(&commits, 99), at(&syncs, 99))
+        })
+    };
+    let both = alternate(SLOWEST_ROUNDS, &mut [file], round).concat();
+    let (commits, syncs): (Vec<_>, Vec<_>) = both.into_iter().unzip();
+    let mut table = Table::new([
+        "clients",
+        "p99 of a commit, µs",
+        "p99 of an fdatasync meanwhile, µs",
+        "ratio",
+    ]);
+    table.row(row(MANY, &commits, &syncs, "longer", "shorter"));
+    println!("{table}");
     Ok(())
 }
 
 /// Compares the throughput of many clients with and without inline syncs.
 fn rates(rounds: usize, here: &Apart, threaded: &Apart) {
-    println!("| clients | raft, commits/s | raft, sync by another thread | ratio |");
-    println!("|---|---|---|---|");
+    let mut table = Table::new([
+        "clients",
+        "raft, commits/s",
+        "raft, sync by another thread",
+        "ratio",
+    ]);
     for clients in [1, 16, 64, 256] {
         let rates = alternate(rounds, &mut [here, threaded], |cluster| {
             cluster.rate(clients, PAYLOAD, ROUND)
         });
-        let [here, threaded] = [rates[0].median, rates[1].median];
-        let ratio = here / threaded;
-        println!("| {clients} | {here:.0} | {threaded:.0} | {ratio:.2} |");
+        table.row(row(clients, &rates[0], &rates[1], "faster", "slower"));
     }
+    println!("{table}");
 }
 
-fn waited<'a>(name: &'static str, wait: impl FnMut() -> Vec<Duration> + 'a) -> Waited<'a> {
-    let wait = Box::new(wait);
-    let took = Vec::new();
-    Waited { name, wait, took }
+/// Returns the cells that compare the rounds of two figures, given the words for a difference.
+fn row(
+    clients: usize,
+    own: &[f64],
+    other: &[f64],
+    higher: &'static str,
+    lower: &'static str,
+) -> [String; 4] {
+    let ratio = Ratio::of(own, other).describe(higher, lower);
+    let [own, other] = [own, other].map(|rounds| format!("{:.0}", median(rounds)));
+    [clients.to_string(), own, other, ratio]
 }
 
-fn syncs(file: &mut RawFile) -> Vec<Duration> {
-    let bytes = [7; PAYLOAD];
-    let mut one = || {
-        let begun = Instant::now();
-        file.append(&bytes).expect("the disk writes");
-        begun.elapsed()
-    };
-    (0..TIMES).map(|_| one()).collect()
+/// Writes and syncs a value. Returns the time that this took.
+fn sync(file: &mut RawFile) -> Duration {
+    let begun = Instant::now();
+    file.append(&[7; PAYLOAD]).expect("the disk writes");
+    begun.elapsed()
 }
 
 fn round_trips(tcp: &mut RawTcp) -> Vec<Duration> {
@@ -157,10 +179,11 @@ fn round_trips(tcp: &mut RawTcp) -> Vec<Duration> {
     (0..TIMES).map(|_| one()).collect()
 }
 
-/// Returns a percentile.
-fn at(times: &mut [Duration], share: usize) -> Duration {
+/// Returns a percentile in microseconds.
+fn at(times: &[Duration], share: usize) -> f64 {
+    let mut times = times.to_vec();
     times.sort_unstable();
-    times[(times.len() - 1) * share / 100]
+    times[(times.len() - 1) * share / 100].as_secs_f64() * 1e6
 }
 
 /// Three files, each written and synced by its own thread at the same time.
@@ -177,9 +200,7 @@ impl Three {
             // The thread ends when the channels are closed.
             thread::spawn(move || {
                 for () in told {
-                    let begun = Instant::now();
-                    file.append(&[7; PAYLOAD]).expect("the disk writes");
-                    if tell.send(begun.elapsed()).is_err() {
+                    if tell.send(sync(&mut file)).is_err() {
                         return;
                     }
                 }

@@ -22,6 +22,8 @@ use quorate_journal::{FileDisk, SnapshotError, SnapshotStore};
 use quorate_kv::store::{Expiry, KvSnapshot, Raw, SetCondition};
 use quorate_kv::{Command, KvStore};
 use quorate_load::Latency;
+use quorate_load::rounds::median;
+use quorate_load::table::Table;
 
 /// The server's allocator. With that of the C library, threads wait for each other.
 #[global_allocator]
@@ -42,25 +44,39 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (files, _) = SnapshotStore::open(disk, ClusterId(1), CHUNK_BYTES as u32)?;
     let mut bench = Bench::filled(keys);
     println!("{keys} keys with {VALUE_BYTES} bytes each, {rounds} rounds\n");
-    println!("| round | beside | commands | p99.9 | longest | most of the processor |");
-    println!("|---|---|---|---|---|---|");
+    let mut table = Table::new([
+        "round",
+        "beside",
+        "commands",
+        "p99.9",
+        "longest",
+        "most of the processor",
+    ]);
     let mut longest = [const { Vec::new() }; 3];
     for round in 1..=rounds {
         let with = bench.beside(&files, 2 * round, |store| Source::Store(store.snapshot()))?;
         let bytes = files.newest().map_or(0, |newest| newest.bytes);
         let other = bench.beside(&files, 2 * round + 1, |_| Source::Nothing(bytes))?;
         let alone = bench.apply(|commands| commands < with.commands);
-        for (name, course, longest) in ["nothing", "other bytes", "its snapshot"]
-            .into_iter()
-            .zip([alone, other, with])
-            .zip(&mut longest)
-            .map(|((name, course), longest)| (name, course, longest))
-        {
-            println!("| {round} | {name} | {course} |");
-            longest.push(course.longest);
+        let courses = [
+            ("nothing", alone),
+            ("other bytes", other),
+            ("its snapshot", with),
+        ];
+        for ((name, course), longest) in courses.into_iter().zip(&mut longest) {
+            table.row([
+                round.to_string(),
+                name.to_owned(),
+                course.commands.to_string(),
+                format!("{} µs", course.latency.at(0.999).unwrap_or_default()),
+                format!("{:.1?}", course.longest),
+                format!("{:.1?}", course.used),
+            ]);
+            longest.push(course.longest.as_secs_f64());
         }
     }
-    let [alone, other, with] = longest.map(middle);
+    println!("{table}");
+    let [alone, other, with] = longest.map(|rounds| Duration::from_secs_f64(median(&rounds)));
     let beyond = with.saturating_sub(other);
     let verdict = if beyond <= PAUSE_MAX {
         "holds"
@@ -72,11 +88,6 @@ fn main() -> Result<(), Box<dyn Error>> {
          beside its snapshot: at most {PAUSE_MAX:?} beyond {verdict}"
     );
     Ok(())
-}
-
-fn middle(mut times: Vec<Duration>) -> Duration {
-    times.sort();
-    times[times.len() / 2]
 }
 
 /// Data to write.
@@ -194,13 +205,5 @@ impl Course {
         self.latency.record(latency);
         self.longest = self.longest.max(latency);
         self.used = self.used.max(used);
-    }
-}
-
-impl std::fmt::Display for Course {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let p999 = self.latency.at(0.999).unwrap_or_default();
-        let (commands, longest, used) = (self.commands, self.longest, self.used);
-        write!(f, "{commands} | {p999} µs | {longest:.1?} | {used:.1?}")
     }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use quorate_benches::journal::{Writer, directory, open};
-use quorate_benches::rounds::alternate;
+use quorate_load::rounds::{Ratio, alternate, median};
 use rustix::fs::{Advice, fadvise};
 
 /// Size of a read from the plain file.
@@ -52,14 +52,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         };
         read as f64 / begun.elapsed().as_secs_f64() / f64::from(1 << 20)
     });
-    let [raw, own] = [rates[0], rates[1]];
+    let [raw, own] = [median(&rates[0]), median(&rates[1])];
+    let ratio = Ratio::of(&rates[1], &rates[0]).describe_rates();
     println!(
-        "{mebibytes} MiB in records of {record} B: journal {:.0} MiB/s ({:.0} %), file {:.0} MiB/s ({:.0} %), ratio {:.2}",
-        own.median,
-        100.0 * own.spread(),
-        raw.median,
-        100.0 * raw.spread(),
-        own.median / raw.median
+        "{mebibytes} MiB in records of {record} B: journal {own:.0} MiB/s, file {raw:.0} MiB/s, ratio {ratio}"
     );
     Ok(())
 }

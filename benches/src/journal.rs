@@ -62,6 +62,11 @@ impl Writer {
         self.journal.sync().expect("the disk syncs");
     }
 
+    /// Returns the journal.
+    pub fn into_journal(self) -> Journal<FileDisk> {
+        self.journal
+    }
+
     /// Prepares the next segment and deletes old ones, as a journal thread does while it is idle.
     ///
     /// # Panics

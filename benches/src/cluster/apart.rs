@@ -3,16 +3,15 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use quorate_core::{ClusterId, NodeId};
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::RecvError};
 use tokio::task::JoinSet;
 
-use super::{Service, Tally, closed_loop, nodes};
+use super::{Tally, closed_loop, nodes};
 use crate::cores::Contender;
 
 /// Three members with journals, and a client on the calling thread.
@@ -41,14 +40,10 @@ impl Apart {
         for id in &voters {
             let mut config = NodeConfig::new(ClusterId(7), *id, dir.path().join(id.to_string()));
             config.pace.sync_here_max = sync_here_max;
-            let before = voters.iter().zip(&members);
-            let peers = before.map(|(peer, member)| (*peer, member.address().to_owned()));
-            config.peers.extend(peers);
-            let member = client.block_on(start::<L>(config, L::config(*id, &voters)));
-            for other in &members {
-                other.set_peer(*id, member.address());
-            }
-            members.push(member);
+            let log = L::config(*id, &voters);
+            client.block_on(nodes::join(&mut members, config, |config| {
+                start::<L>(config, log)
+            }));
         }
         let leader = client.block_on(nodes::leader(&members));
         client.block_on(calm(dir.path()));
@@ -89,8 +84,7 @@ impl Apart {
     /// # Panics
     /// If a command is not committed.
     pub fn rate(&self, clients: usize, payload: usize, time: Duration) -> f64 {
-        let leader = Leader(self.leader.clone());
-        let rate = closed_loop(&leader, clients, payload, time);
+        let rate = closed_loop(&self.leader, clients, payload, time);
         self.client.block_on(rate)
     }
 
@@ -104,18 +98,8 @@ impl Apart {
     }
 }
 
-#[derive(Clone)]
-struct Leader(Node<Tally>);
-
-impl Service for Leader {
-    async fn commit(&self, command: Bytes) {
-        let applied = self.0.propose(command).await;
-        applied.expect("the leader stays and its queues hold all clients");
-    }
-}
-
 /// Starts a member on a new thread, which ends with the member.
-async fn start<L>(config: NodeConfig, log: L::Config) -> Node<Tally>
+async fn start<L>(config: NodeConfig, log: L::Config) -> Result<Node<Tally>, RecvError>
 where
     L: Contender + Send + 'static,
     L::Config: Send + 'static,
@@ -130,7 +114,7 @@ where
             }
         });
     });
-    started.await.expect("a member starts")
+    started.await
 }
 
 fn current_thread() -> Runtime {

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 pub use self::apart::Apart;
 pub use self::logs::Logs;
-pub use self::nodes::{Links, Nodes};
+pub use self::nodes::{Links, Nodes, join, leader};
 pub use self::tally::Tally;
 
 /// Numbers of clients to measure.

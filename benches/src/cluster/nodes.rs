@@ -108,17 +108,10 @@ impl Nodes {
                 config.network = Network::Memory(memory.clone());
                 config.listen = format!("member-{id}");
             }
-            let before = voters.iter().zip(&members);
-            let peers = before.map(|(peer, member)| (*peer, member.address().to_owned()));
-            config.peers.extend(peers);
             let (own, all) = (*id, voters.clone());
             let log = move |life| log(own, &all, life);
-            let member = Node::start_with::<L>(config, log, Tally::default).await;
-            let member = member.expect("a member starts");
-            for other in &members {
-                other.set_peer(*id, member.address());
-            }
-            members.push(member);
+            let start = |config| Node::start_with::<L>(config, log, Tally::default);
+            join(&mut members, config, start).await;
         }
         let leader = leader(&members).await;
         Self { members, leader }
@@ -137,8 +130,27 @@ impl Nodes {
     }
 }
 
+/// Starts the next member with `start`, and tells it and the others each other's addresses, because
+/// the system chooses the ports. The ids of `members` count from 1.
+///
+/// # Panics
+/// If it does not start.
+pub async fn join<E: fmt::Debug, F: Future<Output = Result<Node<Tally>, E>>>(
+    members: &mut Vec<Node<Tally>>,
+    mut config: NodeConfig,
+    start: impl FnOnce(NodeConfig) -> F,
+) {
+    let addresses = members.iter().map(|member| member.address().to_owned());
+    config.peers.extend((1..).map(NodeId).zip(addresses));
+    let member = start(config).await.expect("a member starts");
+    for other in members.iter() {
+        other.set_peer(NodeId(members.len() as u64 + 1), member.address());
+    }
+    members.push(member);
+}
+
 /// Waits until every member knows a leader, and returns that.
-pub(super) async fn leader(members: &[Node<Tally>]) -> Node<Tally> {
+pub async fn leader(members: &[Node<Tally>]) -> Node<Tally> {
     loop {
         let status = |member: &Node<Tally>| member.status().borrow().log;
         let known = members.iter().all(|member| status(member).leader.is_some());
@@ -152,7 +164,13 @@ pub(super) async fn leader(members: &[Node<Tally>]) -> Node<Tally> {
 
 impl Service for Nodes {
     async fn commit(&self, command: Bytes) {
-        let applied = self.leader.propose(command).await;
+        self.leader.commit(command).await;
+    }
+}
+
+impl Service for Node<Tally> {
+    async fn commit(&self, command: Bytes) {
+        let applied = self.propose(command).await;
         applied.expect("the leader stays and its queues hold all clients");
     }
 }

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use quorate_core::{ApplyContext, MalformedSnapshot, SnapshotSource, StateMachine};
 
-/// Counter of commands and bytes. It can hold extra data that only matters for snapshots.
+/// Counter of commands, with a checksum of their sizes, beginnings and order. It can hold extra data that only matters for snapshots.
 #[derive(Debug, Default)]
 pub struct Tally {
     commands: u64,
-    bytes: u64,
+    sum: u64,
     ballast: Bytes,
 }
 
@@ -32,11 +32,13 @@ impl StateMachine for Tally {
 
     fn apply(&mut self, _: ApplyContext, command: &[u8]) {
         self.commands += 1;
-        self.bytes += command.len() as u64;
+        let head = command.first_chunk().copied().map_or(0, u64::from_le_bytes);
+        let sum = self.sum.wrapping_mul(6_364_136_223_846_793_005);
+        self.sum = sum.wrapping_add(head ^ command.len() as u64);
     }
 
     fn snapshot(&self) -> Image {
-        let head: Vec<u8> = [self.commands, self.bytes]
+        let head: Vec<u8> = [self.commands, self.sum]
             .iter()
             .flat_map(|number| number.to_le_bytes())
             .collect();
@@ -54,17 +56,17 @@ impl StateMachine for Tally {
                 .map(|bytes| u64::from_le_bytes(*bytes))
                 .ok_or(MalformedSnapshot("a short head"))
         };
-        let (commands, bytes) = (number(0)?, number(8)?);
+        let (commands, sum) = (number(0)?, number(8)?);
         let ballast: Vec<u8> = chunks.flatten().collect();
         Ok(Self {
             commands,
-            bytes,
+            sum,
             ballast: ballast.into(),
         })
     }
 
     fn digest(&self) -> u64 {
-        self.commands ^ self.bytes.rotate_left(32)
+        self.commands ^ self.sum
     }
 }
 
