@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_load::Middle;
+use quorate_load::rounds::median;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Median and extremes of several rounds, in units per second.
@@ -21,12 +21,12 @@ impl Rate {
     ///
     /// # Panics
     /// If there are none.
-    pub fn of(rounds: Vec<f64>) -> Self {
-        let middle = Middle::of(rounds).expect("there is a round");
+    pub fn of(mut rounds: Vec<f64>) -> Self {
+        rounds.sort_by(f64::total_cmp);
         Self {
-            median: middle.median,
-            least: middle.least,
-            most: middle.most,
+            median: median(&rounds),
+            least: rounds[0],
+            most: rounds[rounds.len() - 1],
         }
     }
 
