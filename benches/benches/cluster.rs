@@ -9,6 +9,9 @@ use std::time::Duration;
 use quorate_benches::cluster::{CLIENTS, Links};
 use quorate_benches::workloads::Clusters;
 use quorate_core::Durability;
+use quorate_paxos::Paxos;
+use quorate_primary_backup::PrimaryBackup;
+use quorate_raft::Raft;
 
 use self::suite::Suite;
 
@@ -19,7 +22,10 @@ fn main() {
         (Durability::Memory, Links::Sockets),
         (Durability::Fsync, Links::Sockets),
     ] {
-        let clusters = Clusters::start(durability, links, &[None]);
+        let clusters = Clusters::new(durability, links)
+            .plain::<Raft>()
+            .plain::<Paxos>()
+            .plain::<PrimaryBackup>();
         let group = format!("cluster {durability} {links}");
         for clients in CLIENTS {
             let parameter = format!("{clients} clients");

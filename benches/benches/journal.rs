@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use quorate_benches::journal::{Writer, directory};
 use quorate_benches::raw::RawFile;
-use quorate_benches::rounds::alternate;
 use quorate_journal::{JournalEvent, JournalThread};
+use quorate_load::rounds::{Ratio, alternate, median};
 
 const RECORD: usize = 256;
 /// Bytes of a record's header in the journal.
@@ -65,12 +65,12 @@ fn syncs(criterion: &mut Criterion) {
     let journal = Writer::open(&dir.path().join("journal"), RECORD);
     let mut kinds = [Kind::Raw(raw), Kind::Journal(Box::new(journal))];
     for batch in BATCHES {
-        let rates = alternate(15, &mut kinds, |kind| {
+        let rates = alternate(60, &mut kinds, |kind| {
             (batch * SYNCS) as f64 / kind.write(batch, SYNCS).as_secs_f64()
         });
-        let [raw, own] = [rates[0].median, rates[1].median];
-        let ratio = own / raw;
-        println!("journal / raw, {batch} a sync: {own:.0} / {raw:.0} records/s = {ratio:.2}");
+        let [raw, own] = [median(&rates[0]), median(&rates[1])];
+        let ratio = Ratio::of(&rates[1], &rates[0]).describe_rates();
+        println!("journal / raw, {batch} a sync: {own:.0} / {raw:.0} records/s, {ratio}");
     }
     let mut group = criterion.benchmark_group("journal fsync, 256 B records");
     for batch in BATCHES {

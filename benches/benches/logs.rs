@@ -23,7 +23,9 @@ const PAYLOAD: usize = 256;
 fn main() {
     let mut suite = Suite::new(Duration::from_secs(2));
     // One log waits for the disk and many for the processors, so noise does not cancel in their ratio.
-    suite.rounds = 41;
+    suite.row_time = Duration::from_secs(8);
+    // A turn has to reach every one of many logs often.
+    suite.turn = Duration::from_millis(100);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
     // Those of a row run side by side, and take turns. Separate logs need processor time even while idle, so they have rows of their own.
     for (group, row, clients) in [

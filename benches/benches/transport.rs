@@ -8,7 +8,7 @@ use std::time::Duration;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use quorate_benches::pair::Pair;
 use quorate_benches::raw::RawTcp;
-use quorate_benches::rounds::alternate;
+use quorate_load::rounds::{Ratio, alternate, median};
 
 const SIZES: [usize; 2] = [64, 4096];
 /// Frames of a stream in an alternating round.
@@ -64,14 +64,12 @@ fn measure(
 ) {
     for size in SIZES {
         let mut kinds = Kind::both(size, echo);
-        let rates = alternate(9, &mut kinds, |kind| {
+        let rates = alternate(30, &mut kinds, |kind| {
             units as f64 / work(kind, units).as_secs_f64()
         });
-        let [tcp, own] = [rates[0].median, rates[1].median];
-        println!(
-            "transport / tcp, {what} {size} B: {own:.0} / {tcp:.0} a second = {:.2}",
-            own / tcp
-        );
+        let [tcp, own] = [median(&rates[0]), median(&rates[1])];
+        let ratio = Ratio::of(&rates[1], &rates[0]).describe_rates();
+        println!("transport / tcp, {what} {size} B: {own:.0} / {tcp:.0} a second, {ratio}");
         let mut group = criterion.benchmark_group(format!("transport {what}"));
         group.throughput(Throughput::Elements(1));
         for kind in &mut kinds {

@@ -5,18 +5,20 @@
 //! the check in turn, in many short rounds.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_benches::cluster::{Service, closed_loop};
 use quorate_benches::journal::directory;
-use quorate_benches::rounds::Rate;
 use quorate_core::{
     ApplyContext, ClusterId, Durability, NodeId, TypedStateMachine, encode_command,
 };
+use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Runtime;
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const PAIRS: usize = 300;
@@ -60,12 +62,13 @@ impl Service for Leader {
     }
 }
 
-async fn measure(durability: Durability, clients: usize) {
-    let (dir, mut members) = (directory(), Vec::<Node<Counters>>::new());
+/// Starts three members. Returns them, and their leader.
+async fn start(durability: Durability, dir: &Path) -> (Vec<Node<Counters>>, Node<Counters>) {
+    let mut members = Vec::<Node<Counters>>::new();
     for id in VOTERS {
         let config = match durability {
             Durability::Memory => NodeConfig::in_memory(ClusterId(7), id),
-            _ => NodeConfig::new(ClusterId(7), id, dir.path().join(id.to_string())),
+            _ => NodeConfig::new(ClusterId(7), id, dir.join(id.to_string())),
         };
         let node = Node::start::<Raft>(config, RaftConfig::for_voters(&VOTERS), Counters::default);
         let node = node.await.expect("a member starts");
@@ -78,33 +81,34 @@ async fn measure(durability: Durability, clients: usize) {
     let mut leadership = members[0].leadership();
     let led = leadership.wait_for(|now| now.leader.is_some()).await;
     let leader = led.expect("it runs").leader.expect("there is one");
-    let leaders = [false, true].map(|checks| Leader {
-        node: members[leader.0 as usize - 1].clone(),
+    let leader = members[leader.0 as usize - 1].clone();
+    (members, leader)
+}
+
+fn measure(runtime: &Runtime, durability: Durability, clients: usize) {
+    let dir = directory();
+    let (members, leader) = runtime.block_on(start(durability, dir.path()));
+    let mut leaders = [true, false].map(|checks| Leader {
+        node: leader.clone(),
         checks,
     });
-    let (mut checked, mut ratios) = (Vec::new(), Vec::new());
-    for pair in 0..PAIRS {
-        let mut rates = [0.0; 2];
-        for checks in [pair % 2, 1 - pair % 2] {
-            rates[checks] = closed_loop(&leaders[checks], clients, 0, ROUND).await;
-        }
-        checked.push(rates[1]);
-        ratios.push(rates[1] / rates[0]);
-    }
-    let (rate, ratio) = (Rate::of(checked).median, Rate::of(ratios).median);
-    println!(
-        "{durability}, {clients} clients: {rate:.0} commits/s, {ratio:.3} times as many as without the check"
-    );
+    let rates = alternate(PAIRS, &mut leaders, |leader| {
+        runtime.block_on(closed_loop(leader, clients, 0, ROUND))
+    });
+    let (rate, ratio) = (median(&rates[0]), Ratio::of(&rates[0], &rates[1]));
+    let ratio = ratio.describe_rates();
+    println!("{durability}, {clients} clients: {rate:.0} commits/s; against no check: {ratio}");
     for member in members {
-        member.stop().await;
+        runtime.block_on(member.stop());
     }
 }
 
 fn main() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    let runtime = Runtime::new().expect("a runtime starts");
     for durability in [Durability::Fsync, Durability::Memory] {
         for clients in [64, 1024] {
-            runtime.block_on(measure(durability, clients));
+            measure(&runtime, durability, clients);
         }
     }
+    println!("{LEGEND}");
 }

@@ -5,7 +5,7 @@
 //! effect of the disk load, and the difference to the third that of the snapshot.
 //!
 //! ```text
-//! cargo run --release -p quorate-benches --example pause -- [keys] [rounds]
+//! cargo run --release -p quorate-benches --features kv --example pause -- [keys] [rounds]
 //! ```
 
 use std::error::Error;

@@ -5,8 +5,8 @@
 //!   implementation.
 //! - [`cluster`]: closed-loop clients for any [`Service`](cluster::Service).
 //! - [`workloads`]: each protocol in each replication mode, as cores or as clusters.
-//! - [`comparison`]: a table of their rates, with ratios and spreads.
-//! - [`rounds`]: alternating rounds of several contenders, with medians and spreads.
+//! - [`comparison`]: a table of their results, with ratios, verdicts and winners.
+//! - [`rounds`]: clocks for one round. [`quorate_load::rounds`] compares the rounds.
 //!
 //! `docs/performance.md` explains how to run them, and the results.
 #![forbid(unsafe_code)]

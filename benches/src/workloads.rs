@@ -1,5 +1,6 @@
 //! The three protocols in chosen replication modes, as cores or as clusters, ready to be timed.
 
+use std::cell::OnceCell;
 use std::time::Duration;
 
 use quorate_core::{Durability, ReplicationMode};
@@ -67,62 +68,92 @@ fn core<L: Contender + 'static>(shape: Shape, mode: Mode) -> Workload<'static> {
     }
 }
 
-/// A cluster of three members for each protocol and mode, all in this process. A drop stops them.
+/// Clusters of three members, all in this process. A drop stops them.
+///
+/// They start together when the first is used, so a filter that selects none of them costs no time.
+/// Each benchmark names its protocols, so that the node is compiled only for those.
 pub struct Clusters {
     runtime: Runtime,
-    running: Vec<(String, Nodes, TempDir)>,
+    durability: Durability,
+    links: Links,
+    planned: Vec<(String, Start)>,
+    running: OnceCell<Vec<(Nodes, TempDir)>>,
 }
+
+/// Function that starts a cluster in a directory.
+type Start = Box<dyn Fn(&Clusters, &TempDir) -> Nodes>;
 
 impl Clusters {
     /// Size of a command in bytes.
     pub const PAYLOAD: usize = 256;
 
-    /// Starts the clusters, each in a new [`directory`].
-    ///
-    /// # Panics
-    /// If a member does not start.
-    pub fn start(durability: Durability, links: Links, modes: &[Mode]) -> Self {
-        let mut this = Self {
+    /// Creates an empty set. Each cluster will get a new [`directory`].
+    pub fn new(durability: Durability, links: Links) -> Self {
+        Self {
             runtime: Runtime::new().expect("a runtime starts"),
-            running: Vec::new(),
-        };
-        this.add::<Raft>(durability, links, modes);
-        this.add::<Paxos>(durability, links, modes);
-        this.add::<PrimaryBackup>(durability, links, modes);
-        // Once for all clusters, because each wait takes ten seconds on a disk that others use.
-        if let Some((.., dir)) = this.running.last()
-            && durability != Durability::Memory
-        {
-            this.runtime.block_on(calm(dir.path()));
+            durability,
+            links,
+            planned: Vec::new(),
+            running: OnceCell::new(),
         }
-        this
     }
 
-    fn add<L>(&mut self, durability: Durability, links: Links, modes: &[Mode])
+    /// Adds a cluster of the protocol `L`, without the layer that adds the modes.
+    pub fn plain<L>(mut self) -> Self
     where
         L: Contender + Send + 'static,
         L::Config: Send + 'static,
+    {
+        let start: Start = Box::new(|this, dir| {
+            let nodes = Nodes::start::<L>(3, this.durability, this.links, dir);
+            this.runtime.block_on(nodes)
+        });
+        self.planned.push((name::<L>(None), start));
+        self
+    }
+
+    /// Adds a cluster of the protocol `L` for each of [`MODES`].
+    pub fn in_each_mode<L>(mut self) -> Self
+    where
+        L: Contender + 'static,
         Linked<L>: Send,
     {
-        for mode in modes {
-            let dir = directory();
-            let nodes = self.runtime.block_on(async {
-                match *mode {
-                    Some(mode) => Nodes::linked::<L>(3, durability, links, &dir, mode).await,
-                    None => Nodes::start::<L>(3, durability, links, &dir).await,
-                }
+        for mode in MODES.into_iter().flatten() {
+            let start: Start = Box::new(move |this, dir| {
+                let nodes = Nodes::linked::<L>(3, this.durability, this.links, dir, mode);
+                this.runtime.block_on(nodes)
             });
-            self.running.push((name::<L>(*mode), nodes, dir));
+            self.planned.push((name::<L>(Some(mode)), start));
         }
+        self
+    }
+
+    fn start(&self) -> Vec<(Nodes, TempDir)> {
+        let start = |(_, start): &(_, Start)| {
+            let dir = directory();
+            (start(self, &dir), dir)
+        };
+        let running: Vec<_> = self.planned.iter().map(start).collect();
+        // Once for all clusters, because each wait takes ten seconds on a disk that others use.
+        if let Some((_, dir)) = running.last()
+            && self.durability != Durability::Memory
+        {
+            self.runtime.block_on(calm(dir.path()));
+        }
+        running
     }
 
     /// Returns the load of `clients` on each cluster. An iteration is one commit of each client.
+    ///
+    /// The first run of any of them panics if a member does not start.
     pub fn workloads(&self, clients: usize) -> Vec<Workload<'_>> {
         let commits = clients as u64;
-        let workloads = self.running.iter().map(|(name, nodes, _)| Workload {
+        let planned = self.planned.iter().enumerate();
+        let workloads = planned.map(|(index, (name, _))| Workload {
             name: name.clone(),
             commits,
             run: Box::new(move |iterations| {
+                let (nodes, _) = &self.running.get_or_init(|| self.start())[index];
                 let load = closed_count(nodes, clients, Self::PAYLOAD, iterations * commits);
                 self.runtime.block_on(load)
             }),
@@ -133,7 +164,7 @@ impl Clusters {
 
 impl Drop for Clusters {
     fn drop(&mut self) {
-        for (_, nodes, _dir) in self.running.drain(..) {
+        for (nodes, _dir) in self.running.take().into_iter().flatten() {
             self.runtime.block_on(nodes.stop());
         }
     }

@@ -108,7 +108,8 @@ fn checks(seed: u32) -> Vec<Step> {
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
-    const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * --";
+    const CLIPPY: &str =
+        "clippy --workspace --lib --bins --tests --examples --bench * -F quorate-benches/kv --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()

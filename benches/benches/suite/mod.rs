@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, SamplingMode, Throughput};
-use quorate_benches::comparison::Comparison;
-use quorate_benches::rounds::alternate;
+use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::workloads::Workload;
+use quorate_load::rounds::alternate;
 
-/// Length of a round behind a row of the table.
-const ROUND: Duration = Duration::from_millis(200);
+/// Time of a contender in a round. The shorter it is, the less the host changes within a round.
+const TURN: Duration = Duration::from_millis(15);
+/// Fewest iterations in a turn. With fewer, clients would send a burst and not a steady load.
+const ITERATIONS_MIN: u128 = 16;
+const ROUNDS_MIN: u128 = 10;
 
 pub(crate) struct Suite {
-    criterion: Criterion,
-    table: Comparison,
-    /// Number of rounds behind a row of the table.
-    pub(crate) rounds: usize,
+    pub(crate) criterion: Criterion,
+    pub(crate) table: Comparison,
+    /// Time of all rounds behind a row of the table.
+    pub(crate) row_time: Duration,
+    /// Time of a contender in a round.
+    pub(crate) turn: Duration,
 }
 
 impl Suite {
@@ -26,11 +31,11 @@ impl Suite {
             .warm_up_time(time / 4)
             .measurement_time(time)
             .configure_from_args();
-        let table = Comparison::default();
         Self {
             criterion,
-            table,
-            rounds: 7,
+            table: Comparison::default(),
+            row_time: Duration::from_millis(1500),
+            turn: TURN,
         }
     }
 
@@ -38,11 +43,15 @@ impl Suite {
     pub(crate) fn compare(&mut self, group: &str, parameter: &str, workloads: Vec<Workload<'_>>) {
         let mut benchmarks = self.criterion.benchmark_group(group);
         benchmarks.sampling_mode(SamplingMode::Flat);
-        let mut selected = Vec::new();
+        let (mut selected, mut iteration_nanos) = (Vec::new(), 0);
         for mut workload in workloads {
             let (mut iterations, mut time) = (0, Duration::ZERO);
             benchmarks.throughput(Throughput::Elements(workload.commits));
             benchmarks.bench_function(BenchmarkId::new(&workload.name, parameter), |bencher| {
+                if iterations == 0 {
+                    // Clusters start at their first use, which must not pass for the warm-up.
+                    (workload.run)(0);
+                }
                 bencher.iter_custom(|count| {
                     let took = (workload.run)(count);
                     (iterations, time) = (iterations + count, time + took);
@@ -50,20 +59,37 @@ impl Suite {
                 });
             });
             if iterations > 0 {
-                let per_round = ROUND.as_nanos() * u128::from(iterations) / time.as_nanos().max(1);
-                selected.push((workload, per_round.max(1) as u64));
+                iteration_nanos += time.as_nanos() / u128::from(iterations);
+                selected.push(workload);
             }
         }
         benchmarks.finish();
+        if let Some(nanos) = iteration_nanos.checked_div(selected.len() as u128) {
+            let rows = self.take_turns(selected, nanos.max(1));
+            let setting = format!("{group}, {parameter}");
+            self.table.add(setting, Unit::Rate, rows);
+        }
+    }
 
-        // Criterion measures one workload after the other, so a host that slows down meanwhile
-        // looks like a slower protocol. For the table, they take turns.
-        let rates = alternate(self.rounds, &mut selected, |(workload, iterations)| {
-            (workload.commits * *iterations) as f64 / (workload.run)(*iterations).as_secs_f64()
+    /// Measures workloads whose iterations take `nanos` on average, in alternating rounds.
+    ///
+    /// Criterion measures one workload after the other, so a host that slows down meanwhile looks
+    /// like a slower protocol.
+    fn take_turns(&self, mut workloads: Vec<Workload<'_>>, nanos: u128) -> Vec<Row> {
+        // All do the same work in a turn, so that its start and its end weigh the same for all.
+        let iterations = (self.turn.as_nanos() / nanos).max(ITERATIONS_MIN);
+        let rounds = (self.row_time.as_nanos() / (iterations * nanos)).max(ROUNDS_MIN);
+        let iterations = iterations as u64;
+        let rates = alternate(rounds as usize, &mut workloads, |workload| {
+            (workload.commits * iterations) as f64 / (workload.run)(iterations).as_secs_f64()
         });
-        let names = selected.into_iter().map(|(workload, _)| workload.name);
-        let setting = format!("{group}, {parameter}");
-        self.table.add(setting, names.zip(rates).collect());
+        let rows = workloads.into_iter().zip(rates);
+        let rows = rows.map(|(workload, rounds)| Row {
+            name: workload.name,
+            rounds,
+            counts: None,
+        });
+        rows.collect()
     }
 
     /// Prints the table.

@@ -19,7 +19,7 @@ mod table;
 
 use clap::Parser;
 
-/// Compare Quorate with other systems, in alternating rounds with medians and spreads.
+/// Compare Quorate with other systems, in alternating rounds with confidence intervals.
 #[derive(Debug, Parser)]
 enum Command {
     /// Protocols alone, in one thread: raft (raft-rs), omnipaxos.

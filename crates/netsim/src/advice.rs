@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use quorate_core::{Protocol, WriteAck};
-use quorate_netsim::{Condition, ROOM};
+use quorate_netsim::{Condition, ROOM, safe_policies};
 
-use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, ties};
+use crate::ranking::{Row, lossy_policy, measure_all, millis, ties};
 
 /// Largest number of sites.
 const SITES_MAX: usize = 9;

@@ -1,6 +1,6 @@
 //! Chart of a growing cluster, in SVG.
 
-use crate::growth::Size;
+use quorate_netsim::growth::Size;
 
 /// Width of each of the two panels, in pixels, as are the following lengths.
 const PANEL: usize = 340;

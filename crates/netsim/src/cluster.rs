@@ -8,8 +8,8 @@ use quorate_core::{
     SenderInfo, Ticket, Timestamp,
 };
 use quorate_host::engine::Request;
-use quorate_netsim::Condition;
 
+use crate::condition::Condition;
 use crate::link::Link;
 use crate::machine::Writes;
 use crate::member::{Member, Output};
@@ -32,10 +32,20 @@ pub(crate) struct Cluster<'a, L: ReplicatedLog> {
     places: Vec<Place>,
     /// Pairs of hosts between which all messages are lost.
     pub(crate) cut: Vec<(usize, usize)>,
+    pub(crate) work: Work,
     /// Future events by time and, within one time, in the order in which they were added.
     agenda: BTreeMap<(Instant, u64), Task<L::Message>>,
     added: u64,
     rng: Rng,
+}
+
+/// Work of all hosts together.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Work {
+    /// Messages between members, lost ones included.
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
+    pub(crate) syncs: u64,
 }
 
 pub(crate) struct Host<L: ReplicatedLog> {
@@ -114,11 +124,11 @@ pub(crate) const fn index(host: NodeId) -> usize {
 impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     /// Returns the hosts of the condition, without logs.
     pub(crate) fn new(condition: &'a Condition) -> Self {
+        let link = |mbit| Link::new(mbit, condition.seed);
         let host = |index| Host {
             is_dead: false,
-            outbound: Link::new(condition.mbit),
-            inbound: (condition.slow_mbit.map(Link::new))
-                .filter(|_| index + 1 == condition.members()),
+            outbound: link(condition.mbit),
+            inbound: (condition.slow_mbit.map(link)).filter(|_| index + 1 == condition.members()),
             members: BTreeMap::new(),
             unsynced: BTreeMap::new(),
             is_syncing: false,
@@ -130,9 +140,10 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
             members: Vec::new(),
             places: Vec::new(),
             cut: Vec::new(),
+            work: Work::default(),
             agenda: BTreeMap::new(),
             added: 0,
-            rng: Rng::new(1),
+            rng: Rng::new(2 * condition.seed + 1),
         }
     }
 
@@ -235,6 +246,7 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
         let disk = &mut self.hosts[host];
         if !disk.is_syncing && !disk.unsynced.is_empty() {
             disk.is_syncing = true;
+            self.work.syncs += 1;
             let marks = std::mem::take(&mut disk.unsynced);
             self.add(self.now + self.condition.sync, Task::Synced { host, marks });
         }
@@ -246,6 +258,8 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
         if self.hosts[to].is_dead || self.cut.contains(&(from.min(to), from.max(to))) {
             return;
         }
+        self.work.messages += 1;
+        self.work.bytes += bytes;
         let connection = 2 * to + usize::from(envelope.content.0.is_bulk());
         let payload = Payload::Message(Box::new(envelope));
         if self.hosts[from].outbound.write(connection, bytes, payload) {

@@ -31,6 +31,8 @@ pub struct Condition {
     pub reads: u64,
     /// Failure that follows the measurement.
     pub failure: Failure,
+    /// Seed of election timeouts, losses, and the shares of a full link.
+    pub seed: u64,
 }
 
 /// Failure that follows the measurement of throughput and latency.
@@ -80,6 +82,7 @@ impl Condition {
             value: 256,
             reads: 0,
             failure: Failure::Leader,
+            seed: 0,
         }
     }
 

@@ -7,16 +7,16 @@ use quorate_core::{NodeId, Policy, Position, Rng, RoleKind, Ticket};
 use quorate_host::engine::{Request, WriteKind};
 use quorate_kv::catalog::{Catalog, Goal, Order, Shard, ShardId};
 use quorate_kv::store::{Slots, slot_of};
-use quorate_netsim::{Condition, ROOM};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::Linked;
 
 use crate::cluster::{ClientEvent, Cluster, id, index};
+use crate::condition::{Condition, ROOM};
 use crate::machine::Writes;
 use crate::run::{RETRY, WARM_UP, replica};
 
 /// Numbers of hosts that the page shows.
-pub(crate) const HOSTS: [usize; 5] = [3, 6, 12, 24, 48];
+pub const HOSTS: [usize; 5] = [3, 6, 12, 24, 48];
 /// Shards for each host. A fixed number would flatter growth: three hosts would pay for the
 /// heartbeats of all shards that 48 need.
 const SHARDS_PER_HOST: usize = 2;
@@ -26,16 +26,17 @@ const MEASURED: Duration = Duration::from_secs(6);
 
 /// Result for one size of the cluster.
 #[derive(Debug)]
-pub(crate) struct Size {
-    pub(crate) hosts: usize,
+pub struct Size {
+    /// Number of hosts.
+    pub hosts: usize,
     /// Acknowledged writes per second.
-    pub(crate) rate: f64,
+    pub rate: f64,
     /// Share of the acknowledged writes that the fullest host has, from 0 to 1.
-    pub(crate) share: f64,
+    pub share: f64,
 }
 
 /// Returns the network and the load for so many hosts.
-pub(crate) fn condition(hosts: usize) -> Condition {
+pub fn condition(hosts: usize) -> Condition {
     Condition {
         mbit: 10,
         value: 10_000,
@@ -46,7 +47,7 @@ pub(crate) fn condition(hosts: usize) -> Condition {
 
 /// Creates the data set on three hosts. For each number of hosts, which is three times a power of
 /// two, it splits the shards, rebalances and measures.
-pub(crate) fn measure(sizes: &[usize]) -> Vec<Size> {
+pub fn measure(sizes: &[usize]) -> Vec<Size> {
     let mut catalog = create((SHARDS_PER_HOST * COPIES) as u16);
     let grow = |hosts: &usize| {
         while catalog.shards.len() < SHARDS_PER_HOST * hosts {
@@ -60,7 +61,7 @@ pub(crate) fn measure(sizes: &[usize]) -> Vec<Size> {
 }
 
 /// Measures one log on three hosts.
-pub(crate) fn unsharded() -> Size {
+pub fn unsharded() -> Size {
     run(&create(1), COPIES)
 }
 

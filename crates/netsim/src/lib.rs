@@ -1,7 +1,35 @@
-//! Named networks and loads. The program of this crate simulates them, and `cargo xtask demo --network` runs real servers
-//! under them.
+//! Named networks and loads, and a model that measures policies under them in virtual time.
+//!
+//! Members run the production code, the engine over `Linked` over a protocol, with the server's
+//! default settings. The model has a rate and a queue for each link, a round trip for each pair of
+//! hosts, and a duration for each sync. Processors take no time. The same condition always gives
+//! the same figures.
+//!
+//! The program of this crate and `cargo bench` use the model. `cargo xtask demo --network` runs real
+//! servers under the same conditions.
+//!
+//! | file | content |
+//! |---|---|
+//! | `condition.rs` | networks and loads |
+//! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
+//! | `run.rs` | one measurement |
+//! | `growth.rs` | one data set on more and more hosts |
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "model")]
+mod cluster;
 mod condition;
+#[cfg(feature = "program")]
+pub mod growth;
+#[cfg(feature = "model")]
+mod link;
+#[cfg(feature = "model")]
+mod machine;
+#[cfg(feature = "model")]
+mod member;
+#[cfg(feature = "model")]
+mod run;
 
 pub use self::condition::{Condition, Failure, PAYLOAD, QUEUE, ROOM, with_headers};
+#[cfg(feature = "model")]
+pub use self::run::{Figures, OUTAGE_MAX, measure, safe_policies};

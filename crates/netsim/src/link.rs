@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_core::{Instant, Rng};
-use quorate_netsim::{PAYLOAD, QUEUE, with_headers};
+
+use crate::condition::{PAYLOAD, QUEUE, with_headers};
 
 /// Time for which a connection with one share sends in its turn, unless a packet takes longer.
 const TURN: Duration = Duration::from_micros(100);
@@ -20,6 +21,8 @@ const SHARES_LAST: Duration = Duration::from_secs(5);
 pub(crate) struct Link<T> {
     /// Bytes per second.
     rate: u64,
+    /// Seed of the shares of the connections.
+    seed: u64,
     /// Time at which the queue is empty.
     free: Instant,
     /// Connections that have something to send, in the order of their turns.
@@ -35,9 +38,10 @@ struct Connection<T> {
 }
 
 impl<T> Link<T> {
-    pub(crate) const fn new(mbit: u64) -> Self {
+    pub(crate) const fn new(mbit: u64, seed: u64) -> Self {
         Self {
             rate: mbit * 125_000,
+            seed,
             free: Instant::ZERO,
             connections: VecDeque::new(),
             sent: 0,
@@ -64,7 +68,7 @@ impl<T> Link<T> {
         let share = (self.rate * TURN.as_micros() as u64 / 1_000_000).max(PAYLOAD);
         while self.free.since(now) <= QUEUE {
             let mut connection = self.connections.pop_front()?;
-            let turn = share * shares(connection.id, now);
+            let turn = share * shares(self.seed, connection.id, now);
             let (start, mut taken) = (self.free.max(now), 0);
             while taken < turn
                 && let Some((bytes, message)) = connection.messages.pop_front()
@@ -92,9 +96,9 @@ impl<T> Link<T> {
     }
 }
 
-fn shares(connection: usize, now: Instant) -> u64 {
+fn shares(seed: u64, connection: usize, now: Instant) -> u64 {
     let period = now.as_nanos() / SHARES_LAST.as_nanos() as u64;
-    1 + Rng::new(period << 32 ^ connection as u64).below(SHARES_MAX)
+    1 + Rng::new(seed << 48 ^ period << 32 ^ connection as u64).below(SHARES_MAX)
 }
 
 #[cfg(test)]
@@ -113,7 +117,7 @@ mod tests {
 
     #[test]
     fn connections_share_the_rate_and_keep_their_order() {
-        let mut link = Link::new(8);
+        let mut link = Link::new(8, 0);
         assert!(link.write(0, 100_000, 'a'));
         assert!(!link.write(0, 10, 'b'));
         assert!(!link.write(1, 20_000, 'c'));
@@ -127,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_heartbeat_waits_only_for_the_queue() {
-        let mut link = Link::new(8);
+        let mut link = Link::new(8, 0);
         link.write(0, 1_000_000, 'a');
         assert!(link.pump(Instant::ZERO, &mut Vec::new()).is_some());
         link.write(1, 10, 'h');

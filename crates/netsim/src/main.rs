@@ -1,30 +1,16 @@
-//! Measures policies on simulated networks, in virtual time.
-//!
-//! Members run the production code, the engine over `Linked` over a protocol, with the server's
-//! default settings. The model has a rate and a queue for each link, a round trip for each pair of
-//! hosts, and a duration for each sync. Processors take no time. The same command always prints the
-//! same figures.
+//! Commands that compare policies on simulated networks. They print the same figures every time.
 //!
 //! | file | content |
 //! |---|---|
-//! | `condition.rs` | networks and loads |
-//! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
-//! | `run.rs` | one measurement |
 //! | `ranking.rs` | all policies under one condition |
-//! | `growth.rs`, `chart.rs` | one data set on more and more hosts |
-//! | `page.rs`, `advice.rs` | the two commands |
+//! | `page.rs`, `chart.rs` | `cargo xtask networks` |
+//! | `advice.rs` | `cargo xtask advise` |
 #![forbid(unsafe_code)]
 
 mod advice;
 mod chart;
-mod cluster;
-mod growth;
-mod link;
-mod machine;
-mod member;
 mod page;
 mod ranking;
-mod run;
 #[cfg(test)]
 mod tests;
 
@@ -33,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorate_netsim::Condition;
+use quorate_netsim::{Condition, growth};
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]

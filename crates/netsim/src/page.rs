@@ -1,10 +1,10 @@
 //! The page that compares all policies.
 
 use quorate_core::{Protocol, ReplicationMode};
-use quorate_netsim::{Condition, Failure};
+use quorate_netsim::growth::{self, Size};
+use quorate_netsim::{Condition, Failure, safe_policies};
 
-use crate::growth::{self, Size};
-use crate::ranking::{Row, lossy_policy, measure_all, millis, safe_policies, winners};
+use crate::ranking::{Row, lossy_policy, measure_all, millis, winners};
 
 const INTRODUCTION: &str = "\
 # Policies on simulated networks
@@ -61,6 +61,8 @@ or 12,000 requests. Then the leader dies, unless the condition names another fai
 - *Rejected* requests had no effect, and their clients try again after 20 ms. *Unknown* ones have timed out. Both include the warm-up.
 - *Outage* is the longest time without an answer after the failure. It comes from one election, whose timeout is random, so differences of
   300 ms mean nothing. With primary-backup, an operator promotes a backup after two seconds.
+- Each figure is that of one seed, which decides timeouts, losses and the shares of a link. Where a link is full or loses messages, another seed
+  gives other figures. [`cargo bench`](../performance.md#compare-the-protocols-with-criterion) runs many seeds, and gives confidence intervals.
 - *Lost* writes were acknowledged, and the next leader does not have them.";
 
 const COLUMNS: &str = "\

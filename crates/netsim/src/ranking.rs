@@ -3,10 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate_core::{Policy, Protocol, ReadLevel, ReplicationMode, WriteAck};
-use quorate_netsim::{Condition, Failure};
-
-use crate::run::{Figures, OUTAGE_MAX, measure};
+use quorate_core::{Policy, Protocol, ReadLevel, WriteAck};
+use quorate_netsim::{Condition, Failure, Figures, OUTAGE_MAX, measure};
 
 /// Share of the highest rate from which on a policy counts as equally good.
 const TIE: f64 = 0.95;
@@ -16,18 +14,6 @@ const TIE: f64 = 0.95;
 pub(crate) struct Row {
     pub(crate) policy: Policy,
     pub(crate) figures: Figures,
-}
-
-/// Returns every protocol with every mode, the default first.
-pub(crate) fn safe_policies() -> Vec<Policy> {
-    let with_modes = |protocol| {
-        ReplicationMode::ALL.map(|strategy| Policy {
-            protocol,
-            strategy,
-            ..Policy::default()
-        })
-    };
-    Protocol::ALL.into_iter().flat_map(with_modes).collect()
 }
 
 /// Returns the policy that acknowledges a write as soon as the primary has it.

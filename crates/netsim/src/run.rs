@@ -5,28 +5,29 @@ use std::time::Duration;
 
 use quorate_core::{
     ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
-    ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
+    ReplicaConfig, ReplicatedLog, ReplicationMode, RequestError, Restored, Rng, RoleKind, Ticket,
+    WriteAck,
 };
 use quorate_host::engine::{Request, WriteKind};
-use quorate_netsim::{Condition, Failure};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
-use crate::cluster::{Answer, ClientEvent, Cluster, id};
+use crate::cluster::{Answer, ClientEvent, Cluster, Work, id};
+use crate::condition::{Condition, Failure};
 use crate::machine::Writes;
 
 /// Default of the server, which is shorter than that of the library. A test compares the two, because a dependency on the
 /// server would take long to build.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
 pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
 /// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
 const STEPS: u32 = 24;
 const STEP: Duration = Duration::from_millis(250);
 const ENOUGH: usize = 12_000;
 /// Time after which a failure counts as lasting.
-pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(10);
+pub const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// Time after a failure at which an operator promotes a backup.
 const OPERATOR: Duration = Duration::from_secs(2);
 /// Time between two requests of all clients together. It keeps clients from acting in step.
@@ -38,38 +39,62 @@ const LIFE: Life = Life(1_800_000_000_000_000);
 
 /// Result of a measurement.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Figures {
+pub struct Figures {
     /// Answered requests per second.
-    pub(crate) rate: f64,
-    pub(crate) p50: Duration,
-    pub(crate) p99: Duration,
+    pub rate: f64,
+    /// Median time of a request.
+    pub p50: Duration,
+    /// Time within which 99 % of the requests are answered.
+    pub p99: Duration,
     /// Bytes that the leader has sent for each answered request, packet headers included.
-    pub(crate) leader_bytes: u64,
+    pub leader_bytes: u64,
+    /// Messages between members for each answered request.
+    pub messages: f64,
+    /// Bytes of these messages, without packet headers.
+    pub bytes: f64,
+    /// Syncs of all hosts for each answered request.
+    pub syncs: f64,
     /// Entries that the last follower lacks at the end of the measurement.
-    pub(crate) lag: u64,
+    pub lag: u64,
     /// Requests that failed without an effect.
-    pub(crate) rejected: u64,
+    pub rejected: u64,
     /// Writes with an unknown outcome.
-    pub(crate) unknown: u64,
+    pub unknown: u64,
     /// `true` if leadership has moved before the failure.
-    pub(crate) deposed: bool,
+    pub deposed: bool,
     /// Longest time without an answer after the failure. `None` if service has not returned within [`OUTAGE_MAX`].
-    pub(crate) outage: Option<Duration>,
+    pub outage: Option<Duration>,
     /// Acknowledged writes that the leader after the failure does not have.
-    pub(crate) lost: usize,
+    pub lost: usize,
+}
+
+/// Returns every protocol with every mode, the default first.
+pub fn safe_policies() -> Vec<Policy> {
+    let with_modes = |protocol| {
+        ReplicationMode::ALL.map(|strategy| Policy {
+            protocol,
+            strategy,
+            ..Policy::default()
+        })
+    };
+    Protocol::ALL.into_iter().flat_map(with_modes).collect()
 }
 
 /// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.
-pub(crate) fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
+pub fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
     let members: Vec<_> = (0..condition.members()).map(id).collect();
     let (voters, learners) = members.split_at(members.len() - condition.learners);
+    // A protocol adds the id of the member, so neighbouring seeds would share timeouts.
+    let seed = condition.seed << 16;
     match policy.protocol {
         Protocol::Raft => run::<Raft>(policy, condition, |id| RaftConfig {
             learners: learners.to_vec(),
+            seed,
             ..RaftConfig::new(id, voters)
         }),
         Protocol::Paxos => run::<Paxos>(policy, condition, |id| PaxosConfig {
             learners: learners.to_vec(),
+            seed,
             ..PaxosConfig::new(id, voters)
         }),
         Protocol::PrimaryBackup => {
@@ -126,7 +151,7 @@ fn run<L: ReplicatedLog>(
         open: BTreeMap::new(),
         last_ticket: Ticket::ZERO,
         next_request: Instant::ZERO,
-        rng: Rng::new(2),
+        rng: Rng::new(2 * condition.seed + 2),
         acknowledged: Vec::new(),
         answers: Vec::new(),
         figures: Figures::default(),
@@ -183,6 +208,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
         }
         self.run_for(WARM_UP);
         self.answers.clear();
+        self.cluster.work = Work::default();
         let (start, sent) = (self.cluster.now, self.cluster.hosts[0].outbound.sent);
         for _ in 0..STEPS {
             if self.answers.len() < ENOUGH {
@@ -198,6 +224,11 @@ impl<L: ReplicatedLog> Run<'_, L> {
         figures.p50 = percentile(50).unwrap_or_default();
         figures.p99 = percentile(99).unwrap_or_default();
         figures.leader_bytes = (hosts[0].outbound.sent - sent) / times.len().max(1) as u64;
+        let (work, each) = (self.cluster.work, |all| {
+            all as f64 / times.len().max(1) as f64
+        });
+        [figures.messages, figures.bytes, figures.syncs] =
+            [work.messages, work.bytes, work.syncs].map(each);
         let status = members[0].replica().status();
         let applied = members
             .iter()
@@ -350,5 +381,17 @@ impl<L: ReplicatedLog> Run<'_, L> {
             request.client,
             answer.error.map_or(Duration::ZERO, |_| RETRY),
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_have_the_defaults_of_the_server() {
+        let millis = REQUEST_TIMEOUT.as_millis();
+        let line = format!("const REQUEST_TIMEOUT_MS: u64 = {millis};");
+        assert!(include_str!("../../kv/src/config/settings.rs").contains(&line));
     }
 }

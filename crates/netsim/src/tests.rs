@@ -4,10 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Parser;
-use quorate_netsim::{Condition, ROOM};
+use quorate_netsim::{Condition, Figures, ROOM, growth, measure};
 
-use crate::run::{Figures, REQUEST_TIMEOUT, measure};
-use crate::{Command, advice, chart, growth, page};
+use crate::{Command, advice, chart, page};
 
 fn named(name: &str) -> Condition {
     Condition::named(name).expect("a named condition")
@@ -29,10 +28,21 @@ fn capacity(condition: &Condition) -> f64 {
 }
 
 #[test]
-fn members_have_the_defaults_of_the_server() {
-    let millis = REQUEST_TIMEOUT.as_millis();
-    let line = format!("const REQUEST_TIMEOUT_MS: u64 = {millis};");
-    assert!(include_str!("../../kv/src/config/settings.rs").contains(&line));
+fn commit_of_a_single_client_costs_two_round_trips_and_three_syncs() {
+    let figures = figures("raft", &loaded(3, 10_000, 1000, 1, 0..1));
+    assert!((4.0..4.2).contains(&figures.messages), "{figures:?}");
+    assert!((2000.0..2600.0).contains(&figures.bytes), "{figures:?}");
+    assert!((2.99..3.05).contains(&figures.syncs), "{figures:?}");
+}
+
+#[test]
+fn seed_decides_timeouts_and_losses() {
+    let [first, second] = [0, 1].map(|seed| Condition {
+        seed,
+        ..named("far-lossy")
+    });
+    let (first, second) = (figures("raft", &first), figures("raft", &second));
+    assert!((first.rate - second.rate).abs() > 0.1 && first.outage != second.outage);
 }
 
 #[test]

@@ -11,24 +11,24 @@ use std::time::Duration;
 
 use anyhow::Result;
 use quorate_benches::cluster::{CLIENTS, Links, Nodes, Service, closed_loop};
-use quorate_benches::rounds::Rate;
 use quorate_core::Durability;
+use quorate_load::rounds::{LEGEND, Ratio, alternate};
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 use tempfile::TempDir;
 
 use self::openraft::Openraft;
 use self::place::Place;
-use crate::table::{self, cell};
+use crate::table::{self, best, cell};
 
 /// Parameters of the measurement.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Plan {
     /// Rounds of each contender for each number of clients.
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 35)]
     rounds: usize,
     /// Length of a round in ms.
-    #[arg(long, default_value_t = 500)]
+    #[arg(long, default_value_t = 100)]
     millis: u64,
     /// Size of a command in bytes.
     #[arg(long, default_value_t = 16)]
@@ -45,7 +45,6 @@ pub(crate) struct Plan {
 struct Contender<'a> {
     name: [&'static str; 2],
     rate: Box<dyn Fn(usize) -> f64 + 'a>,
-    rounds: Vec<f64>,
 }
 
 impl<'a> Contender<'a> {
@@ -64,7 +63,6 @@ impl<'a> Contender<'a> {
         Self {
             name,
             rate: Box::new(rate),
-            rounds: Vec::new(),
         }
     }
 }
@@ -127,7 +125,7 @@ impl Field {
 pub(crate) fn run(plan: &Plan) -> Result<()> {
     println!(
         "three members in one process, memory only, {} B commands; thousands of commits a second; medians of {} \
-         alternating rounds, in brackets the spread; in a runtime of several threads, and in one of one",
+         alternating rounds; in a runtime of several threads, and in one of one",
         plan.payload, plan.rounds
     );
     let fields = [
@@ -157,33 +155,20 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
         eprintln!("{}", cells.join(" | "));
         table.add_row(cells);
     }
-    println!("{table}");
+    println!("{table}\n{LEGEND}");
     drop(contenders);
     fields.into_iter().try_for_each(Field::stop)
 }
 
 /// Measures one row.
 fn measure(contenders: &mut [Contender<'_>], clients: usize, rounds: usize) -> Vec<String> {
-    for round in 0..=rounds {
-        for contender in contenders.iter_mut() {
-            let rate = (contender.rate)(clients);
-            // The first round is a warm-up.
-            if round > 0 {
-                contender.rounds.push(rate);
-            }
-        }
-    }
-    let rates: Vec<_> = contenders
-        .iter_mut()
-        .map(|contender| Rate::of(std::mem::take(&mut contender.rounds)))
-        .collect();
+    let rates = alternate(rounds, contenders, |contender| (contender.rate)(clients));
     let mut cells = vec![clients.to_string()];
-    cells.extend(rates.iter().map(|rate| cell(*rate)));
+    cells.extend(rates.iter().map(|rounds| cell(rounds)));
     if rates.len() < 6 {
         return cells;
     }
-    let better = |who: usize| rates[who].median.max(rates[who + 3].median);
-    let [raft, paxos] = [0, 1].map(|who| format!("{:.2}", better(who) / better(2)));
-    cells.extend([raft, paxos]);
+    let better = |who: usize| best([&rates[who][..], &rates[who + 3]]).expect("there are two");
+    cells.extend([0, 1].map(|who| Ratio::of(better(who), better(2)).describe_rates()));
     cells
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use comfy_table::Table;
 use quorate_benches::cores::{Cores, Members, Shape};
-use quorate_benches::rounds::{Rate, alternate, pace, thread_time};
+use quorate_benches::rounds::{pace, thread_time};
+use quorate_load::rounds::{LEGEND, Ratio, Verdict, alternate};
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 
 use self::omni::{Inline, Omni, Shared};
 use self::raft_rs::RaftRs;
-use crate::table::{self, cell};
+use crate::table::{self, best, cell};
 
 /// Commands between two readings of the clock, which are system calls.
 const COMMANDS: u64 = 2048;
@@ -22,10 +23,10 @@ const COMMANDS: u64 = 2048;
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Plan {
     /// Rounds of each contender in each row.
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 35)]
     rounds: usize,
     /// Processor time of a round in ms.
-    #[arg(long, default_value_t = 150)]
+    #[arg(long, default_value_t = 30)]
     millis: u64,
     /// Measure only this payload, in bytes.
     #[arg(long)]
@@ -53,7 +54,7 @@ const WAITS: &str = "omnipaxos, waits for all";
 pub(crate) fn run(plan: &Plan) {
     println!(
         "three members in one thread, memory only; thousands of entries a second of processor time; medians of {} \
-         alternating rounds, in brackets the spread",
+         alternating rounds",
         plan.rounds
     );
     let mut table = table::of(&[
@@ -80,7 +81,7 @@ pub(crate) fn run(plan: &Plan) {
             }
         }
     }
-    println!("{table}\n\n{}", faster.join("\n"));
+    println!("{table}\n{LEGEND}\n\n{}", faster.join("\n"));
 }
 
 fn contenders(shape: Shape) -> Vec<Contender> {
@@ -132,27 +133,25 @@ fn row(table: &mut Table, plan: &Plan, shape: Shape) -> Vec<String> {
             commands
         })
     });
-    let best = |name: &str| {
-        let named = contenders
-            .iter()
-            .zip(&rates)
-            .filter(|(contender, _)| contender.name == name);
-        let best: Option<Rate> = named
-            .map(|(_, rate)| *rate)
-            .max_by(|a, b| a.median.total_cmp(&b.median));
-        best
+    let named = |name: &str| {
+        let all = contenders.iter().zip(&rates);
+        let variants = all.filter(|(contender, _)| contender.name == name);
+        best(variants.map(|(_, rounds)| rounds.as_slice()))
     };
-    let median = |name| best(name).map_or(0.0, |rate| rate.median);
-    let peer = PEERS.map(median).into_iter().fold(0.0, f64::max);
+    let against = |ours, peer| Ratio::of(named(ours).expect("ours always run"), peer);
+    let peer = best(PEERS.into_iter().filter_map(named)).expect("peers always run");
     let mut cells = vec![shape.payload.to_string(), shape.batch.to_string()];
     let names = OURS.iter().chain(&PEERS).chain([&WAITS]);
-    cells.extend(names.map(|name| best(name).map_or_else(|| "-".to_owned(), cell)));
-    cells.extend(OURS.map(|name| format!("{:.2}", median(name) / peer)));
+    cells.extend(names.map(|name| named(name).map_or_else(|| "-".to_owned(), cell)));
+    cells.extend(OURS.map(|ours| against(ours, peer).describe_rates()));
     eprintln!("{}", cells.join(" | "));
     table.add_row(cells);
     let Shape { payload, batch, .. } = shape;
     let faster = |peer| {
-        let slower = OURS.into_iter().filter(|ours| median(ours) < median(peer));
+        let rounds = named(peer)?;
+        let slower = OURS
+            .into_iter()
+            .filter(|ours| against(ours, rounds).verdict() == Verdict::Lower);
         let slower = slower.collect::<Vec<_>>().join(" and ");
         let text = format!("{payload} B, batches of {batch}: \"{peer}\" is faster than {slower}.");
         (!slower.is_empty()).then_some(text)
