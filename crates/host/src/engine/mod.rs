@@ -234,7 +234,13 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             // The sync took time, and the replica measures its disk by the clock.
             *clock = driver.io().clock();
         }
+        let leader = self.replica.status().leader;
         self.step(*clock, Event::Durable { upto }, driver);
+        if self.replica.status().leader != leader {
+            // A member follows a new leader only once its epoch is durable. Commands and reads that
+            // wait for one would otherwise wait for the next input, too.
+            self.replica.flush(*clock, &mut self.effects);
+        }
         self.perform_and_flush(*clock, driver);
         true
     }
