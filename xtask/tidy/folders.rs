@@ -9,8 +9,6 @@ use super::workspace::Workspace;
 
 /// Modules whose folders import in one direction.
 const LAYERED: [&str; 1] = ["crates/kv/src/server"];
-/// Crates whose folders may still differ only by a plural.
-const WITH_PLURALS: [&str; 1] = ["crates/sim"];
 
 /// Returns every import that is part of a circle through two folders or more.
 pub(crate) fn check_directions(workspace: &Workspace) -> Result<Vec<String>> {
@@ -132,10 +130,7 @@ fn expand<'a>(text: &'a str, mut path: Vec<&'a str>, all: &mut Vec<Vec<&'a str>>
 
 /// Returns every pair of folders in the source of a crate whose names differ only by a plural.
 pub(crate) fn check_plurals(workspace: &Workspace) -> Result<Vec<String>> {
-    let is_exempt = |file: &&Path| WITH_PLURALS.iter().any(|it| file.starts_with(it));
-    Ok(plurals(
-        workspace.files_with("rs").filter(|it| !is_exempt(it)),
-    ))
+    Ok(plurals(workspace.files_with("rs")))
 }
 
 fn plurals<'a>(files: impl Iterator<Item = &'a Path>) -> Vec<String> {

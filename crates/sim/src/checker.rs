@@ -51,25 +51,29 @@ pub(crate) struct Checkers {
 }
 
 impl Checkers {
-    /// Creates the checkers for `hosts` hosts. The first `members` of them are members at the start, and the first `voters`
-    /// of those are voters.
-    pub(crate) fn new(
-        (hosts, members, voters): (usize, usize, usize),
-        rules: Rules,
-        guarantee: Guarantee,
-    ) -> Self {
-        let disk = |host| DiskView::new(host, rules.chained);
+    /// Creates the checkers for `hosts` hosts, each with a member of its own. `founders` has a bit
+    /// for each member that votes at the start.
+    pub(crate) fn new(hosts: usize, founders: u16, rules: Rules, guarantee: Guarantee) -> Self {
+        let disk = |member| DiskView::new(member, rules.chained);
         let losses = Losses::new(hosts, guarantee);
         Self {
             rules,
-            members: Members::new((hosts, members, voters), rules, losses.is_some()),
+            members: Members::new(hosts, founders, rules, losses.is_some()),
             disks: (0..hosts).map(disk).collect(),
-            choices: Choices::new(rules, Camp::founders(voters, rules.choosing)),
+            choices: Choices::new(rules, Camp::founders(founders, rules.choosing)),
             applied: Applied::default(),
             states: States::new(hosts),
             opinions: Opinions::new(hosts),
             losses,
         }
+    }
+
+    /// Adds a further host for `member`, whose disk is empty. Quorums count each member once.
+    pub(crate) fn add_host(&mut self, member: usize) {
+        self.disks.push(DiskView::new(member, self.rules.chained));
+        self.members.add_host();
+        self.states.add_host();
+        self.opinions.add_host();
     }
 
     /// Checks a record that was passed to the journal. `payload` is its hash.
@@ -194,7 +198,7 @@ impl Checkers {
                     let values: Vec<_> = value::held(runs).collect();
                     self.choices.on_proposed(*first, &values)?;
                 }
-                Claim::Vote { .. } if !self.members.may_lead(host) => {
+                Claim::Vote { .. } if !self.may_lead(host) => {
                     return Err(no_vote(host, "gives a vote"));
                 }
                 Claim::Epoch(_)
@@ -206,6 +210,10 @@ impl Checkers {
             }
         }
         Ok(())
+    }
+
+    fn may_lead(&self, host: usize) -> bool {
+        self.members.may_lead(host, self.disks[host].member)
     }
 
     /// Checks that everything which a member reports as chosen is chosen.
@@ -230,13 +238,14 @@ impl Checkers {
         if !self.states.on_leader(host, epoch)? {
             return Ok(());
         }
-        if !self.members.may_lead(host) {
+        if !self.may_lead(host) {
             return Err(no_vote(host, "leads"));
         }
         if self.is_lossy() {
             return self.judge_appointment(host, epoch);
         }
-        let votes = having(&self.disks, |disk| disk.voted(epoch, host));
+        let member = self.disks[host].member;
+        let votes = having(&self.disks, |disk| disk.voted(epoch, member));
         let camp = self.members.in_force(host).sized(self.rules.electing);
         if !camp.decides(votes) {
             let what = format!(
@@ -327,7 +336,10 @@ impl Checkers {
 
     /// Returns `true` if this member is known to have led this epoch.
     pub(crate) fn leads(&self, member: NodeId, epoch: Epoch) -> bool {
-        self.states.leads(member.0 as usize - 1, epoch)
+        let mut hosts = self.disks.iter().enumerate();
+        hosts.any(|(host, disk)| {
+            disk.member as u64 + 1 == member.0 && self.states.leads(host, epoch)
+        })
     }
 
     pub(crate) fn on_applied(&mut self, host: usize, at: Position, command: u64) -> Verdict {
@@ -341,6 +353,11 @@ impl Checkers {
     /// Returns all applied commands with their positions, as fingerprints.
     pub(crate) fn applied(&self) -> Vec<(Position, u64)> {
         self.applied.sequence()
+    }
+
+    /// Returns the fingerprint of the command that was applied at `at`.
+    pub(crate) fn applied_at(&self, at: Position) -> Option<u64> {
+        self.applied.at(at)
     }
 
     /// Records the reply to a client's command at `at`.

@@ -1,21 +1,24 @@
 //! Simulated clients: their requests, the members they ask, and the answers.
 
+mod workload;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Position, RequestError, Rng, SessionCall, SessionId};
 
-use crate::checker::{Violation, fingerprint};
+pub(crate) use self::workload::{AnyWorkload, Read, Typed};
+use crate::checker::{Verdict, fingerprint};
 use crate::linearizability::{Operation, Outcome};
 use crate::plan::Clients;
-use crate::{Ended, Glimpse, Moment, Workload};
+use crate::{Ended, Moment};
 
-/// All clients of a run with all their requests.
-pub(crate) struct Crowd<'a, W: Workload> {
-    pub(crate) workload: &'a W,
+/// All clients of a log with all their requests.
+pub(crate) struct Crowd<'a> {
+    pub(crate) workload: Box<dyn AnyWorkload + 'a>,
     pub(crate) habits: Clients,
-    pub(crate) rng: Rng,
+    rng: Rng,
     /// Members that clients can reach, one bit each.
     pub(crate) reach: u16,
     /// Last request of each client.
@@ -24,15 +27,21 @@ pub(crate) struct Crowd<'a, W: Workload> {
     done: u64,
     /// Session of each client and the last number used in it.
     sessions: BTreeMap<u64, (SessionId, u64)>,
-    requests: Vec<Request<W::Input, W::Output>>,
+    requests: Vec<Request>,
     /// Request of each command, by fingerprint. Never iterated.
     commands: HashMap<u64, usize>,
-    /// Results of reads, with the position of the state that they saw.
-    glimpses: Vec<(usize, Position, W::Output)>,
 }
 
-struct Request<I, O> {
-    input: I,
+/// Result of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answer {
+    /// Number of the output in the workload.
+    pub(crate) output: usize,
+    /// History of the member that has answered. `None` for a local read of an empty member.
+    pub(crate) history: Option<usize>,
+}
+
+struct Request {
     /// Client that sent the request. `None` if no client waits for it.
     client: Option<u64>,
     member: usize,
@@ -42,7 +51,7 @@ struct Request<I, O> {
     call: Option<(SessionId, u64)>,
     /// `true` if an earlier attempt can have had an effect, or can still have one.
     maybe: bool,
-    fate: Fate<O>,
+    fate: Fate,
 }
 
 /// Request to a member.
@@ -57,14 +66,14 @@ pub(crate) enum Ask {
 }
 
 #[derive(Clone, Debug)]
-enum Fate<O> {
+enum Fate {
     Open,
-    Answered(Moment, O),
+    Answered(Moment, Answer),
     Refused,
     Unknown,
 }
 
-impl<O> Fate<O> {
+impl Fate {
     const fn ended(&self) -> Ended {
         match self {
             Self::Answered(..) => Ended::Answered,
@@ -85,8 +94,13 @@ pub(crate) enum Next {
     Rest,
 }
 
-impl<'a, W: Workload> Crowd<'a, W> {
-    pub(crate) fn new(workload: &'a W, habits: Clients, rng: Rng, reach: u16) -> Self {
+impl<'a> Crowd<'a> {
+    pub(crate) fn new(
+        workload: Box<dyn AnyWorkload + 'a>,
+        habits: Clients,
+        rng: Rng,
+        reach: u16,
+    ) -> Self {
         Self {
             workload,
             habits,
@@ -97,37 +111,32 @@ impl<'a, W: Workload> Crowd<'a, W> {
             sessions: BTreeMap::new(),
             requests: Vec::new(),
             commands: HashMap::new(),
-            glimpses: Vec::new(),
         }
     }
 
     /// Creates a client's next request to a random member. `None` if the client has finished.
     pub(crate) fn ask(&mut self, now: Moment, client: u64) -> Option<usize> {
-        let number = self.requests.len() as u64 + 1;
-        let last = self.last.get(&client).map(|last| {
-            let Request { input, fate, .. } = &self.requests[*last];
-            (input, fate.ended())
-        });
-        let Some(input) = self.workload.next(&mut self.rng, number, client, last) else {
+        let last = self.last.get(&client);
+        let last = last.map(|last| (*last, self.requests[*last].fate.ended()));
+        if !self.workload.add_next(&mut self.rng, client, last) {
             self.done += 1;
             return None;
-        };
+        }
         let member = self.member();
-        let request = self.push(now, Some(client), member, input, self.habits.retries);
+        let request = self.push(now, Some(client), member, self.habits.retries);
         self.last.insert(client, request);
         Some(request)
     }
 
     /// Creates a request to `member` that belongs to no client.
     pub(crate) fn ask_of(&mut self, now: Moment, member: usize) -> usize {
-        let number = self.requests.len() as u64 + 1;
-        let input = self.workload.draw(&mut self.rng, number);
-        self.push(now, None, member, input, self.habits.retries)
+        self.workload.add_drawn(&mut self.rng);
+        self.push(now, None, member, self.habits.retries)
     }
 
-    /// Returns `true` if all clients have finished.
-    pub(crate) const fn is_done(&self) -> bool {
-        self.done == self.habits.count
+    /// Returns `true` if clients go on after the faults, and some have not finished.
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.workload.goes_on() && self.done < self.habits.count
     }
 
     /// Returns `true` if no client waits for an answer. Clients do not wait forever.
@@ -135,17 +144,12 @@ impl<'a, W: Workload> Crowd<'a, W> {
         !self.last.values().any(|request| self.is_open(*request))
     }
 
-    /// Creates the final requests: each of `members` gets all of them.
-    pub(crate) fn closing(&mut self, now: Moment, members: &[usize]) -> Vec<usize> {
-        let mut all = Vec::new();
-        for member in members {
-            // Numbers that no other request uses, because those count up from 1.
-            let number = u64::MAX / 2 + self.requests.len() as u64;
-            for input in self.workload.closing(number) {
-                all.push(self.push(now, None, *member, input, u32::MAX));
-            }
-        }
-        all
+    /// Creates the final requests to a member.
+    pub(crate) fn closing(&mut self, now: Moment, member: usize) -> Vec<usize> {
+        let added = 0..self.workload.add_closing(None);
+        added
+            .map(|_| self.push(now, None, member, u32::MAX))
+            .collect()
     }
 
     /// Creates a replacement for a final command with an unknown outcome, or returns `None` if `request` needs none.
@@ -156,23 +160,13 @@ impl<'a, W: Workload> Crowd<'a, W> {
         if !matches!(self.requests[request].fate, Fate::Unknown) {
             return None;
         }
-        let inputs = self
-            .workload
-            .closing(u64::MAX / 2 + self.requests.len() as u64);
-        let input = inputs[nth % inputs.len()].clone();
-        Some(self.push(now, None, self.member_of(request), input, u32::MAX))
+        self.workload.add_closing(Some(nth));
+        Some(self.push(now, None, self.member_of(request), u32::MAX))
     }
 
-    fn push(
-        &mut self,
-        now: Moment,
-        client: Option<u64>,
-        member: usize,
-        input: W::Input,
-        retries: u32,
-    ) -> usize {
+    /// Records the request whose input the workload has just added.
+    fn push(&mut self, now: Moment, client: Option<u64>, member: usize, retries: u32) -> usize {
         self.requests.push(Request {
-            input,
             client,
             member,
             called: now,
@@ -197,8 +191,9 @@ impl<'a, W: Workload> Crowd<'a, W> {
         matches!(self.requests[request].fate, Fate::Open)
     }
 
-    pub(crate) fn input(&self, request: usize) -> &W::Input {
-        &self.requests[request].input
+    /// Returns the request that a command belongs to, by its fingerprint.
+    pub(crate) fn request_of(&self, command: u64) -> Option<usize> {
+        self.commands.get(&command).copied()
     }
 
     /// Returns what to ask of the member.
@@ -207,7 +202,7 @@ impl<'a, W: Workload> Crowd<'a, W> {
     /// repeated.
     pub(crate) fn asks(&mut self, request: usize) -> Ask {
         let asked = &mut self.requests[request];
-        let Some(command) = self.workload.command(&asked.input) else {
+        let Some(command) = self.workload.command(request) else {
             return Ask::Read;
         };
         self.commands.insert(fingerprint(0, &command), request);
@@ -277,16 +272,11 @@ impl<'a, W: Workload> Crowd<'a, W> {
         }
     }
 
-    /// Records the result of a read from the state up to `at`.
-    pub(crate) fn on_glimpse(&mut self, request: usize, at: Position, output: W::Output) {
-        self.glimpses.push((request, at, output));
-    }
-
-    pub(crate) fn on_answer(&mut self, now: Moment, request: usize, output: W::Output) -> Next {
+    pub(crate) fn on_answer(&mut self, now: Moment, request: usize, answer: Answer) -> Next {
         if !self.is_open(request) {
             return Next::Rest;
         }
-        self.requests[request].fate = Fate::Answered(now, output);
+        self.requests[request].fate = Fate::Answered(now, answer);
         self.another(request)
     }
 
@@ -328,14 +318,9 @@ impl<'a, W: Workload> Crowd<'a, W> {
 
     /// Returns `true` if the request is still opening a session, so that its command was not sent yet.
     fn opens(&self, request: usize) -> bool {
-        let Request {
-            input,
-            client,
-            call,
-            ..
-        } = &self.requests[request];
+        let Request { client, call, .. } = &self.requests[request];
         let has_sessions = self.habits.sessions.is_some() && client.is_some();
-        has_sessions && call.is_none() && self.workload.command(input).is_some()
+        has_sessions && call.is_none() && self.workload.command(request).is_some()
     }
 
     /// Ends the wait for an answer.
@@ -347,47 +332,52 @@ impl<'a, W: Workload> Crowd<'a, W> {
         self.another(request)
     }
 
-    /// Checks the results of all reads against the `applied` commands, and the history for linearizability.
-    pub(crate) fn judge(self, applied: &[(Position, u64)]) -> Result<(), Violation> {
-        let input = |(at, print): &(Position, u64)| {
-            let request = self.commands.get(print)?;
-            Some((*at, &self.requests[*request].input))
-        };
-        let applied: Vec<_> = applied.iter().filter_map(input).collect();
-        let seen = self.glimpses.iter().map(|(request, at, output)| Glimpse {
-            input: &self.requests[*request].input,
-            at: *at,
-            output,
-        });
-        let seen: Vec<_> = seen.collect();
-        self.workload
-            .judge_glimpses(&applied, &seen)
-            .map_err(|what| Violation::new("a read sees all up to its position (A8)", what))?;
-        let workload = self.workload;
-        workload
-            .judge(&self.history())
-            .map_err(|what| Violation::new("linearizable (R12, R13, A8)", what))
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.requests.len()
-    }
-
-    /// Returns the history without requests that certainly had no effect.
-    fn history(self) -> Vec<Operation<W::Input, W::Output>> {
-        let operation = |request: Request<W::Input, W::Output>| {
+    /// Checks the `reads` of a history against its `applied` commands, and its requests for
+    /// linearizability. Unless it `is_only` one, a request that it has neither answered nor applied
+    /// may have gone to another history, and is left out.
+    pub(crate) fn check(
+        &self,
+        history: usize,
+        is_only: bool,
+        applied: &[(Position, u64)],
+        reads: &[Read],
+    ) -> Verdict {
+        let request = |(at, print): &(Position, u64)| Some((*at, self.request_of(*print)?));
+        let applied: Vec<_> = applied.iter().filter_map(request).collect();
+        self.workload.check_reads(&applied, reads)?;
+        if !is_only && self.workload.goes_on() {
+            // Each of its requests relies on the one before.
+            return Ok(());
+        }
+        let mut counts = vec![is_only; self.requests.len()];
+        for (_, request) in applied {
+            counts[request] = true;
+        }
+        let operation = |(input, request): (usize, &Request)| {
             let outcome = match request.fate {
-                Fate::Open | Fate::Unknown => Outcome::Unknown,
-                Fate::Answered(at, output) => Outcome::Returned { at: at.0, output },
+                Fate::Answered(at, answer) if answer.history == Some(history) => {
+                    Outcome::Returned {
+                        at: at.0,
+                        output: answer.output,
+                    }
+                }
                 Fate::Refused => return None,
+                _ => counts[input].then_some(Outcome::Unknown)?,
             };
+            let called = request.called.0;
             Some(Operation {
-                input: request.input,
-                called: request.called.0,
+                input,
+                called,
                 outcome,
             })
         };
-        self.requests.into_iter().filter_map(operation).collect()
+        let operations = self.requests.iter().enumerate().filter_map(operation);
+        self.workload
+            .check_operations(&operations.collect::<Vec<_>>())
+    }
+
+    pub(crate) const fn count(&self) -> usize {
+        self.requests.len()
     }
 
     fn another(&mut self, request: usize) -> Next {

@@ -40,7 +40,6 @@ pub use disk::disk;
 pub use machine::state_machine;
 pub use replicated::replicated_machine;
 
-use crate::builtin::Builtin;
 use crate::{ExtendedPlan, Ledger, Options, Protocol};
 
 /// Runs a log under faults with all checkers and the built-in workload, one run for each seed. Every eighth seed runs twice
@@ -52,7 +51,7 @@ pub fn replicated_log<P: Protocol>(protocol: &P, seeds: Range<u64>, options: &Op
     let options = options.of(protocol);
     for seed in seeds {
         let plan = ExtendedPlan::draw(seed, &options);
-        let ledger = Builtin::Ledger(Ledger::drawn(seed));
+        let ledger = Ledger::drawn(seed);
         let report = plan.run(protocol, &ledger, false);
         let name = protocol.name();
         if let Some(violation) = &report.violation {

@@ -14,7 +14,6 @@ use quorate_core::Rng;
 
 pub use machine::{ScriptMachine, ScriptReply, ScriptSnapshot};
 
-use crate::builtin::Builtin;
 use crate::linearizability::{Operation, Outcome};
 use crate::plan::{ExtraFault, ExtraFaultKind};
 use crate::{Ended, ExtendedPlan, Options, Plan, Protocol, Report, Workload};
@@ -255,8 +254,7 @@ impl Trial {
 
     /// Runs a protocol.
     pub fn run<P: Protocol>(&mut self, protocol: &P) {
-        let script = Builtin::Script(self.script.clone());
-        let report = self.plan.run(protocol, &script, false);
+        let report = self.plan.run(protocol, &self.script, false);
         self.reports.push((protocol.name(), report));
     }
 

@@ -1,7 +1,7 @@
 //! Deterministic simulator for replicated logs.
 //!
 //! Networks, disks, clocks and processes fail, and independent checkers verify all invariants. The simulator runs the
-//! production code: [`Replica`](quorate_core::Replica) with any [`ReplicatedLog`](quorate_core::ReplicatedLog), the journal
+//! production code: the [`Engine`](quorate_host::engine::Engine) with any [`ReplicatedLog`](quorate_core::ReplicatedLog), the journal
 //! and the snapshot store of `quorate-journal` on a simulated [`Disk`](quorate_journal::Disk), and the codec for every
 //! message and record. Time is virtual, and no threads, clocks or async runtimes are involved, so a seed gives the same run
 //! everywhere.
@@ -33,7 +33,6 @@
 #![forbid(unsafe_code)]
 
 mod agenda;
-mod builtin;
 mod campaign;
 mod checker;
 mod client;
@@ -43,12 +42,9 @@ mod diagram;
 pub mod differential;
 mod disk;
 pub mod explore;
-mod histories;
-mod host;
-#[cfg(all(feature = "protocols", not(test)))]
-mod hosts;
 mod ledger;
 pub mod linearizability;
+mod machine;
 pub mod mutants;
 mod network;
 mod plan;
@@ -72,11 +68,10 @@ pub use campaign::{
 pub use checker::Violation;
 pub use diagram::space_time;
 pub use disk::{Rot, Survival};
-pub use histories::{HISTORY_SEEDS, HistoryFault};
 pub use ledger::{Entry, Key, Ledger, LedgerMachine, LedgerReply, LedgerSnapshot, Seen};
 pub use plan::{
-    Act, Around, Blow, Clients, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, HOSTS_MAX, Loss,
-    MEMBERS_MAX, NetworkMix, Options, Plan, Planned,
+    Act, Around, Blow, Clients, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, HISTORY_SEEDS,
+    HOSTS_MAX, HistoryFault, HostFault, Loss, MEMBERS_MAX, NetworkMix, Options, Plan, Planned,
 };
 pub use protocol::{Claim, Cluster, Guarantee, Limits, Member, Protocol, Remembered, Rules, Run};
 pub use run::{Report, run};

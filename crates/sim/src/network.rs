@@ -68,6 +68,11 @@ impl Network {
         sent < self.dead[from][to]
     }
 
+    /// Returns `true` if a fault keeps messages from passing between two members in either direction.
+    pub(crate) const fn is_cut(&self, one: usize, other: usize) -> bool {
+        (self.now.blocked[one] >> other | self.now.blocked[other] >> one) & 1 == 1
+    }
+
     pub(crate) fn end(&mut self, index: usize) {
         self.on.retain(|(on, _)| *on != index);
         self.sum_up();

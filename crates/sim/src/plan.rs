@@ -10,6 +10,8 @@ mod disks;
 mod distance;
 mod draw;
 mod extra;
+mod histories;
+mod hosts;
 mod leases;
 mod orders;
 mod outages;
@@ -34,6 +36,9 @@ use crate::{Cluster, Limits, Moment, Rot};
 
 pub use draw::Options;
 pub use extra::{ExtendedPlan, ExtraFault, ExtraFaultKind, Loss};
+pub use histories::{HISTORY_SEEDS, HistoryFault};
+pub use hosts::HostFault;
+pub(crate) use traps::cut;
 
 /// Largest number of members at the start, and of voters at any time.
 pub const MEMBERS_MAX: usize = 7;
@@ -418,7 +423,12 @@ impl Plan {
 
     /// Returns the longest election timeout of any member, which depends on its settings and the links.
     pub(crate) fn patience(&self) -> Duration {
-        let longest = self.cluster().election_timeouts().1;
+        self.patience_of(&self.cluster())
+    }
+
+    /// Returns the same for a log with these settings.
+    pub(crate) fn patience_of(&self, cluster: &Cluster) -> Duration {
+        let longest = cluster.election_timeouts().1;
         longest.max(self.network.delay.1 * 3)
     }
 

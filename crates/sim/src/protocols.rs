@@ -3,6 +3,7 @@
 //! Each is a [`Protocol`], so it runs with any [`Workload`](crate::Workload). [`ALL`] has them as trait objects with the
 //! built-in workload.
 
+mod hosts;
 mod linked;
 mod member_log;
 mod paxos;
@@ -13,7 +14,7 @@ mod raft_model;
 
 use quorate_core::ReplicationMode::{Mixed, Pull, Push};
 
-pub use crate::hosts::{HOSTS, Hosts};
+pub use hosts::{HOSTS, Hosts};
 pub use linked::LinkedProtocol;
 pub use paxos::PaxosProtocol;
 pub use paxos_model::PaxosModel;
@@ -21,8 +22,7 @@ pub use primary_backup::{PRIMARY_BACKUP, PRIMARY_BACKUP_LEVELS, PrimaryBackupPro
 pub use raft::RaftProtocol;
 pub use raft_model::RaftModel;
 
-use crate::builtin::Builtin;
-use crate::differential::{Script, Trial};
+use crate::differential::Trial;
 use crate::{Campaign, ExtendedPlan, Ledger, Options, Protocol, Report, Summary};
 
 type Raft = LinkedProtocol<RaftProtocol>;
@@ -60,7 +60,7 @@ pub const PRIMARY_BACKUP_LINKED: PrimaryBackup =
 
 /// All protocols.
 ///
-/// The simulator is compiled for each of them in the program that uses this or [`named`]. A program that needs only one is built
+/// The engine is compiled for each of them in the program that uses this or [`named`]. A program that needs only one is built
 /// much faster with the constant of that one.
 pub const ALL: [&dyn AnyProtocol; 16] = [
     &RaftProtocol,
@@ -117,11 +117,6 @@ pub trait AnyProtocol: Sync {
     fn try_script(&self, trial: &mut Trial);
 }
 
-/// Returns the workload of a seed.
-fn builtin(seed: u64) -> Builtin<Ledger, Script> {
-    Builtin::Ledger(Ledger::drawn(seed))
-}
-
 impl<P: Protocol + Sync> AnyProtocol for P {
     fn name(&self) -> &'static str {
         Protocol::name(self)
@@ -132,11 +127,11 @@ impl<P: Protocol + Sync> AnyProtocol for P {
     }
 
     fn run_ledger(&self, plan: &ExtendedPlan, ledger: &Ledger, readable: bool) -> Report {
-        plan.run(self, &Builtin::Ledger(ledger.clone()), readable)
+        plan.run(self, ledger, readable)
     }
 
     fn shrink(&self, plan: &ExtendedPlan, report: &Report, runs_max: u32) -> Vec<usize> {
-        plan.shrink(self, &builtin(plan.plan.seed), report, runs_max)
+        plan.shrink(self, &Ledger::drawn(plan.plan.seed), report, runs_max)
     }
 
     fn campaign(&self, campaign: Campaign, progress: &(dyn Fn(&Summary) + Sync)) -> Summary {
@@ -145,7 +140,7 @@ impl<P: Protocol + Sync> AnyProtocol for P {
             options,
             ..campaign
         }
-        .run(self, builtin, progress)
+        .run(self, Ledger::drawn, progress)
     }
 
     fn missed(&self, summary: &Summary) -> Vec<&'static str> {

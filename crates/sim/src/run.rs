@@ -5,9 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use crate::checker::Violation;
-use crate::histories::Histories;
 use crate::trace::Line;
-use crate::world::World;
+use crate::world::{Family, LogPlan, World};
 use crate::{ExtendedPlan, Plan, Protocol, Workload};
 
 /// Report of a run.
@@ -55,59 +54,31 @@ impl ExtendedPlan {
         workload: &W,
         readable: bool,
     ) -> Report {
-        let seed = self.plan.seed;
-        if !self.has_histories() {
-            return finish(seed, World::new(protocol, workload, self, readable));
-        }
-        let mut histories = Histories::new(protocol, workload, self, readable);
-        let outcome = catch_unwind(AssertUnwindSafe(|| histories.run()));
-        let violation = outcome.unwrap_or_else(|panic| Err(panicked(panic.as_ref())));
-        let (now, events, committed, requests) = histories.figures();
-        let (hash, lines, marks) = histories.finish().finish();
-        Report {
-            seed,
-            violation: violation.err(),
-            state: None,
-            hash,
-            simulated: Duration::from_nanos(now.0),
-            events,
-            committed,
-            requests,
-            marks,
-            lines,
-        }
+        let log = LogPlan::only(self, protocol, workload);
+        let family = if self.has_histories() {
+            Family::Histories
+        } else {
+            Family::Faults
+        };
+        self.run_logs(family, vec![log], readable)
+    }
+
+    /// Runs the plan with these logs, to the end or to the first violation.
+    pub(crate) fn run_logs<'a>(
+        &'a self,
+        family: Family,
+        logs: Vec<LogPlan<'a>>,
+        readable: bool,
+    ) -> Report {
+        let mut world = World::new(self, family, logs, readable);
+        let outcome = catch_unwind(AssertUnwindSafe(|| world.run()));
+        let outcome = outcome.unwrap_or_else(|panic| Err(panicked(panic.as_ref())));
+        let violation = outcome.and_then(|()| world.check_clients()).err();
+        world.report(violation)
     }
 }
 
-/// Runs a world to its end.
-fn finish<P: Protocol, W: Workload>(seed: u64, mut world: World<'_, P, W>) -> Report {
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.run()));
-    let (now, committed, requests) = world.figures();
-    let (events, state) = (world.events, world.state);
-    let (trace, violation) = match outcome {
-        Ok(Ok(())) => {
-            let (trace, verdict) = world.judge();
-            (trace, verdict.err())
-        }
-        Ok(Err(violation)) => (world.finish(), Some(violation)),
-        Err(panic) => (world.finish(), Some(panicked(panic.as_ref()))),
-    };
-    let (hash, lines, marks) = trace.finish();
-    Report {
-        seed,
-        violation,
-        state,
-        hash,
-        simulated: Duration::from_nanos(now.0),
-        events,
-        committed,
-        requests: requests as u64,
-        marks,
-        lines,
-    }
-}
-
-pub(crate) fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
+fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic
         .downcast_ref::<String>()
         .cloned()

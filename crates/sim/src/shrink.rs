@@ -24,12 +24,23 @@ impl ExtendedPlan {
         report: &Report,
         runs_max: u32,
     ) -> Vec<usize> {
+        let run = |plan: &Self| plan.run(protocol, workload, false);
+        self.shrink_with(&run, report, runs_max)
+    }
+
+    /// Does the same for a plan that `run` runs.
+    pub(crate) fn shrink_with(
+        &self,
+        run: &dyn Fn(&Self) -> Report,
+        report: &Report,
+        runs_max: u32,
+    ) -> Vec<usize> {
         let invariant = |report: &Report| report.violation.as_ref().map(|one| one.invariant);
         let wanted = invariant(report);
         let mut runs = 0;
         let mut fails = |kept: &[usize]| {
             runs += 1;
-            let again = self.keeping(kept).run(protocol, workload, false);
+            let again = run(&self.keeping(kept));
             (runs <= runs_max).then(|| invariant(&again) == wanted)
         };
         minimise((0..self.count()).collect(), &mut fails)

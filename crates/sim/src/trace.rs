@@ -50,6 +50,10 @@ impl Trace {
         }
     }
 
+    pub(crate) const fn is_readable(&self) -> bool {
+        self.lines.is_some()
+    }
+
     /// Adds an event that must be equal in all runs of a seed.
     pub(crate) fn hash(&mut self, words: [u64; 3]) {
         self.hash = words.into_iter().fold(self.hash, stir);

@@ -1,497 +1,556 @@
-//! Event loop of a run.
+//! The simulated world and its event loop.
+//!
+//! A world has hosts, a host has logs, and a log is an [`Engine`](quorate_host::engine::Engine)
+//! behind a trait object. So only `engine.rs` is compiled for each protocol. All decisions are those
+//! of `quorate-host`: the files here do what the tasks and threads of `quorate-node` do around them,
+//! inject faults, and check the results.
+//!
+//! | file | content |
+//! |---|---|
+//! | `host.rs`, `log.rs` | hosts with their places for logs; logs with their histories |
+//! | `engine.rs`, `io.rs`, `turns.rs` | an engine of any protocol, its I/O, and one iteration |
+//! | `process.rs`, `directory.rs` | start and end of processes, and of the logs of a host |
+//! | `journal.rs`, `snapshots.rs` | work of the threads that use the disk |
+//! | `messages.rs`, `connections.rs`, `admission.rs` | the ways of a message, and who may send one |
+//! | `clients.rs`, `orders.rs`, `operator.rs`, `programs.rs` | clients and operators |
+//! | `faults.rs`, `phases.rs`, `checks.rs` | faults, their end, and the invariants |
 
+mod admission;
+mod checks;
 mod clients;
-mod damage;
-mod disks;
-mod effects;
-mod extras;
+mod connections;
+mod directory;
+mod engine;
 mod faults;
-mod feed;
-mod old_disk;
+mod host;
+mod io;
+mod journal;
+mod log;
+mod messages;
 mod operator;
 mod orders;
-mod outages;
-mod phase;
 mod phases;
+mod process;
 mod programs;
+mod snapshots;
 mod turns;
 
 use std::collections::BTreeMap;
+use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_core::{
-    Effects, Event, NodeId, ReplicaMessage, ReplicatedLog, RequestError, Rng, decode_with_info,
-};
+use quorate_core::{NodeId, RequestError, Rng};
+use quorate_host::engine::SnapshotTask;
 
+use self::connections::{Connection, Packet};
+use self::engine::Input;
+#[cfg(all(feature = "protocols", not(test)))]
+pub(crate) use self::engine::LogType;
+use self::faults::Aside;
+use self::host::{Host, Running, Slot};
+use self::io::Output;
+use self::journal::JournalStep;
+use self::log::{History, Log};
+pub(crate) use self::log::{Load, LogPlan};
+use self::messages::Message;
+use self::orders::Orders;
+use self::phases::Phase;
+use self::process::Exit;
 use crate::agenda::Agenda;
-use crate::checker::{Checkers, Freshness, LogTimes, Verdict, Violation, fingerprint};
-use crate::client::Crowd;
-use crate::clock::MemberClock;
-use crate::disk::{SimDisk, Survival};
-use crate::host::{Errand, Host, Process};
+use crate::checker::{Verdict, Violation};
+use crate::client::Answer;
+use crate::machine::AnySnapshot;
 use crate::network::Network;
-use crate::tap::{TappedLog, TappedMachine};
 use crate::trace::Trace;
-use crate::{Cluster, ExtendedPlan, ExtraFault, Moment, Plan, Protocol, Rules, Workload};
-
-use old_disk::OldDisk;
-use operator::Operator;
-use orders::Orders;
-use phase::Phase;
+use crate::{ExtendedPlan, ExtraFault, Moment, Plan, Report, Survival};
 
 /// Number of events after which a run counts as endless.
 const EVENTS_MAX: u64 = 10_000_000;
-/// Largest number of consecutive ticks after which the deadline is still in the past.
-const IDLE_TICKS_MAX: u32 = 1_000;
 
-type Message<P> = <<P as Protocol>::Log as ReplicatedLog>::Message;
-type Machine<W> = <W as Workload>::Machine;
-type Member<P, W> = Host<<P as Protocol>::Log, Machine<W>>;
-type Running<P, W> = Process<<P as Protocol>::Log, Machine<W>>;
-type Todo<P, W> = Effects<TappedLog<<P as Protocol>::Log>, TappedMachine<Machine<W>>>;
+/// Family of plans. It decides where records are stored, and how messages travel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    /// One log with a journal of its own. Every message that the network delivers reaches it, also
+    /// twice or out of order, and each member has one directory.
+    Faults,
+    /// One log with a journal of its own, and the handshake of the transport. Members start and are
+    /// repaired as those of the server are.
+    Histories,
+    /// Several logs that share the journal, the memory and the connections of each host.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    Hosts,
+}
 
-pub(crate) struct World<'a, P: Protocol, W: Workload> {
-    protocol: &'a P,
+/// One log on one host, by their indices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct At {
+    host: usize,
+    log: usize,
+}
+
+impl At {
+    /// Returns the place of the only log of a host.
+    const fn only(host: usize) -> Self {
+        Self { host, log: 0 }
+    }
+}
+
+const fn id(member: usize) -> NodeId {
+    NodeId(member as u64 + 1)
+}
+
+const fn index(id: NodeId) -> usize {
+    id.0 as usize - 1
+}
+
+pub(crate) struct World<'a> {
+    family: Family,
     plan: &'a Plan,
     /// Additional faults. Their indices follow those of the plan.
     extra: &'a [ExtraFault],
     now: Moment,
-    agenda: Agenda<Happening<Message<P>, W::Output>>,
-    hosts: Vec<Member<P, W>>,
+    agenda: Agenda<Event>,
+    /// One for each member at first. Each disk that replaces another one adds a host.
+    hosts: Vec<Host<'a>>,
+    /// Host that belongs at the address of each member.
+    places: Vec<usize>,
+    logs: Vec<Log<'a>>,
+    histories: Vec<History>,
     network: Network,
-    crowd: Crowd<'a, W>,
-    checkers: Checkers,
-    freshness: Freshness,
-    log_times: LogTimes,
-    rules: Rules,
-    /// Settings of each member as its own config names them. `None` for hosts that have not been added yet.
-    clusters: Vec<Option<Cluster>>,
+    connections: Vec<Connection>,
     /// Members that are healed, one bit each. The others stay down.
     core: u16,
     /// Pending requests of operators.
     orders: Orders,
-    /// Notes of the protocol for rare states.
-    notes: P::Notes,
-    pub(crate) trace: Trace,
-    /// Operator that promotes leaders, if the protocol needs one.
-    operator: Option<Operator>,
-    /// Unsynced data that survives the next loss of power, for each host.
-    survival: Vec<Survival>,
-    rng: Rng,
-    /// Leaders that current faults affect, by fault.
-    struck: BTreeMap<usize, usize>,
-    /// Copies of directories to revert to, by fault.
-    old_disks: BTreeMap<usize, OldDisk>,
+    /// Hosts and copies that the current faults remember until their ends, by fault.
+    aside: BTreeMap<usize, Aside>,
+    /// `true` while [`HostFault::Aimed`](crate::HostFault::Aimed) lasts.
+    is_aiming: bool,
     phase: Phase,
-    /// Time of the last configuration change or automatic leadership transfer, after which leadership may move without a
-    /// fault.
+    /// Time of the last configuration change or automatic leadership transfer, after which
+    /// leadership may move without a fault.
     ///
-    /// At the end of the run, this also includes no-ops that advance log time and must still reach all members.
+    /// At the end of the run, this also includes no-ops that advance log time and must still reach
+    /// all members.
     moved: Moment,
-    /// `true` if an operator has left the cluster without a quorum of intact disks, by a request that was based on an old
-    /// configuration. The cluster may then stop forever.
-    stranded: bool,
+    /// `true` if an operator has left the cluster without a quorum of intact disks, by a request
+    /// that was based on an old configuration. The cluster may then stop forever.
+    is_stranded: bool,
     /// Digest of the final state machine.
-    pub(crate) state: Option<u64>,
-    pub(crate) events: u64,
-    effects: Todo<P, W>,
-    /// `true` if the current member has committed something in this event.
-    committed: bool,
+    state: Option<u64>,
+    /// Last number that a process or a run of a log has got.
+    runs: u64,
+    events: u64,
+    /// Keeps its capacity between turns.
+    outputs: Vec<Output>,
+    rng: Rng,
+    trace: Trace,
 }
 
 /// Scheduled event.
-enum Happening<M, O> {
-    /// A message arrives. `run` identifies the process that sent it.
+enum Event {
+    /// A message arrives at a host. A frame counts only for the `process` that it was sent to.
     Deliver {
-        from: usize,
         to: usize,
-        run: u64,
-        sent: Moment,
-        parcel: Bytes,
+        process: u64,
+        message: Message,
     },
-    /// A timer of a member expires.
-    Wake { host: usize },
-    /// An internal event of a process, which is ignored if the process has ended.
-    Own { host: usize, run: u64, what: Own<M> },
-    /// A process starts.
-    Start { host: usize },
-    /// A fault starts.
+    /// A packet arrives over this connection.
+    Packet(usize, Packet),
+    /// One end of this connection notices that the other one is gone.
+    Close(usize),
+    /// The process of this host starts.
+    Start(usize),
+    /// A step of the journal in this process of this host.
+    Journal(usize, u64, JournalStep),
+    /// The host goes on with its task for a log.
+    Tend(At),
+    /// An event of this run of a log.
+    Log(At, u64, LogEvent),
+    /// This fault starts.
     Begin(usize),
-    /// A fault ends.
+    /// This fault ends.
     End(usize),
+    /// This host loses power and all that it has not synced.
+    Blackout(usize),
     /// A client sends its next request.
-    Client { client: u64 },
+    Client { log: usize, client: u64 },
     /// A request arrives at its member.
-    Request { request: usize },
+    Request { at: At, request: usize },
     /// An answer arrives at its client.
-    Heard {
+    Answer {
+        log: usize,
         request: usize,
-        what: Result<O, RequestError>,
+        outcome: Result<Answer, RequestError>,
     },
     /// A client stops waiting for an answer.
-    GiveUp { request: usize },
+    GiveUp { log: usize, request: usize },
     /// A client may repeat a request.
-    Again { request: usize },
-    /// The operator checks if there is a leader.
-    Look,
+    Again { log: usize, request: usize },
+    /// The operator of this history checks if there is a leader.
+    Operate(usize),
     /// An operator promotes a member, possibly by force.
-    Promote { host: usize, force: bool },
-    /// The next phase of the run starts.
+    Promote { at: At, force: bool },
+    /// The bounds of hosts are checked, and an ordered founding goes on.
+    Look,
+    /// The phase of the run may end.
     Phase,
 }
 
-/// Internal event of a process.
-enum Own<M> {
-    /// The journal writes.
-    Write,
-    /// The journal syncs.
-    Sync,
-    /// An event for the replica.
-    Event(Event<M>),
-    /// A task for the snapshot files.
-    Errand(Errand),
-    /// Committed entries are applied.
-    Apply,
+/// Event of a running log.
+enum LogEvent {
+    /// Its timer expires.
+    Wake,
+    /// Its engine has work left, or the space on the disk has changed.
+    Turn,
+    Input(Input),
+    Snapshot(SnapshotTask<AnySnapshot>),
+    /// The snapshot that it has begun is written.
+    WriteSnapshot,
+    /// Its admission gets a tick.
+    Tick,
+    /// Its admission gets the greetings that have arrived.
+    Meet,
+    /// It connects to the peers that it lacks, and with `repeats` does so again later.
+    Dial {
+        repeats: bool,
+    },
 }
 
-impl<'a, P: Protocol, W: Workload> World<'a, P, W> {
+/// Reason for which the work on a log ends early.
+enum Stop {
+    Violation(Violation),
+    Exit(Exit),
+    /// The journal has failed, which ends all logs of the host.
+    Journal(Exit),
+}
+
+type Step<T = ()> = Result<T, Stop>;
+
+impl From<Violation> for Stop {
+    fn from(violation: Violation) -> Self {
+        Self::Violation(violation)
+    }
+}
+
+impl<E: Into<Exit>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Exit(error.into())
+    }
+}
+
+impl<'a> Index<At> for World<'a> {
+    type Output = Slot<'a>;
+
+    fn index(&self, at: At) -> &Slot<'a> {
+        &self.hosts[at.host].slots[at.log]
+    }
+}
+
+impl IndexMut<At> for World<'_> {
+    fn index_mut(&mut self, at: At) -> &mut Self::Output {
+        &mut self.hosts[at.host].slots[at.log]
+    }
+}
+
+impl<'a> World<'a> {
     pub(crate) fn new(
-        protocol: &'a P,
-        workload: &'a W,
         extended: &'a ExtendedPlan,
+        family: Family,
+        logs: Vec<LogPlan<'a>>,
         readable: bool,
     ) -> Self {
         let ExtendedPlan { plan, extra, .. } = extended;
         let mut rng = Rng::new(plan.seed);
-        let cluster = extended.cluster();
-        let rules = protocol.rules(&cluster);
-        let guarantee = protocol.guarantee(&cluster);
-        let mut host = |_| {
-            let disk = SimDisk::new(rng.fork());
-            disk.short_reads(plan.around.short_reads);
-            disk.allow_direct(plan.seed % 2 == 1);
-            let boot = rng.below(1 << 50);
-            Host::new(
-                disk,
-                MemberClock::new(boot, rng.below(4_000).cast_signed() - 2_000),
-            )
-        };
-        let hosts = (0..plan.hosts()).map(&mut host).collect();
-        let everybody = (1u16 << plan.members) - 1;
-        let founder = |host| (host < plan.members).then(|| cluster.clone());
-        let clusters = (0..plan.hosts()).map(founder).collect();
-        let mut world = Self {
-            protocol,
+        let logs = logs.into_iter().map(|log| Log::new(log, plan, rng.fork()));
+        Self {
+            family,
             plan,
             extra,
             now: Moment::START,
             agenda: Agenda::new(),
-            hosts,
+            hosts: Vec::new(),
+            places: (0..plan.hosts()).collect(),
+            logs: logs.collect(),
+            histories: Vec::new(),
             network: Network::new(plan.network, rng.fork()),
-            crowd: Crowd::new(workload, plan.clients, rng.fork(), everybody),
-            checkers: Checkers::new(
-                (plan.hosts(), plan.members, plan.voters()),
-                rules,
-                guarantee,
-            ),
-            freshness: Freshness::default(),
-            log_times: LogTimes::new(plan),
-            rules,
-            clusters,
-            core: plan.core,
+            connections: Vec::new(),
+            core: if family == Family::Faults {
+                plan.core
+            } else {
+                u16::MAX
+            },
             orders: Orders::default(),
-            notes: P::Notes::default(),
-            trace: Trace::new(readable),
-            operator: protocol
-                .is_appointed()
-                .then(|| Operator::new(plan, guarantee)),
-            survival: vec![Survival::Sectors; plan.hosts()],
-            rng,
-            struck: BTreeMap::new(),
-            old_disks: BTreeMap::new(),
+            aside: BTreeMap::new(),
+            is_aiming: false,
             phase: Phase::Faults,
             moved: Moment::START,
-            stranded: false,
+            is_stranded: false,
             state: None,
+            runs: 0,
             events: 0,
-            effects: Vec::new(),
-            committed: false,
-        };
-        world.set_up();
-        world
+            outputs: Vec::new(),
+            rng,
+            trace: Trace::new(readable),
+        }
     }
 
     fn set_up(&mut self) {
-        for host in 0..self.plan.members {
-            let at = if self.plan.around.in_step {
-                0
-            } else {
-                self.rng.below(200_000_000)
-            };
-            self.agenda.put(Moment(at), Happening::Start { host });
-        }
-        for client in 0..self.plan.clients.count {
-            let at = Moment(self.rng.below(1_000_000_000));
-            self.agenda.put(at, Happening::Client { client });
-        }
         let usual = self.plan.faults.iter().map(|planned| planned.at);
         let extra = self.extra.iter().map(|fault| fault.at);
         for (index, at) in usual.chain(extra).enumerate() {
-            self.agenda.put(at, Happening::Begin(index));
+            self.agenda.put(at, Event::Begin(index));
         }
-        self.agenda.put(self.plan.heals, Happening::Phase);
-        if self.operator.is_some() {
-            self.agenda.put(Moment::START, Happening::Look);
+        self.agenda.put(self.plan.heals, Event::Phase);
+        for member in 0..self.places.len() {
+            let host = self.add_host(member);
+            self.hosts[host].is_mounted = true;
+            let longest = if self.plan.around.in_step { 0 } else { 200 };
+            self.within(longest, Event::Start(host));
+        }
+        for log in 0..self.logs.len() {
+            self.set_up_log(log);
+        }
+        if self.family == Family::Hosts {
+            self.within(0, Event::Look);
         }
     }
 
     /// Runs to the end or to the first violation.
     pub(crate) fn run(&mut self) -> Verdict {
+        self.set_up();
         while self.phase != Phase::Done {
-            let Some((now, happening)) = self.agenda.next() else {
+            let Some((now, event)) = self.agenda.next() else {
                 return Err(Violation::new("a run ends", "nothing is on the agenda"));
             };
-            self.now = now;
-            self.events += 1;
+            (self.now, self.events) = (now, self.events + 1);
             if self.events > EVENTS_MAX {
                 let what = format!("{} events and no end", self.events);
                 return Err(Violation::new("no growth (L5)", what));
             }
-            self.on_happening(happening)?;
-        }
-        Ok(())
-    }
-
-    fn on_happening(&mut self, happening: Happening<Message<P>, W::Output>) -> Verdict {
-        if let Some(host) = happening.host(&self.crowd)
-            && self.hosts[host].paused > self.now
-        {
-            let until = self.hosts[host].paused;
-            // A process that continues may serve a client before it notices timers and messages. That is hardest on leases.
-            if matches!(happening, Happening::Request { request } if self.is_lease_read(request)) {
-                self.agenda.put_first(until, happening);
-            } else {
-                self.agenda.put(until, happening);
+            let actor = self.actor(&event);
+            let paused = actor.map(|host| self.hosts[host].paused_until);
+            match paused.filter(|until| *until > now) {
+                // A process that continues may serve a client before it notices timers and
+                // messages. That is hardest on leases.
+                Some(until) if self.is_lease_read(&event) => self.agenda.put_first(until, event),
+                Some(until) => self.agenda.put(until, event),
+                None => self.handle(event)?,
             }
-            return Ok(());
-        }
-        match happening {
-            Happening::Deliver {
-                from,
-                to,
-                run,
-                sent,
-                parcel,
-            } => self.on_deliver((from, run, sent), to, &parcel),
-            Happening::Wake { host } => self.on_wake(host),
-            Happening::Own { host, run, what } => self.on_own(host, run, what),
-            Happening::Start { host } => self.on_start(host),
-            Happening::Begin(index) => self.on_begin(index),
-            Happening::End(index) => {
-                self.on_end(index);
-                Ok(())
-            }
-            Happening::Client { client } => {
-                self.on_client(client);
-                self.change_programs()
-            }
-            Happening::Request { request } => self.on_request(request),
-            Happening::Heard { request, what } => {
-                self.on_heard(request, what);
-                Ok(())
-            }
-            Happening::GiveUp { request } => {
-                let next = self.crowd.give_up(request);
-                self.on_next(request, next);
-                Ok(())
-            }
-            Happening::Again { request } => {
-                self.on_again(request);
-                Ok(())
-            }
-            Happening::Look => {
-                self.on_look();
-                Ok(())
-            }
-            Happening::Promote { host, force } => self.on_promote(host, force),
-            Happening::Phase => self.on_phase(),
-        }
-    }
-
-    fn on_deliver(&mut self, from: (usize, u64, Moment), to: usize, parcel: &Bytes) -> Verdict {
-        let (from, run, sent) = from;
-        if self.hosts[to].process.is_none() {
-            return Ok(());
-        }
-        // Links deliver nothing that was meant for a process with another disk (`Transport::send_over`).
-        let returns = &self.hosts[to].returns;
-        let other_disk = Some(sent) < returns.changed.max(returns.put_back);
-        if other_disk || self.network.is_lost(from, to, sent) {
-            self.trace
-                .mark("what was under way was lost with its connection");
-            return Ok(());
-        }
-        self.trace
-            .hash([self.now.0, (from * 16 + to) as u64, fingerprint(0, parcel)]);
-        if run != self.hosts[from].run {
-            self.trace.mark("a message of a past life arrived");
-        }
-        let decoded = decode_with_info::<ReplicaMessage<Message<P>>>(parcel.clone());
-        let (parcel, info) = decoded.map_err(|error| {
-            Violation::new("what is encoded is decoded", format!("a parcel: {error}"))
-        })?;
-        let healing = sent < self.plan.heals && self.plan.heals <= self.now;
-        if self.plan.bare && healing && matches!(parcel, ReplicaMessage::Order { .. }) {
-            // The hosts that stay down were chosen from the present members. With other members, the rest might be no
-            // quorum.
-            self.trace.mark("an order that was under way was lost");
-            return Ok(());
-        }
-        let protocol = self.protocol;
-        self.trace
-            .arrival(self.now, to, (from, sent), || describe(protocol, &parcel));
-        let from = NodeId(from as u64 + 1);
-        self.turn(to, |process, clock, out| {
-            process.replica.receive(clock, from, (parcel, info), out);
-        })
-    }
-
-    fn on_wake(&mut self, host: usize) -> Verdict {
-        let now = self.now;
-        let machine = &mut self.hosts[host];
-        if machine.wake != Some(now) && machine.wake.is_none_or(|wake| wake > now) {
-            return Ok(());
-        }
-        machine.wake = None;
-        let Some(process) = &machine.process else {
-            return Ok(());
-        };
-        let local = machine.clock.monotonic(now);
-        if process
-            .replica
-            .deadline()
-            .is_none_or(|deadline| deadline > local)
-        {
-            self.set_wake(host);
-            return Ok(());
-        }
-        self.trace.hash([now.0, host as u64, 0]);
-        self.turn(host, |process, clock, out| {
-            process.replica.step(clock, Event::Tick, out);
-        })?;
-        self.judge_deadline(host)
-    }
-
-    /// Checks that a tick moves the deadline into the future. Otherwise a driver would spin.
-    fn judge_deadline(&mut self, host: usize) -> Verdict {
-        let machine = &mut self.hosts[host];
-        let local = machine.clock.monotonic(self.now);
-        let deadline = machine
-            .process
-            .as_ref()
-            .and_then(|process| process.replica.deadline());
-        let passed = deadline.is_some_and(|deadline| deadline <= local);
-        machine.idle_ticks = if passed { machine.idle_ticks + 1 } else { 0 };
-        if machine.idle_ticks > IDLE_TICKS_MAX {
-            let what = format!("member {}: deadline {deadline:?} at {local}", host + 1);
-            return Err(Violation::new("a tick serves its deadline", what));
-        }
-        Ok(())
-    }
-
-    fn on_own(&mut self, host: usize, run: u64, what: Own<Message<P>>) -> Verdict {
-        if self.hosts[host].run != run {
-            return Ok(());
-        }
-        match what {
-            Own::Write => self.on_write(host),
-            Own::Sync => self.on_sync(host),
-            Own::Event(event) => self.on_event(host, event),
-            Own::Errand(errand) => self.on_errand(host, errand),
-            Own::Apply => {
-                if let Some(process) = &mut self.hosts[host].process {
-                    process.applying = false;
+            for host in 0..self.hosts.len() {
+                if self.hosts[host].disk.is_dead() {
+                    self.on_dead_disk(host);
                 }
-                self.turn(host, |_, _, _| {})
             }
         }
+        Ok(())
     }
 
-    fn own(&mut self, host: usize, after: Duration, what: Own<Message<P>>) {
-        let run = self.hosts[host].run;
-        self.agenda
-            .put(self.now.after(after), Happening::Own { host, run, what });
-    }
-
-    pub(crate) fn figures(&self) -> (Moment, u64, usize) {
-        (self.now, self.checkers.committed(), self.crowd.count())
-    }
-
-    /// Ends the run and returns its trace.
-    pub(crate) fn finish(mut self) -> Trace {
-        for mark in self.checkers.marks() {
-            self.trace.mark(mark);
-        }
-        self.trace
-    }
-
-    /// Checks the results of all clients and returns the trace.
-    pub(crate) fn judge(mut self) -> (Trace, Verdict) {
-        for mark in self.checkers.marks() {
-            self.trace.mark(mark);
-        }
-        if self.checkers.is_lossy() {
-            // Committed writes may be lost, so the clients' results cannot be checked.
-            return (self.trace, Ok(()));
-        }
-        let verdict = self.crowd.judge(&self.checkers.applied());
-        (self.trace, verdict)
-    }
-}
-
-impl<M, O> Happening<M, O> {
-    /// Returns the member that must be running for this event.
-    fn host<W: Workload>(&self, crowd: &Crowd<'_, W>) -> Option<usize> {
-        match self {
-            Self::Deliver { to, .. } => Some(*to),
-            Self::Wake { host } | Self::Own { host, .. } | Self::Promote { host, .. } => {
-                Some(*host)
+    /// Returns the host whose process has to run for this event.
+    fn actor(&self, event: &Event) -> Option<usize> {
+        match event {
+            Event::Deliver { to: host, .. } | Event::Journal(host, ..) => Some(*host),
+            Event::Packet(connection, packet) => {
+                Some(self.connections[*connection].receiver_of(packet))
             }
-            Self::Request { request } => Some(crowd.member_of(*request)),
+            Event::Tend(at)
+            | Event::Log(at, ..)
+            | Event::Request { at, .. }
+            | Event::Promote { at, .. } => Some(at.host),
             _ => None,
         }
     }
-}
 
-fn describe<P: Protocol>(protocol: &P, parcel: &ReplicaMessage<Message<P>>) -> String {
-    match parcel {
-        ReplicaMessage::Log(message) => protocol.describe(message),
-        ReplicaMessage::Forward {
-            epoch,
-            attempt,
-            batch,
-        } => {
-            format!(
-                "Forward t{epoch} attempt {attempt}: {} commands",
-                batch.len()
-            )
+    fn handle(&mut self, event: Event) -> Verdict {
+        let has_faults = self.now < self.plan.heals;
+        match event {
+            Event::Deliver {
+                to,
+                process,
+                message,
+            } => self.on_deliver(to, process, message)?,
+            Event::Packet(connection, packet) => self.on_packet(connection, packet)?,
+            Event::Close(connection) => self.close_connection(connection),
+            Event::Start(host) => self.on_start(host)?,
+            Event::Journal(host, run, step) if self.hosts[host].run == run => {
+                self.attempt(At::only(host), |this| this.on_journal(host, step))?;
+            }
+            Event::Tend(at) => self.attempt(at, |this| this.tend(at))?,
+            Event::Log(at, run, event) if self[at].run == run => {
+                self.attempt(at, |this| this.on_log_event(at, event))?;
+            }
+            Event::Begin(index) if has_faults => self.on_begin(index)?,
+            Event::End(index) if has_faults => self.on_end(index),
+            Event::Blackout(host) if has_faults => self.crash(host, Some(Survival::Nothing)),
+            Event::Client { log, client } => {
+                self.on_client(log, client);
+                self.change_programs(log)?;
+            }
+            Event::Request { at, request } => self.on_request(at, request)?,
+            Event::Answer {
+                log,
+                request,
+                outcome,
+            } => self.on_answer(log, request, outcome),
+            Event::GiveUp { log, request } => {
+                let next = self.logs[log].crowd.give_up(request);
+                self.on_next(log, request, next);
+            }
+            Event::Again { log, request } => self.on_again(log, request),
+            Event::Operate(history) => self.on_operate(history),
+            Event::Promote { at, force } => self.on_promote(at, force)?,
+            Event::Look => self.on_look()?,
+            Event::Phase => self.on_phase()?,
+            // Their process has ended, or the faults have.
+            Event::Journal(..)
+            | Event::Log(..)
+            | Event::Begin(_)
+            | Event::End(_)
+            | Event::Blackout(_) => {}
         }
-        ReplicaMessage::Chunk {
-            snapshot,
-            offset,
-            data,
-        } => {
-            let bytes = data.as_ref().map_or(0, quorate_core::Batch::bytes);
-            format!("Chunk {}[{offset}..+{bytes}]", snapshot.position)
+        Ok(())
+    }
+
+    fn on_log_event(&mut self, at: At, event: LogEvent) -> Step {
+        match event {
+            LogEvent::Wake => self.on_wake(at),
+            LogEvent::Turn => {
+                self.running_mut(at).has_turn = false;
+                self.turn(at)
+            }
+            LogEvent::Input(input) => self.input(at, input),
+            LogEvent::Snapshot(task) => self.on_snapshot_task(at, task),
+            LogEvent::WriteSnapshot => self.write_snapshot(at),
+            LogEvent::Tick => self.on_tick(at),
+            LogEvent::Meet => self.meet_greeters(at),
+            LogEvent::Dial { repeats } => {
+                self.dial(at.host, repeats);
+                Ok(())
+            }
         }
-        ReplicaMessage::ChunkRequest {
-            snapshot,
-            offset,
-            length,
-        } => {
-            format!("ChunkRequest {}[{offset}..+{length}]", snapshot.position)
+    }
+
+    /// Works on a log, and ends it if that fails.
+    fn attempt(&mut self, at: At, work: impl FnOnce(&mut Self) -> Step) -> Verdict {
+        work(self).or_else(|stop| self.on_stop(at, stop))
+    }
+
+    /// Fails if the disk has ended the process during a call, so that nobody uses its result.
+    fn survive(&self, host: usize) -> Step {
+        if self.hosts[host].disk.is_dead() {
+            return Err(Exit::Disk("the machine lost power".to_owned()).into());
         }
-        other => format!("{other:?}"),
+        Ok(())
+    }
+
+    /// Returns a random time that is at most `millis` ahead.
+    fn soon(&mut self, millis: u64) -> Moment {
+        Moment(self.now.0 + self.rng.below(millis * 1_000_000 + 1))
+    }
+
+    fn within(&mut self, millis: u64, event: Event) {
+        let at = self.soon(millis);
+        self.agenda.put(at, event);
+    }
+
+    fn after(&mut self, wait: Duration, event: Event) {
+        self.agenda.put(self.now.after(wait), event);
+    }
+
+    /// Schedules an event for the present run of a log.
+    fn schedule(&mut self, at: At, wait: Duration, event: LogEvent) {
+        self.after(wait, Event::Log(at, self[at].run, event));
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.rng.below(all.len() as u64) as usize]
+    }
+
+    /// Returns the places of a log on all hosts, also on those that were replaced.
+    fn all_of(&self, log: usize) -> impl Iterator<Item = At> + Clone + use<> {
+        (0..self.hosts.len()).map(move |host| At { host, log })
+    }
+
+    /// Returns the place of a log at the address of a member.
+    fn place(&self, member: usize, log: usize) -> At {
+        let host = self.places[member];
+        At { host, log }
+    }
+
+    /// Returns the places of a log at the addresses of all members.
+    fn places_of(&self, log: usize) -> Vec<At> {
+        self.places.iter().map(|&host| At { host, log }).collect()
+    }
+
+    /// Returns the places of all logs on a host.
+    fn logs_of(&self, host: usize) -> impl Iterator<Item = At> + use<> {
+        (0..self.logs.len()).map(move |log| At { host, log })
+    }
+
+    fn id_of(&self, at: At) -> NodeId {
+        id(self.hosts[at.host].member)
+    }
+
+    fn running(&self, at: At) -> &Running<'a> {
+        self[at].running.as_ref().expect("the log is open")
+    }
+
+    fn running_mut(&mut self, at: At) -> &mut Running<'a> {
+        self[at].running.as_mut().expect("the log is open")
+    }
+
+    /// Returns `true` if the log is open, and its host not paused.
+    fn is_active(&self, at: At) -> bool {
+        self[at].running.is_some() && self.hosts[at.host].paused_until <= self.now
+    }
+
+    /// Returns the history that a directory belongs to, if it has founded or joined one.
+    fn history(&self, at: At) -> Option<&History> {
+        Some(&self.histories[self[at].facts.history?])
+    }
+
+    fn history_mut(&mut self, at: At) -> Option<&mut History> {
+        let history = self[at].facts.history?;
+        Some(&mut self.histories[history])
+    }
+
+    /// Returns the words that tell a place from others of its member.
+    fn label(&self, at: At) -> String {
+        let host = (at.host >= self.places.len()).then(|| format!("directory {}: ", at.host));
+        let log = (self.logs.len() > 1).then(|| format!("log {}: ", self.logs[at.log].name));
+        host.into_iter().chain(log).collect()
+    }
+
+    fn line(&mut self, at: At, text: impl FnOnce(&Self) -> String) {
+        if self.trace.is_readable() {
+            let (member, text) = (self.hosts[at.host].member, self.label(at) + &text(self));
+            self.trace.line(self.now, Some(member), || text);
+        }
+    }
+
+    fn hash(&mut self, at: At, word: u64) {
+        let place = (at.host << 8 | at.log) as u64;
+        self.trace.hash([self.now.0, place, word]);
+    }
+
+    /// Ends the run.
+    pub(crate) fn report(mut self, violation: Option<Violation>) -> Report {
+        let checkers = self.histories.iter().map(|history| &history.checkers);
+        for mark in checkers.clone().flat_map(crate::checker::Checkers::marks) {
+            self.trace.mark(mark);
+        }
+        let (hash, lines, marks) = self.trace.finish();
+        Report {
+            seed: self.plan.seed,
+            violation,
+            state: self.state,
+            hash,
+            simulated: Duration::from_nanos(self.now.0),
+            events: self.events,
+            committed: checkers.map(crate::checker::Checkers::committed).sum(),
+            requests: self.logs.iter().map(|log| log.crowd.count() as u64).sum(),
+            marks,
+            lines,
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use quorate_core::Position;
+use quorate_core::{Position, Timestamp};
 
 use super::{Verdict, Violation};
 
@@ -13,6 +13,8 @@ pub(super) struct Applied {
     commands: HashMap<Position, u64>,
     /// Position of each command.
     places: HashMap<u64, Position>,
+    /// Log time of each position, as the first feed has shown it.
+    pub(super) times: HashMap<Position, Timestamp>,
     /// Highest position that any log has dropped.
     pub(super) dropped: Position,
 }
@@ -23,6 +25,10 @@ impl Applied {
         let mut all: Vec<_> = self.commands.iter().map(|(at, it)| (*at, *it)).collect();
         all.sort_unstable();
         all
+    }
+
+    pub(super) fn at(&self, at: Position) -> Option<u64> {
+        self.commands.get(&at).copied()
     }
 
     /// Returns the applied commands from `first` on and before `end`.

@@ -75,7 +75,8 @@ fn configured(first: Position, runs: &[Run]) -> Vec<(Position, Epoch, Configurat
 /// Content of a disk.
 #[derive(Clone)]
 pub(super) struct DiskView {
-    host: usize,
+    /// Index of the member. It has several disks if directories are lost or copied.
+    pub(super) member: usize,
     chained: bool,
     /// Records passed to the journal but not durable yet.
     flying: VecDeque<(Mark, u64, Vec<Said>)>,
@@ -106,9 +107,9 @@ pub(super) struct DiskView {
 }
 
 impl DiskView {
-    pub(super) fn new(host: usize, chained: bool) -> Self {
+    pub(super) fn new(member: usize, chained: bool) -> Self {
         Self {
-            host,
+            member,
             chained,
             flying: VecDeque::new(),
             synced: BTreeMap::new(),
@@ -132,7 +133,7 @@ impl DiskView {
     pub(super) fn on_persist(&mut self, mark: Mark, payload: u64, said: Vec<Said>) -> Verdict {
         let last = self.flying.back().map_or(self.upto, |(mark, ..)| *mark);
         if mark != last.next() {
-            let what = format!("member {}: mark {mark} follows {last}", self.host + 1);
+            let what = format!("member {}: mark {mark} follows {last}", self.member + 1);
             return Err(Violation::new("marks rise by one (law 3)", what));
         }
         said.iter().try_for_each(|said| self.fits(said))?;
@@ -147,7 +148,10 @@ impl DiskView {
         let written = self.written;
         match said {
             Said::Promise { epoch, .. } if *epoch < written => {
-                let what = format!("member {} promises {epoch} after {written}", self.host + 1);
+                let what = format!(
+                    "member {} promises {epoch} after {written}",
+                    self.member + 1
+                );
                 Err(Violation::new("a promise never goes back (P2, R5)", what))
             }
             Said::Promise { epoch, .. } => {
@@ -163,7 +167,7 @@ impl DiskView {
                 };
                 let what = format!(
                     "member {} promised {written} and accepts {first} in {}",
-                    self.host + 1,
+                    self.member + 1,
                     held.accepted
                 );
                 Err(Violation::new("accepted as promised (P2, P11)", what))
@@ -182,7 +186,7 @@ impl DiskView {
         }
         let what = format!(
             "member {} enters the configuration at {at}; promised on disk is {}, written {}",
-            self.host + 1,
+            self.member + 1,
             self.epoch,
             self.written
         );
@@ -209,7 +213,7 @@ impl DiskView {
                 if hint > self.whole.max(self.snapshot) {
                     let what = format!(
                         "member {}: record {mark} knows {hint} to be chosen, all is held up to {}",
-                        self.host + 1,
+                        self.member + 1,
                         self.whole
                     );
                     return Err(Violation::new("a hint is never beyond the log (D3)", what));
@@ -260,7 +264,7 @@ impl DiskView {
         }
         let what = format!(
             "member {} had promised {promised:?}, and knows of {:?} after a restart",
-            self.host + 1,
+            self.member + 1,
             (self.epoch, self.vote)
         );
         Err(Violation::new(
@@ -285,7 +289,7 @@ impl DiskView {
         };
         let what = format!(
             "member {}: record {mark} is {state} after a restart",
-            self.host + 1
+            self.member + 1
         );
         Err(Violation::new(
             "what was synced is read back (B4, C2)",
@@ -329,9 +333,9 @@ impl DiskView {
         has
     }
 
-    /// Returns `true` if the vote of this member in `epoch` is durable and for `host`.
-    pub(super) fn voted(&self, epoch: Epoch, host: usize) -> bool {
-        self.votes.get(&epoch) == Some(&NodeId(host as u64 + 1))
+    /// Returns `true` if the vote of this member in `epoch` is durable and for `member`.
+    pub(super) fn voted(&self, epoch: Epoch, member: usize) -> bool {
+        self.votes.get(&epoch) == Some(&NodeId(member as u64 + 1))
     }
 
     /// Returns the last epoch before `epoch` in which this member has voted.
@@ -358,7 +362,7 @@ impl DiskView {
                 let end = first.plus(values.len() as u64);
                 for (held, at) in values.into_iter().zip(first.0..) {
                     if counts {
-                        choices.on_stored(self.host, Position(at), held)?;
+                        choices.on_stored(self.member, Position(at), held)?;
                     }
                     self.put(Position(at), held);
                 }
@@ -423,7 +427,7 @@ impl DiskView {
         if first != vote {
             let what = format!(
                 "member {} voted for {first} and {vote} in {epoch}",
-                self.host + 1
+                self.member + 1
             );
             return Err(Violation::new(
                 "one vote a term over all lives (R5, B1)",
@@ -434,10 +438,10 @@ impl DiskView {
     }
 }
 
-/// Returns the disks for which `holds` is true, one bit each.
+/// Returns the members with a disk for which `holds` is true, one bit each.
 pub(super) fn having(disks: &[DiskView], holds: impl Fn(&DiskView) -> bool) -> u16 {
-    let all = disks.iter().enumerate();
-    all.fold(0, |bits, (host, disk)| {
-        bits | u16::from(holds(disk)) << host
-    })
+    let bits = disks
+        .iter()
+        .map(|disk| u16::from(holds(disk)) << disk.member);
+    bits.fold(0, |all, one| all | one)
 }

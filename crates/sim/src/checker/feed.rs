@@ -1,6 +1,6 @@
 //! Checks that the feed of changes shows exactly the applied commands.
 
-use quorate_core::{AppliedCommands, Position};
+use quorate_core::{AppliedCommands, Position, Timestamp};
 
 use super::{Checkers, Verdict, Violation, fingerprint};
 
@@ -12,7 +12,7 @@ impl Checkers {
 
     /// Checks the answer of a member to a reader at `from`.
     pub(crate) fn on_feed(
-        &self,
+        &mut self,
         host: usize,
         from: Position,
         found: Option<&AppliedCommands>,
@@ -37,6 +37,27 @@ impl Checkers {
                 "the feed has no gap and no repetition",
                 what,
             ));
+        }
+        self.check_feed_times(host, from, found)
+    }
+
+    /// Checks that all members give an entry the same log time, also the one before `from`. A reader
+    /// takes another time for a lost entry.
+    fn check_feed_times(
+        &mut self,
+        host: usize,
+        from: Position,
+        found: &AppliedCommands,
+    ) -> Verdict {
+        let (mut times, mut time) = (found.times().peekable(), Timestamp::ZERO);
+        for at in (from.prev().0..found.next().0).map(Position) {
+            while let Some((_, next)) = times.next_if(|(first, _)| *first <= at) {
+                time = next;
+            }
+            if time != Timestamp::ZERO && *self.applied.times.entry(at).or_insert(time) != time {
+                let what = format!("member {} gives {at} another time: {time:?}", host + 1);
+                return Err(Violation::new("the feed gives an entry one log time", what));
+            }
         }
         Ok(())
     }

@@ -23,7 +23,9 @@ impl LogTimes {
     /// Largest error of a right clock at the start of a run, in milliseconds. Small jumps can add as much again.
     const RIGHT: u64 = 2_000;
 
-    pub(crate) fn new(plan: &Plan) -> Self {
+    /// Creates the check. `knows_clocks` is `false` if the jumps in the plan do not tell whether
+    /// most voters have right clocks.
+    pub(crate) fn new(plan: &Plan, knows_clocks: bool) -> Self {
         let voters = plan.voters();
         let mut jumps = vec![0; plan.hosts()];
         for planned in &plan.faults {
@@ -33,7 +35,7 @@ impl LogTimes {
         }
         let wrong = jumps.iter().take(voters).filter(|sum| **sum > Self::RIGHT);
         Self {
-            judged: !plan.changes && wrong.count() * 2 < voters,
+            judged: knows_clocks && !plan.changes && wrong.count() * 2 < voters,
             entries: BTreeMap::new(),
         }
     }
@@ -81,7 +83,7 @@ mod tests {
         };
         let mut plan = Plan::draw(1, &options);
         plan.faults.clear();
-        LogTimes::new(&plan)
+        LogTimes::new(&plan, true)
     }
 
     fn at(position: u64, millis: u64) -> (Position, Timestamp) {

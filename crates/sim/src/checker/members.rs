@@ -32,7 +32,8 @@ struct Known {
 
 pub(super) struct Members {
     chained: bool,
-    /// Voters named by the config of each host. Empty for hosts that have none yet.
+    founders: Camp,
+    /// Voters named by the config of each host.
     founding: Vec<Camp>,
     /// Proposed configurations by position and epoch.
     proposed: BTreeMap<(Position, Epoch), Known>,
@@ -61,10 +62,10 @@ const fn majority(of: u16, yes: u16) -> bool {
 }
 
 impl Camp {
-    /// Returns a configuration of the first `voters` hosts with quorums of `size`.
-    pub(super) const fn founders(voters: usize, size: usize) -> Self {
+    /// Returns a configuration of these voters, one bit each, with quorums of `size`.
+    pub(super) const fn founders(voters: u16, size: usize) -> Self {
         Self {
-            incoming: (1 << voters) - 1,
+            incoming: voters,
             outgoing: 0,
             coming: 0,
             size: Some(size),
@@ -123,19 +124,13 @@ impl Camp {
 }
 
 impl Members {
-    /// Creates the state for `hosts` hosts. The first `members` of them are members, and the first `voters` of those are
-    /// voters.
-    pub(super) fn new(
-        (hosts, members, voters): (usize, usize, usize),
-        rules: Rules,
-        is_lossy: bool,
-    ) -> Self {
-        let founders = Camp::founders(voters, rules.electing);
-        let mut founding = vec![founders; members];
-        founding.resize(hosts, Camp::default());
+    /// Creates the state for `hosts` hosts. `founders` has a bit for each voter at the start.
+    pub(super) fn new(hosts: usize, founders: u16, rules: Rules, is_lossy: bool) -> Self {
+        let founders = Camp::founders(founders, rules.electing);
         Self {
             chained: rules.chained,
-            founding,
+            founders,
+            founding: vec![founders; hosts],
             proposed: BTreeMap::new(),
             chosen: BTreeMap::new(),
             written: vec![BTreeMap::new(); hosts],
@@ -145,6 +140,13 @@ impl Members {
             latest: is_lossy.then(|| vec![None; hosts]),
             marks: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn add_host(&mut self) {
+        self.founding.push(self.founders);
+        self.written.push(BTreeMap::new());
+        self.base.push(Position::ZERO);
+        self.acting.push(Position::ZERO);
     }
 
     /// Records the voters that the config of a new host names.
@@ -159,9 +161,9 @@ impl Members {
     ///
     /// It must be a voter in some configuration. If positions are decided one by one, any host that has seen a chosen
     /// configuration may campaign, because its voters may not know of it yet. Only votes of voters count.
-    pub(super) fn may_lead(&self, host: usize) -> bool {
+    pub(super) fn may_lead(&self, host: usize, member: usize) -> bool {
         let knows = !self.chained && self.acting[host] > Position::ZERO;
-        knows || self.voters >> host & 1 == 1
+        knows || self.voters >> member & 1 == 1
     }
 
     pub(super) const fn allow_to_lead(&mut self, host: usize) {
@@ -431,7 +433,7 @@ impl Members {
         if self.latest.is_some() {
             // A promotion can bring back any configuration.
             let proposed = self.proposed.values().map(|known| known.camp);
-            return proposed.chain([self.founding[0]]).all(is_quorum);
+            return proposed.chain([self.founders]).all(is_quorum);
         }
         let stays = |host: &usize| (with & running) >> host & 1 == 1;
         let staying = (0..self.acting.len()).filter(stays);
@@ -443,7 +445,7 @@ impl Members {
         } else {
             last.min(known.unwrap_or_default())
         };
-        let founders = (from == Position::ZERO).then_some(self.founding[0]);
+        let founders = (from == Position::ZERO).then_some(self.founders);
         let chosen = self.chosen.range(from..).map(|(_, known)| known.camp);
         let written = self.written.iter().flatten();
         let later = written.filter(|(at, _)| **at > last);

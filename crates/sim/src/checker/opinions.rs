@@ -26,6 +26,10 @@ impl Opinions {
         Self { members }
     }
 
+    pub(super) fn add_host(&mut self) {
+        self.members.push(Opinion::default());
+    }
+
     pub(super) fn on_restart(&mut self, host: usize) {
         self.members[host].shown = None;
     }

@@ -59,6 +59,10 @@ impl States {
         }
     }
 
+    pub(super) fn add_host(&mut self) {
+        self.members.push(Seen::default());
+    }
+
     pub(super) fn on_restart(&mut self, host: usize) {
         let seen = &mut self.members[host];
         *seen = Seen {

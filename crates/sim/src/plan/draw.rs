@@ -109,7 +109,8 @@ impl ExtendedPlan {
         promises::draw(&mut rng, &mut extended, options.transfers);
         bandwidth::draw(&mut Rng::new(seed ^ 0x6e61_7272_6f77), &mut extended);
         if options.lasts.is_none() {
-            outages::draw(&mut Rng::new(seed ^ 0x6f75_7461_6765), &mut extended);
+            let mut rng = Rng::new(seed ^ 0x6f75_7461_6765);
+            outages::draw(&mut rng, &mut extended, options.learners);
         }
         extended
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Plan;
-use crate::{Cluster, HistoryFault, Moment};
+use crate::{Cluster, HistoryFault, HostFault, Moment};
 
 /// A plan with faults of later kinds.
 #[derive(Clone, Debug)]
@@ -78,6 +78,15 @@ pub enum ExtraFaultKind {
     },
     /// A fault of a run in which a member can have several directories.
     History(HistoryFault),
+    /// A fault of a host with several logs. Other runs skip it.
+    Host {
+        /// Host.
+        member: usize,
+        /// Log, modulo their number.
+        log: usize,
+        /// Fault.
+        fault: HostFault,
+    },
     /// Each host can send entries and snapshots only at this rate, to all others together. Other messages overtake them.
     NarrowLinks {
         /// Rate of each host.
@@ -108,6 +117,7 @@ impl ExtraFaultKind {
             Self::Forget { .. } => "returns with less",
             Self::OldDisk => "old disk",
             Self::History(_) => "several directories",
+            Self::Host { .. } => "host with several logs",
             Self::NarrowLinks { .. } => "narrow links",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
@@ -163,6 +173,7 @@ impl ExtendedPlan {
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::History(_)
+            | ExtraFaultKind::Host { .. }
             | ExtraFaultKind::NarrowLinks { .. }
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots

@@ -11,11 +11,15 @@ use super::{ExtendedPlan, Fault, Plan};
 use crate::Moment;
 
 /// Applies this to one in 16 of the runs that have room for it, in place of their other faults.
-pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan) {
+pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, has_learners: bool) {
     if !rng.one_in(16) || !clear(extended) {
         return;
     }
     let plan = &mut extended.plan;
+    // A learner runs on, and has to notice that its leader is gone although it never campaigns.
+    if has_learners && plan.voters() > 2 && !rng.one_in(3) {
+        plan.learners = plan.learners.max(1);
+    }
     plan.clients.think = Duration::from_millis(40) * plan.clients.count as u32;
     let serving = Duration::from_secs(2) + plan.patience() * 6;
     let outage = Duration::from_secs(12) + plan.patience() * 10;

@@ -167,11 +167,11 @@ impl Draw {
         }
     }
 
-    fn member(&mut self) -> usize {
+    pub(super) fn member(&mut self) -> usize {
         self.rng.below(self.members as u64) as usize
     }
 
-    fn survival(&mut self) -> Survival {
+    pub(super) fn survival(&mut self) -> Survival {
         let all = [
             Survival::Nothing,
             Survival::Everything,
@@ -181,7 +181,7 @@ impl Draw {
         *pick(&mut self.rng, &all)
     }
 
-    fn weather(&mut self) -> Fault {
+    pub(super) fn weather(&mut self) -> Fault {
         let per_mille = |rng: &mut Rng, most| {
             if rng.one_in(2) {
                 rng.below(most) as u16
@@ -202,7 +202,7 @@ impl Draw {
     }
 
     /// Draws a network partition among randomly ordered members.
-    fn cut(&mut self) -> Fault {
+    pub(super) fn cut(&mut self) -> Fault {
         let mut order: Vec<usize> = (0..self.members).collect();
         for index in (1..order.len()).rev() {
             order.swap(index, self.rng.below(index as u64 + 1) as usize);
@@ -233,7 +233,7 @@ impl Draw {
         Fault::Cut(blocked)
     }
 
-    fn slow_link(&mut self) -> Fault {
+    pub(super) fn slow_link(&mut self) -> Fault {
         Fault::SlowLink {
             from: self.member(),
             to: self.member(),
@@ -241,7 +241,7 @@ impl Draw {
         }
     }
 
-    fn half_open(&mut self) -> Fault {
+    pub(super) fn half_open(&mut self) -> Fault {
         Fault::HalfOpen {
             from: self.member(),
             to: self.member(),
@@ -275,7 +275,7 @@ impl Draw {
         }
     }
 
-    fn power_loss(&mut self) -> Fault {
+    pub(super) fn power_loss(&mut self) -> Fault {
         Fault::PowerLoss {
             member: self.member(),
             survival: self.survival(),
@@ -290,7 +290,7 @@ impl Draw {
         }
     }
 
-    fn crash_in_recovery(&mut self) -> Fault {
+    pub(super) fn crash_in_recovery(&mut self) -> Fault {
         Fault::CrashInRecovery {
             member: self.member(),
             call: 1 + self.rng.below(50),
@@ -298,7 +298,7 @@ impl Draw {
         }
     }
 
-    fn drift(&mut self) -> Fault {
+    pub(super) fn drift(&mut self) -> Fault {
         let ppm = *pick(
             &mut self.rng,
             &[-100_000, -1_000, 200, 10_000, 100_000, 250_000],
@@ -309,7 +309,7 @@ impl Draw {
         }
     }
 
-    fn jump(&mut self) -> Fault {
+    pub(super) fn jump(&mut self) -> Fault {
         let millis = *pick(
             &mut self.rng,
             &[-3_600_000, -1_500, 700, 60_000, 86_400_000],
@@ -320,7 +320,7 @@ impl Draw {
         }
     }
 
-    fn slow_disk(&mut self) -> Fault {
+    pub(super) fn slow_disk(&mut self) -> Fault {
         Fault::SlowDisk {
             member: self.member(),
             by: millis(&mut self.rng, 20, 2_000),

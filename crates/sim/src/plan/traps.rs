@@ -119,7 +119,7 @@ pub(super) fn clear(extended: &mut ExtendedPlan) -> bool {
 }
 
 /// Returns the fault that cuts all links between two groups of members.
-pub(super) fn cut(some: &[usize], others: &[usize]) -> Fault {
+pub(crate) fn cut(some: &[usize], others: &[usize]) -> Fault {
     let mut blocked = [0; HOSTS_MAX];
     for one in some {
         for other in others {

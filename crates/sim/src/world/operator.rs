@@ -9,14 +9,17 @@ use std::time::Duration;
 use quorate_core::{
     Configuration, Epoch, LeadershipError, NodeId, Rejection, Report, Rng, RoleKind, Status, Ticket,
 };
+use quorate_host::engine::Request;
 
+use super::engine::Input;
 use super::orders::is_order;
 use super::phases::Phase;
-use super::{Happening, World};
+use super::{At, Event, World, index};
 use crate::campaign::PROMOTIONS;
-use crate::checker::{Verdict, Violation};
-use crate::{ExtraFaultKind, Guarantee, Moment, Plan, Protocol, Workload};
+use crate::checker::Verdict;
+use crate::{ExtraFaultKind, Guarantee, Moment};
 
+/// Operator of one history. It knows members by their indices.
 pub(super) struct Operator {
     rng: Rng,
     /// Interval of the checks.
@@ -38,7 +41,7 @@ pub(super) struct Operator {
     forces: bool,
     /// Request ids of forced promotions.
     forced: Vec<Ticket>,
-    /// Promotions without an answer: the member, and the number of its start.
+    /// Promotions without an answer: the host, and the number of its run.
     open: BTreeMap<Ticket, (usize, u64)>,
     /// `true` once members start with [`Protocol::weaken`].
     pub(super) has_weakened: bool,
@@ -53,11 +56,10 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(plan: &Plan, guarantee: Guarantee) -> Self {
+    pub(super) fn new(seed: u64, timeout: Duration, guarantee: Guarantee) -> Self {
         // With separate random numbers, runs of other protocols do not depend on the operator.
-        let mut rng = Rng::new(plan.seed ^ 0x6f70_6572_6174_6f72);
-        // With long links, it takes longer to notice a new leader.
-        let timeout = plan.patience();
+        let mut rng = Rng::new(seed ^ 0x6f70_6572_6174_6f72);
+        // With long links, the timeout is longer, and so is the time to notice a new leader.
         let patience = rng.duration(timeout, 3 * timeout);
         let forces = match guarantee {
             Guarantee::Kept => false,
@@ -126,14 +128,15 @@ impl Operator {
 
 /// State of a member as the operator sees it.
 struct Sight<'a> {
-    host: usize,
+    at: At,
+    member: usize,
     status: Status,
     members: &'a Configuration,
 }
 
 impl Sight<'_> {
     const fn id(&self) -> NodeId {
-        NodeId(self.host as u64 + 1)
+        super::id(self.member)
     }
 }
 
@@ -144,7 +147,7 @@ fn voting(shown: &[Sight<'_>]) -> Vec<usize> {
         .max_by_key(|one| (one.status.epoch, one.status.configured));
     let votes = |one: &&Sight<'_>| newest.is_some_and(|newest| newest.members.votes(one.id()));
     let voting = shown.iter().filter(votes);
-    voting.map(|one| one.host).collect()
+    voting.map(|one| one.member).collect()
 }
 
 /// Returns `true` if a quorum follows a leader.
@@ -164,32 +167,34 @@ fn is_led(shown: &[Sight<'_>]) -> bool {
     })
 }
 
-impl<P: Protocol, W: Workload> World<'_, P, W> {
-    pub(super) fn order_promotion(&mut self, host: usize, force: bool) {
-        let order = Happening::Promote { host, force };
-        self.agenda.put(self.now, order);
+impl World<'_> {
+    pub(super) fn order_promotion(&mut self, at: At, force: bool) {
+        self.after(Duration::ZERO, Event::Promote { at, force });
     }
 
-    /// Checks if there is a leader.
-    pub(super) fn on_look(&mut self) {
-        let shown = self.in_sight();
+    /// Checks if a history has a leader.
+    pub(super) fn on_operate(&mut self, history: usize) {
+        let shown = self.in_sight(history);
         let (led, voting) = (is_led(&shown), voting(&shown));
-        let sight: Vec<usize> = shown.iter().map(|one| one.host).collect();
-        let in_need = self.phase != Phase::Faults;
-        let Some(operator) = &mut self.operator else {
-            return;
-        };
-        let next = self.now.after(operator.every);
+        let (sight, places): (Vec<usize>, Vec<At>) =
+            shown.iter().map(|one| (one.member, one.at)).unzip();
+        let (in_need, one) = (self.phase != Phase::Faults, &mut self.histories[history]);
+        let operator = one.operator.as_mut().expect("it has scheduled this");
+        self.agenda
+            .put(self.now.after(operator.every), Event::Operate(history));
         // Forces a promotion from time to time, even if there is a leader.
-        let lossy = self.checkers.is_lossy();
-        let targets = if lossy { &sight } else { &voting };
+        let targets = if one.checkers.is_lossy() {
+            &sight
+        } else {
+            &voting
+        };
         let force = operator.forces && !in_need && operator.rng.one_in(50) && !targets.is_empty();
         // The restart that lowers the level would not get past damaged snapshots.
         let mut kinds = self.extra.iter().map(|fault| &fault.kind);
         let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
         let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
-        let voters = voting.iter().fold(0, |all, host| all | 1 << host);
+        let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
         let chosen = if led || dead_end {
             (operator.due, operator.named, operator.diverged) = (None, None, 0);
@@ -201,31 +206,29 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         };
         // The change that made them voters has reached none of them (docs/primary-backup.md).
         let needs_force = in_need && voters & !operator.unaware == 0;
-        self.agenda.put(next, Happening::Look);
-        if dead_end {
-            self.leave_dead_end(&voting);
-        }
-        if let Some(host) = forced {
-            self.order_promotion(host, true);
-        }
-        if let Some(host) = chosen {
-            self.order_promotion(host, needs_force);
-        }
-    }
-
-    /// Restarts all voters if none can lead because of diverged ones, so that these go back to snapshots from before the loss. If
-    /// the snapshots contain lost entries, too, only a new cluster helps (docs/primary-backup.md).
-    fn leave_dead_end(&mut self, voting: &[usize]) {
-        let Some(operator) = &mut self.operator else {
-            return;
+        // Of two processes with one id, it asks the newer one.
+        let place = |member| {
+            places[sight
+                .iter()
+                .rposition(|it| *it == member)
+                .expect("it is in sight")]
         };
-        if operator.restarted.replace(self.now).is_some() {
-            self.stranded = true;
-            return;
+        if dead_end {
+            // All voters restart, so that the diverged ones go back to snapshots from before the
+            // loss. If the snapshots contain lost entries, too, only a new cluster helps
+            // (docs/primary-backup.md).
+            let was_restarted = operator.restarted.replace(self.now).is_some();
+            self.is_stranded |= was_restarted;
+            for at in voting.iter().copied().map(place).filter(|_| !was_restarted) {
+                self.kill(at.host);
+                self.after(Duration::ZERO, Event::Start(at.host));
+            }
         }
-        for host in voting {
-            self.hosts[*host].kill();
-            self.agenda.put(self.now, Happening::Start { host: *host });
+        if let Some(member) = forced {
+            self.order_promotion(place(member), true);
+        }
+        if let Some(member) = chosen {
+            self.order_promotion(place(member), needs_force);
         }
     }
 
@@ -233,7 +236,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// (docs/primary-backup.md). The caller starts them again.
     pub(super) fn weaken_if_needed(&mut self) {
         let is_whole = (0..self.hosts.len()).all(|host| self.is_core(host));
-        let Some(operator) = &mut self.operator else {
+        let Some(operator) = &mut self.histories[0].operator else {
             return;
         };
         let has_forced = !operator.forced.is_empty();
@@ -244,75 +247,82 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         };
         if operator.has_weakened {
             self.trace.mark("the operator lowered the level");
-            for host in &mut self.hosts {
-                host.kill();
-            }
-            self.checkers.on_weakened();
+            (0..self.hosts.len()).for_each(|host| self.kill(host));
+            self.histories[0].checkers.on_weakened();
         }
     }
 
     /// Checks that a member has answered every promotion since its start.
-    pub(super) fn has_answered(&self, host: usize) -> Verdict {
-        let mut open = self.operator.iter().flat_map(|operator| &operator.open);
-        let Some((ticket, _)) = open.find(|(_, of)| **of == (host, self.hosts[host].run)) else {
-            return Ok(());
-        };
-        let what = format!("member {}: order {ticket}", host + 1);
-        Err(Violation::new("every promotion is answered", what))
+    pub(super) fn check_promotions_answered(&self, at: At) -> Verdict {
+        let operator = self.history(at).and_then(|it| it.operator.as_ref());
+        let mut open = operator.iter().flat_map(|operator| &operator.open);
+        let open = open.find(|(_, of)| **of == (at.host, self[at].run));
+        self.ensure(open.is_none(), at, "every promotion is answered", || {
+            format!("{open:?}")
+        })
     }
 
-    /// Returns the states of all members that run and can be reached.
-    fn in_sight(&self) -> Vec<Sight<'_>> {
-        let hosts = self.hosts.iter().enumerate();
-        let shown = hosts.filter_map(|(host, machine)| {
-            let away = self.phase != Phase::Faults && !self.is_core(host);
-            let process = machine.process.as_ref()?;
-            (machine.paused <= self.now && !away).then(|| Sight {
-                host,
-                status: process.replica.status(),
-                members: process.replica.configuration(),
-            })
+    /// Returns the states of all members of a history that run and can be reached.
+    fn in_sight(&self, history: usize) -> Vec<Sight<'_>> {
+        let shown = self.all_of(self.histories[history].log).filter(|at| {
+            let is_away = self.phase != Phase::Faults && !self.is_core(at.host);
+            self.is_active(*at) && self[*at].facts.history == Some(history) && !is_away
+        });
+        let shown = shown.map(|at| Sight {
+            at,
+            member: self.hosts[at.host].member,
+            status: self.running(at).state.status,
+            members: self.running(at).engine.configuration(),
         });
         shown.collect()
     }
 
+    fn operator(&mut self, at: At) -> Option<&mut Operator> {
+        self.history_mut(at)?.operator.as_mut()
+    }
+
     /// Promotes a member if it runs.
-    pub(super) fn on_promote(&mut self, host: usize, force: bool) -> Verdict {
-        let Some(operator) = &mut self.operator else {
+    pub(super) fn on_promote(&mut self, at: At, mut force: bool) -> Verdict {
+        let (kind, slot) = (&self.logs[at.log].kind, &self.hosts[at.host].slots[at.log]);
+        let Some(running) = slot.running.as_ref().filter(|_| kind.is_appointed()) else {
             return Ok(());
         };
-        operator.orders += 1;
-        let ticket = Ticket(operator.orders);
-        // A paused member may get the order when it is too late to lower the level.
-        let force = force && (self.phase == Phase::Faults || self.checkers.may_have_lost());
-        let mut round = None;
-        if let Some(process) = &self.hosts[host].process {
-            operator.open.insert(ticket, (host, self.hosts[host].run));
+        // A member without a history has no operator that waits for the answer.
+        let (mut ticket, mut round) = (Ticket(0), None);
+        if let Some(history) = slot.facts.history.map(|it| &mut self.histories[it])
+            && let Some(operator) = &mut history.operator
+        {
+            operator.orders += 1;
+            ticket = Ticket(operator.orders);
+            operator.open.insert(ticket, (at.host, slot.run));
+            // A paused member may get the order when it is too late to lower the level.
+            force &= self.phase == Phase::Faults || history.checkers.may_have_lost();
             if force {
                 operator.forced.push(ticket);
-                self.checkers.on_force_ordered(host);
+                history.checkers.on_force_ordered(at.host);
             }
             // The round may be over, or be sought by another member, too.
             if operator.forces && self.phase == Phase::Faults && operator.rng.one_in(3) {
-                let known = self.protocol.appointment(process.replica.status().epoch);
-                round = Some(known + operator.rng.below(3));
+                round = Some(kind.appointment(running.state.status.epoch) + operator.rng.below(3));
             }
         }
-        self.trace.hash([self.now.0, host as u64, ticket.0]);
-        self.trace.line(self.now, Some(host), || {
-            let how = if force { " by force" } else { "" };
-            format!("is to be promoted{how}, order {ticket}")
-        });
-        self.turn(host, |process, clock, out| {
-            process.replica.promote(clock, ticket, (round, force), out);
-        })
+        self.hash(at, ticket.0);
+        let how = if force { " by force" } else { "" };
+        self.line(at, |_| format!("is to be promoted{how}, order {ticket}"));
+        self.give(
+            at,
+            Input::Request(Request::Promote {
+                ticket,
+                round,
+                force,
+            }),
+        )
     }
 
     /// Handles a report of a member.
-    pub(super) fn on_report(&mut self, host: usize, report: &Report) -> Verdict {
-        self.trace
-            .line(self.now, Some(host), || format!("{report:?}"));
-        if let Some(operator) = &mut self.operator
+    pub(super) fn on_report(&mut self, at: At, report: &Report) -> Verdict {
+        self.line(at, |_| format!("{report:?}"));
+        if let Some(operator) = self.operator(at)
             && let Report::Promoted { ticket, .. }
             | Report::Declined { ticket, .. }
             | Report::Undecided { ticket } = report
@@ -320,46 +330,54 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             operator.open.remove(ticket);
         }
         match report {
-            Report::Promoted { ticket, epoch, .. } => self.on_promoted(host, *ticket, *epoch),
-            Report::Declined { ticket, why } if is_order(*ticket) => {
-                self.on_declined(*ticket, why);
-            }
-            Report::Declined { why, .. } => self.on_refusal(host, why),
-            Report::Reconfigured { ticket, at } => return self.on_reconfigured(host, *ticket, *at),
+            Report::Promoted { ticket, epoch, .. } => self.on_promoted(at, *ticket, *epoch),
+            Report::Declined { ticket, why } if is_order(*ticket) => self.on_declined(*ticket, why),
+            Report::Declined { why, .. } => self.on_refusal(at, why),
+            Report::Reconfigured {
+                ticket,
+                at: position,
+            } => return self.on_reconfigured(at, *ticket, *position),
             Report::Transferred { ticket, to, epoch } => {
-                return self.on_transferred(host, *ticket, (*to, *epoch));
+                return self.on_transferred(at, *ticket, *to, *epoch);
             }
             Report::Undecided { ticket } => self.on_undecided(*ticket),
             Report::Cut { .. } => {}
-            Report::Lost { last, .. } if self.checkers.on_lost(host, *last) => {
+            Report::Lost { last, .. } => {
+                let history = self.history_mut(at);
+                let may_be_lost = history.is_some_and(|it| it.checkers.on_lost(at.host, *last));
+                self.ensure(may_be_lost, at, "what is chosen is never lost (A1)", || {
+                    format!("{report:?}")
+                })?;
                 self.trace
                     .mark("a member reported that committed entries are lost");
-            }
-            Report::Lost { .. } => {
-                let what = format!("member {}: {report:?}", host + 1);
-                return Err(Violation::new("what is chosen is never lost (A1)", what));
             }
         }
         Ok(())
     }
 
-    fn on_promoted(&mut self, host: usize, ticket: Ticket, epoch: Epoch) {
+    fn on_promoted(&mut self, at: At, ticket: Ticket, epoch: Epoch) {
         self.trace.mark(PROMOTIONS[0]);
-        let operator = self.operator.as_ref();
-        let forced = operator.is_some_and(|operator| operator.forced.contains(&ticket));
-        self.checkers.on_promoted(epoch, forced);
-        if forced {
+        let is_forced = self
+            .operator(at)
+            .is_some_and(|it| it.forced.contains(&ticket));
+        if let Some(history) = self.history_mut(at) {
+            history.checkers.on_promoted(epoch, is_forced);
+        }
+        if is_forced {
             self.trace.mark("a member was promoted by force");
-            let members = self.configuration_of(host);
-            if members.is_some_and(|members| !members.votes(NodeId(host as u64 + 1))) {
+            if !self
+                .running(at)
+                .engine
+                .configuration()
+                .votes(self.id_of(at))
+            {
                 self.trace
                     .mark("a member without a vote was promoted by force");
             }
         }
     }
 
-    fn on_refusal(&mut self, host: usize, why: &Rejection) {
-        let diverged = *why == Rejection::Unfit(LeadershipError::Diverged);
+    fn on_refusal(&mut self, at: At, why: &Rejection) {
         let mut named = None;
         if let Rejection::Unfit(unfit) = why {
             self.trace.mark(match unfit {
@@ -373,23 +391,29 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                 }
             });
             if let LeadershipError::Behind { member, .. } = unfit {
-                named = Some(*member);
+                named = Some(index(*member));
             }
         }
-        let named = named.map(|NodeId(id)| id as usize - 1);
-        if let Some(operator) = &mut self.operator {
-            operator.behind.extend(named.map(|named| (host, named)));
-            operator.named = named.or(operator.named);
-            operator.unanswered =
-                (*why == Rejection::Unfit(LeadershipError::NoQuorum)).then_some(host);
-            operator.due = operator.due.map(|due| due.min(self.now));
-            operator.diverged |= u16::from(diverged) << host;
-            // If the voters have diverged, a member without a vote may be all that is left.
-            let has_no_vote = matches!(why, Rejection::Unfit(LeadershipError::NoVote(_)));
-            operator.unaware |= u16::from(has_no_vote) << host;
-            if has_no_vote && operator.diverged != 0 && self.phase != Phase::Faults {
-                self.order_promotion(host, true);
-            }
+        let (now, member, in_need) = (
+            self.now,
+            self.hosts[at.host].member,
+            self.phase != Phase::Faults,
+        );
+        let Some(operator) = self.operator(at) else {
+            return;
+        };
+        operator.behind.extend(named.map(|named| (member, named)));
+        operator.named = named.or(operator.named);
+        operator.unanswered =
+            (*why == Rejection::Unfit(LeadershipError::NoQuorum)).then_some(member);
+        operator.due = operator.due.map(|due| due.min(now));
+        operator.diverged |=
+            u16::from(*why == Rejection::Unfit(LeadershipError::Diverged)) << member;
+        // If the voters have diverged, a member without a vote may be all that is left.
+        let has_no_vote = matches!(why, Rejection::Unfit(LeadershipError::NoVote(_)));
+        operator.unaware |= u16::from(has_no_vote) << member;
+        if has_no_vote && operator.diverged != 0 && in_need {
+            self.order_promotion(at, true);
         }
     }
 }

@@ -8,13 +8,14 @@ use quorate_core::{
     Position, Rejection, Rng, RoleKind, Ticket, VotingRole,
 };
 
-use super::phases::Phase;
-use super::{Happening, World};
-use crate::checker::{Verdict, Violation};
-use crate::{Act, Cluster, MEMBERS_MAX, Protocol, Workload};
+use quorate_host::engine::Request;
 
-/// Rare state.
-pub(super) const WISH_GRANTED: &str = "a learner was promoted by its wish";
+use super::directory::Task;
+use super::engine::Input;
+use super::phases::Phase;
+use super::{At, Event, Family, World, id, index};
+use crate::checker::Verdict;
+use crate::{Act, Cluster, MEMBERS_MAX};
 
 /// Time for which an answer counts: a second on the slowest clock.
 const HEARD: Duration = Duration::from_millis(1200);
@@ -51,115 +52,112 @@ pub(super) const fn is_order(ticket: Ticket) -> bool {
     ticket.0 >= FIRST
 }
 
-impl<P: Protocol, W: Workload> World<'_, P, W> {
-    /// Returns the member that leads in the latest epoch.
-    pub(super) fn newest_leader(&self) -> Option<usize> {
-        self.leaders().max().map(|(_, host)| host)
+impl World<'_> {
+    /// Returns the member that leads a log in the latest epoch.
+    pub(super) fn newest_leader(&self, log: usize) -> Option<At> {
+        self.leaders(log).max().map(|(_, host)| At { host, log })
     }
 
-    pub(super) fn leaders(&self) -> impl Iterator<Item = (Epoch, usize)> {
-        let hosts = self.hosts.iter().enumerate();
-        // A primary that needs no quorum also leads while it is cut off for good.
-        let is_ending = self.checkers.is_lossy() && self.phase != Phase::Faults;
-        hosts.filter_map(move |(host, machine)| {
-            let status = machine.process.as_ref()?.replica.status();
-            let counts = !is_ending || self.is_core(host);
-            (counts && status.role == RoleKind::Leader).then_some((status.epoch, host))
+    /// Returns the epochs and hosts of all members that take themselves for leaders of a log.
+    pub(super) fn leaders(&self, log: usize) -> impl Iterator<Item = (Epoch, usize)> {
+        self.all_of(log).filter_map(move |at| {
+            let status = self[at].running.as_ref()?.state.status;
+            // A primary that needs no quorum also leads while it is cut off for good.
+            let is_ending = self.history(at)?.checkers.is_lossy() && self.phase != Phase::Faults;
+            let counts = !is_ending || self.is_core(at.host);
+            (counts && status.role == RoleKind::Leader).then_some((status.epoch, at.host))
         })
     }
 
-    pub(super) fn configuration_of(&self, host: usize) -> Option<&Configuration> {
-        let process = self.hosts[host].process.as_ref()?;
-        Some(process.replica.configuration())
+    pub(super) fn configuration_of(&self, at: At) -> Option<&Configuration> {
+        Some(self[at].running.as_ref()?.engine.configuration())
     }
 
     /// Returns the member to ask: usually the latest leader, but sometimes an older one or any member.
-    fn addressee(&self, dice: &mut Rng) -> Option<usize> {
-        if dice.one_in(12) {
-            let all = self.hosts.len() as u64;
-            let host = dice.below(all) as usize;
-            return self.hosts[host].process.is_some().then_some(host);
+    fn addressee(&self, log: usize, rng: &mut Rng) -> Option<At> {
+        if rng.one_in(12) {
+            let at = self.place(rng.below(self.places.len() as u64) as usize, log);
+            return self[at].running.is_some().then_some(at);
         }
-        if dice.one_in(4) {
-            return self.leaders().min().map(|(_, host)| host);
+        if rng.one_in(4) {
+            return self.leaders(log).min().map(|(_, host)| At { host, log });
         }
-        self.newest_leader()
+        self.newest_leader(log)
     }
 
     /// Requests a membership change.
-    pub(super) fn order_change(&mut self, act: Act, dice: u64) -> Verdict {
-        let mut dice = Rng::new(dice);
-        let Some(host) = self.addressee(&mut dice) else {
+    pub(super) fn order_change(&mut self, log: usize, act: Act, seed: u64) -> Verdict {
+        let mut rng = Rng::new(seed);
+        let Some(at) = self.addressee(log, &mut rng) else {
             return Ok(());
         };
-        let Some(present) = self.configuration_of(host).cloned() else {
-            return Ok(());
-        };
-        match self.change(act, host, &present, &mut dice) {
-            Some(change) => self.ask_for(host, change, &present),
-            None => Ok(()),
-        }
+        self.change(act, at, &mut rng)
+            .map_or(Ok(()), |change| self.ask_for(at, change))
     }
 
     /// Requests new voters, none of which is a voter now.
     pub(super) fn replace_voters(&mut self) -> Verdict {
-        let Some(host) = self.newest_leader() else {
+        let Some(at) = self.newest_leader(0) else {
             return Ok(());
         };
-        let Some(present) = self.configuration_of(host).cloned() else {
-            return Ok(());
-        };
-        let voters = present.learners().into_iter().take(MEMBERS_MAX);
+        let learners = self.running(at).engine.configuration().learners();
+        let voters = learners.into_iter().take(MEMBERS_MAX);
         let voters: Vec<_> = voters.map(|id| Member::voter(id, "")).collect();
         if voters.is_empty() {
             return Ok(());
         }
         self.trace.mark("all voters were to be replaced at once");
-        self.ask_for(host, Change::Set(voters), &present)
+        self.ask_for(at, Change::Set(voters))
     }
 
-    fn ask_for(&mut self, host: usize, change: Change, present: &Configuration) -> Verdict {
+    pub(super) fn ask_for(&mut self, at: At, change: Change) -> Verdict {
+        let present = self.running(at).engine.configuration().clone();
         // Impossible changes are requested, too, and must be rejected.
-        if present
-            .changed(&change)
-            .is_ok_and(|target| !self.is_survivable(&target))
+        let target = present.changed(&change).ok();
+        if target
+            .as_ref()
+            .is_some_and(|target| !self.is_survivable(target))
         {
             return Ok(());
         }
-        self.found(&change, present);
+        self.start_newcomers(at.log, &change, &present);
+        self.logs[at.log].may_have_changed = true;
         let ticket = self.orders.give(Order::Change);
-        self.trace.hash([self.now.0, host as u64, ticket.0]);
-        self.trace.line(self.now, Some(host), || {
+        self.hash(at, ticket.0);
+        self.line(at, |_| {
             format!("order {ticket}: {change:?}, members: {present}")
         });
-        let leads = self.leaders().any(|(_, leader)| leader == host);
-        let voters = present.changed(&change).map(|target| target.voters());
-        self.turn(host, |process, clock, out| {
-            process.replica.reconfigure(clock, ticket, change, out);
-        })?;
-        let is_begun = leads && self.orders.open.contains_key(&ticket);
-        match voters {
-            Ok(voters) if is_begun && voters != present.voters() => self.judge_heard(host, &voters),
+        let leads = self.leaders(at.log).any(|(_, leader)| leader == at.host);
+        self.give(at, Input::Request(Request::Reconfigure(ticket, change)))?;
+        let is_taken = self[at]
+            .running
+            .as_ref()
+            .is_some_and(|it| !it.state.has_waiting_requests);
+        let is_begun = leads && is_taken && self.orders.open.contains_key(&ticket);
+        match target.map(|target| target.voters()) {
+            Some(voters) if is_begun && voters != present.voters() => self.check_heard(at, &voters),
             _ => Ok(()),
         }
     }
 
     /// Checks that a leader which has begun a change can have heard a majority of the new voters.
-    fn judge_heard(&self, leader: usize, voters: &[NodeId]) -> Verdict {
-        let may_be_heard = |host: &usize| {
+    fn check_heard(&self, at: At, voters: &[NodeId]) -> Verdict {
+        let leader = &self.hosts[at.host];
+        let may_be_heard = |member: &usize| {
             // Messages for a paused process wait until it continues.
-            let last = self.network.silent_from(*host, leader);
-            *host == leader || last.max(self.hosts[leader].paused).after(HEARD) >= self.now
+            let last = self.network.silent_from(*member, leader.member);
+            *member == leader.member || last.max(leader.paused_until).after(HEARD) >= self.now
         };
-        let hosts = voters.iter().map(|id| id.0 as usize - 1);
-        if self.checkers.is_lossy() || 2 * hosts.filter(may_be_heard).count() > voters.len() {
-            return Ok(());
-        }
-        let what = format!("member {} changes the voters to {voters:?}", leader + 1);
-        Err(Violation::new(
+        let heard = voters.iter().copied().map(index).filter(may_be_heard);
+        let is_lossy = self.history(at).is_some_and(|it| it.checkers.is_lossy());
+        let holds = is_lossy || 2 * heard.count() > voters.len();
+        let what = || format!("it changes the voters to {voters:?}");
+        self.ensure(
+            holds,
+            at,
             "a change begins only if a majority answers",
             what,
-        ))
+        )
     }
 
     /// Returns `true` if enough of its voters have intact disks to continue without the others.
@@ -170,45 +168,46 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         voters.len() <= MEMBERS_MAX && 2 * (voters.len() - lost) > voters.len()
     }
 
-    /// Starts new hosts before they become members. Their configs name the present voters.
-    fn found(&mut self, change: &Change, present: &Configuration) {
+    /// Starts a log on new members before they are added.
+    fn start_newcomers(&mut self, log: usize, change: &Change, present: &Configuration) {
         let coming = match change {
             Change::Add(member) => vec![member.id],
             Change::Set(all) => all.iter().map(|member| member.id).collect(),
             _ => Vec::new(),
         };
         for id in coming {
-            let host = id.0 as usize - 1;
-            if self.clusters[host].is_some() {
+            let at = self.place(index(id), log);
+            if !matches!(self[at].task, Task::Nothing) {
                 continue;
             }
-            let learners = vec![id];
-            self.checkers.on_founded(host, &present.voters());
-            self.clusters[host] = Some(Cluster {
+            self[at].task = Task::Run;
+            self.logs[log].crowd.reach |= 1 << index(id);
+            if self.family == Family::Hosts {
+                self.within(500, Event::Tend(at));
+                continue;
+            }
+            // Its config names the present voters.
+            self.histories[0]
+                .checkers
+                .on_founded(at.host, &present.voters());
+            self[at].cluster = Some(Cluster {
                 members: present.voters(),
-                learners,
+                learners: vec![id],
                 ..self.plan.cluster()
             });
-            self.crowd.reach |= 1 << host;
-            self.agenda.put(self.now, Happening::Start { host });
+            self.after(Duration::ZERO, Event::Start(at.host));
         }
     }
 
-    fn change(
-        &self,
-        act: Act,
-        leader: usize,
-        present: &Configuration,
-        dice: &mut Rng,
-    ) -> Option<Change> {
-        let id = |host: usize| NodeId(host as u64 + 1);
-        let lost = |id: &NodeId| self.plan.lost >> (id.0 - 1) & 1 == 1;
-        let strangers = (0..self.hosts.len()).map(id);
+    fn change(&self, act: Act, leader: At, dice: &mut Rng) -> Option<Change> {
+        let present = self.configuration_of(leader)?;
+        let lost = |id: &NodeId| self.plan.lost >> index(*id) & 1 == 1;
+        let strangers = (0..self.places.len()).map(id);
         let strangers: Vec<_> = strangers
             .filter(|id| !present.contains(*id) && !lost(id))
             .collect();
         let members: Vec<_> = present.members().iter().map(|member| member.id).collect();
-        let refused = |id: &NodeId| self.hosts[id.0 as usize - 1].refused;
+        let refused = |id: &NodeId| self.hosts[index(*id)].losses.is_refused;
         let gone: Vec<_> = members.iter().copied().filter(refused).collect();
         let leaving = if gone.is_empty() { &members } else { &gone };
         let one = |of: &[NodeId], dice: &mut Rng| {
@@ -225,14 +224,14 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
             Act::Promote => Change::Promote(one(&present.learners(), dice)?),
             Act::Demote => Change::Demote(one(&present.voters(), dice)?),
             Act::Remove => Change::Remove(one(leaving, dice)?),
-            Act::RemoveLeader => Change::Remove(id(leader)),
+            Act::RemoveLeader => Change::Remove(self.id_of(leader)),
             Act::Replace => Change::Replace {
                 old: one(leaving, dice)?,
                 new: one(&present.learners(), dice)?,
             },
             Act::Prefer => Change::Prefer(one(&members, dice)?, dice.below(4) as u8),
             Act::Set => {
-                let sound = (0..self.hosts.len()).map(id).filter(|id| !lost(id));
+                let sound = (0..self.places.len()).map(id).filter(|id| !lost(id));
                 let chosen = sound.filter(|_| dice.one_in(2));
                 Change::Set(
                     chosen
@@ -245,51 +244,30 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     }
 
     /// Requests a leadership transfer.
-    pub(super) fn order_transfer(&mut self, to: Option<usize>, dice: u64) -> Verdict {
-        let Some(host) = self.addressee(&mut Rng::new(dice)) else {
+    pub(super) fn order_transfer(&mut self, log: usize, to: Option<usize>, seed: u64) -> Verdict {
+        let Some(at) = self.addressee(log, &mut Rng::new(seed)) else {
             return Ok(());
         };
-        let to = to.map(|to| NodeId(to as u64 + 1));
-        let own = NodeId(host as u64 + 1);
-        let process = self.hosts[host].process.as_ref();
-        let led = process.is_some_and(|process| process.replica.status().leader == Some(own));
+        let (to, led) = (
+            to.map(id),
+            self.running(at).state.status.leader == Some(self.id_of(at)),
+        );
         let ticket = self.orders.give(Order::Transfer { led });
-        self.trace.hash([self.now.0, host as u64, ticket.0]);
-        self.trace.line(self.now, Some(host), || {
-            format!("order {ticket}: hand over to {to:?}")
-        });
-        self.turn(host, |process, clock, out| {
-            process.replica.transfer(clock, ticket, to, out);
-        })
+        self.hash(at, ticket.0);
+        self.line(at, |_| format!("order {ticket}: hand over to {to:?}"));
+        self.give(at, Input::Request(Request::Transfer(ticket, to)))
     }
 
     /// Requests a snapshot of a member's present state.
-    pub(super) fn order_snapshot(&mut self, host: usize) -> Verdict {
-        self.trace.hash([self.now.0, host as u64, u64::MAX]);
-        self.trace
-            .line(self.now, Some(host), || "is to take a snapshot".to_owned());
-        self.turn(host, |process, _, _| {
-            let promised = process.replica.request_snapshot().unwrap_or_default();
-            process.ordered = promised.max(process.ordered);
-        })
-    }
-
-    /// Checks that a member has taken all snapshots that were requested since its start.
-    pub(super) fn has_what_was_ordered(&self, host: usize) -> Verdict {
-        let Some(process) = &self.hosts[host].process else {
+    pub(super) fn order_snapshot(&mut self, at: At) -> Verdict {
+        let Some(running) = &mut self[at].running else {
             return Ok(());
         };
-        let newest = process.replica.snapshot();
-        let newest = newest.map_or(Position::ZERO, |newest| newest.position);
-        if newest >= process.ordered {
-            return Ok(());
-        }
-        let what = format!(
-            "member {} has one of {newest}, and promised one of {}",
-            host + 1,
-            process.ordered
-        );
-        Err(Violation::new("a snapshot that is ordered is taken", what))
+        let promised = running.engine.request_snapshot().unwrap_or_default();
+        running.ordered = promised.max(running.ordered);
+        self.hash(at, u64::MAX);
+        self.line(at, |_| "is to take a snapshot".to_owned());
+        self.attempt(at, |this| this.turn(at))
     }
 
     pub(super) fn on_declined(&mut self, ticket: Ticket, why: &Rejection) {
@@ -315,39 +293,47 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         self.trace.mark("a change of members was left undecided");
     }
 
-    pub(super) fn on_reconfigured(&mut self, host: usize, ticket: Ticket, at: Position) -> Verdict {
+    pub(super) fn on_reconfigured(
+        &mut self,
+        at: At,
+        ticket: Ticket,
+        position: Position,
+    ) -> Verdict {
         self.orders.open.remove(&ticket);
         self.trace.mark("members were changed");
-        let leaves = self
-            .configuration_of(host)
-            .is_some_and(|now| !now.contains(NodeId(host as u64 + 1)));
-        if leaves {
+        if !self
+            .running(at)
+            .engine
+            .configuration()
+            .contains(self.id_of(at))
+        {
             self.trace.mark("a leader removed itself");
         }
-        self.checkers.on_reconfigured(host, at)
+        let history = self.history(at).expect("it has committed the change");
+        history.checkers.on_reconfigured(at.host, position)
     }
 
     pub(super) fn on_transferred(
         &mut self,
-        host: usize,
+        at: At,
         ticket: Ticket,
-        (to, epoch): (NodeId, Epoch),
+        to: NodeId,
+        epoch: Epoch,
     ) -> Verdict {
         let order = self.orders.open.remove(&ticket);
         self.trace.mark("leadership was handed over");
-        let leads = self.checkers.leads(to, epoch);
         // A member that led itself cannot be its own successor. One that forwarded the request can.
         let led = !matches!(order, Some(Order::Transfer { led: false }));
-        if leads && !(led && to == NodeId(host as u64 + 1)) {
+        let checkers = self.history(at).map(|history| &history.checkers);
+        match checkers.filter(|it| it.leads(to, epoch) && !(led && to == self.id_of(at))) {
+            Some(checkers) if led => checkers.on_transferred(at.host, to, epoch),
             // The report of a forwarded order comes from a member that has transferred nothing.
-            return if led {
-                self.checkers.on_transferred(host, to, epoch)
-            } else {
-                Ok(())
-            };
+            Some(_) => Ok(()),
+            None => {
+                let what = format!("it says that {to} leads {epoch}");
+                Err(self.violation(at, "who is said to have taken over leads", &what))
+            }
         }
-        let what = format!("member {} says that {to} leads {epoch}", host + 1);
-        Err(Violation::new("who is said to have taken over leads", what))
     }
 
     /// Reduces the healed members to a random minimal set that is a quorum of every possible configuration.
@@ -367,7 +353,7 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let running = running.fold(0, |running, (host, _)| running | 1 << host);
         for host in order {
             let without = self.core & !(1 << host);
-            if self.checkers.can_decide(without, running) {
+            if self.histories[0].checkers.can_decide(without, running) {
                 self.core = without;
             }
         }
@@ -376,29 +362,27 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
     /// Returns the number of learners that wait for a promotion.
     pub(super) fn waiting_for_votes(&self) -> u32 {
         let configuration = self
-            .newest_leader()
-            .and_then(|host| self.configuration_of(host));
+            .newest_leader(0)
+            .and_then(|at| self.configuration_of(at));
         let members = configuration.iter().flat_map(|present| present.members());
         members.filter(|member| member.wish.is_some()).count() as u32
     }
 
     /// Checks that no membership change is unfinished and no healed learner waits for a promotion.
-    pub(super) fn settled_members(&self) -> Verdict {
-        let Some(host) = self.newest_leader().filter(|_| self.plan.changes) else {
+    pub(super) fn check_settled_members(&self) -> Verdict {
+        let Some(at) = self.newest_leader(0).filter(|_| self.plan.changes) else {
             return Ok(());
         };
-        let Some(present) = self.configuration_of(host) else {
-            return Ok(());
-        };
+        let present = self.running(at).engine.configuration();
         let waits = |member: &&Member| {
-            let healed = self.is_core(member.id.0 as usize - 1);
-            member.standing == VotingRole::Learner && member.wish.is_some() && healed
+            member.standing == VotingRole::Learner
+                && member.wish.is_some()
+                && self.is_core(index(member.id))
         };
         let waiting = present.members().iter().find(waits);
-        if !present.is_joint() && waiting.is_none() {
-            return Ok(());
-        }
-        let what = format!("member {} leads {present}, {waiting:?} waits", host + 1);
-        Err(Violation::new("no change is left under way (L4)", what))
+        let (holds, what) = (!present.is_joint() && waiting.is_none(), || {
+            format!("it leads {present}, {waiting:?} waits")
+        });
+        self.ensure(holds, at, "no change is left under way (L4)", what)
     }
 }

@@ -1,253 +1,352 @@
-//! Processing of one event by a member.
+//! One iteration of an engine, what follows from it, and its timer.
 
 use std::time::Duration;
 
-use quorate_core::{Clock, Participation, RoleKind};
+use quorate_core::{
+    ActiveMode, AutoPromotionProgress, Committed, Configuration, Epoch, Mark, ReplicationMode,
+    TransferProgress,
+};
+use quorate_host::Pressure;
+use quorate_host::engine::{End, Update};
 
-use super::{Happening, Own, Running, Todo, World};
-use crate::checker::{Shown, Verdict, Violation};
-use crate::{Moment, Protocol, Workload};
+use super::engine::Input;
+use super::host::CheckedRecord;
+use super::io::{About, Answering, Memory, Output, TurnIo};
+use super::phases::Phase;
+use super::process::Exit;
+use super::{At, Event, Family, LogEvent, Step, Stop, World};
+use crate::checker::{Verdict, Violation};
+use crate::trace::written;
+use crate::{Moment, Remembered};
 
-impl<P: Protocol, W: Workload> World<'_, P, W> {
-    /// Passes an event to a member, and then does everything that a driver does in an iteration.
-    pub(super) fn turn(
-        &mut self,
-        host: usize,
-        feed: impl FnOnce(&mut Running<P, W>, Clock, &mut Todo<P, W>),
-    ) -> Verdict {
-        let clock = self.hosts[host].clock.read(self.now);
-        let mut out = std::mem::take(&mut self.effects);
-        self.enter_program(host);
-        let reserve = self.disk_reserve();
-        let Some(process) = &mut self.hosts[host].process else {
-            self.effects = out;
+/// Largest number of consecutive ticks after which the deadline is still in the past.
+const IDLE_TICKS_MAX: u32 = 1_000;
+
+impl World<'_> {
+    /// Passes an input to a log if it is open, and ends the log if that fails.
+    pub(super) fn give(&mut self, at: At, input: Input) -> Verdict {
+        if self[at].running.is_none() {
             return Ok(());
+        }
+        self.attempt(at, |this| this.input(at, input))
+    }
+
+    pub(super) fn input(&mut self, at: At, input: Input) -> Step {
+        self.running_mut(at).engine.push(input);
+        self.turn(at)
+    }
+
+    /// Does one iteration of the engine, carries out its outputs, and checks its state.
+    pub(super) fn turn(&mut self, at: At) -> Step {
+        let differed = self.running(at).state.differs;
+        let mut outputs = std::mem::take(&mut self.outputs);
+        let ended = self.run_engine(at, &mut outputs);
+        let done = outputs
+            .drain(..)
+            .try_for_each(|output| self.on_output(at, output));
+        self.outputs = outputs;
+        done?;
+        if self.process(at.host).has_work() {
+            self.wake_journal(at.host);
+        }
+        let is_busy = match ended {
+            Ok(is_busy) => is_busy,
+            Err(end) => return self.on_engine_end(at, end),
         };
-        if let Some(bytes) = reserve {
-            process.replica.set_disk_reserve(bytes);
+        if differed && !self.running(at).state.differs {
+            self.trace.mark("a state that differed was rebuilt");
         }
-        feed(process, clock, &mut out);
-        self.settle(host, &mut out)?;
-        if let Some(process) = &mut self.hosts[host].process {
-            process.replica.flush(clock, &mut out);
+        self.check_replica(at)?;
+        self.follow_replica(at);
+        if is_busy {
+            self.turn_after(at, Duration::from_micros(100));
         }
-        self.settle(host, &mut out)?;
-        let mut more = false;
-        if let Some(process) = &mut self.hosts[host].process {
-            more = process
-                .replica
-                .apply(self.plan.around.apply_bytes, &mut out)
-                && !process.applying;
-            process.applying |= more;
-        }
-        self.settle(host, &mut out)?;
-        self.effects = out;
-        if more {
-            self.own(host, Duration::from_micros(100), Own::Apply);
-        }
-        self.hosts[host].ran = self.now;
-        self.judge_following(host)?;
-        self.observe(host)?;
-        self.set_wake(host);
+        self.set_wake(at);
         Ok(())
     }
 
-    /// Passes the state of a member to the checkers.
-    pub(super) fn observe(&mut self, host: usize) -> Verdict {
-        self.judge_commits(host)?;
-        self.follow_participation(host)?;
-        self.judge_budgets(host)?;
-        self.judge_anomalies(host)?;
-        self.judge_reserve(host)?;
-        self.follow_repair(host);
-        self.follow_switch(host);
-        let committed = std::mem::take(&mut self.committed);
-        let Some(process) = &self.hosts[host].process else {
-            return Ok(());
-        };
-        let replica = &process.replica;
-        if replica.status().role != RoleKind::Leader {
-            let ahead = self.protocol.ahead(replica.log().log());
-            self.checkers.on_ahead(host, ahead)?;
+    fn run_engine(&mut self, at: At, outputs: &mut Vec<Output>) -> Result<bool, End> {
+        self.enter_program(at);
+        let (budget, own) = (self.budget(), self.running(at));
+        let host = &self.hosts[at.host];
+        let (all, logs) = host.memory();
+        let (queued, others) = (own.queued_bytes, all - own.held_bytes());
+        let open: usize = host.open_logs().map(|one| one.state.open_commands).sum();
+        let is_alone = open == own.state.open_commands;
+        let replaced = self.hosts.iter().filter(|one| one.losses.changed.is_some());
+        let replaced = replaced.fold(0, |bits, one| bits | 1 << one.member);
+        // In most runs, all records take the longer way, on which a crash can come between.
+        let syncs_inline = self.plan.seed % 3 == 1;
+        let (host, log) = (&mut self.hosts[at.host], &mut self.logs[at.log]);
+        let slot = &mut host.slots[at.log];
+        let running = slot.running.as_mut().expect("the log is open");
+        let ended = running.engine.turn(&mut TurnIo {
+            clock: host.clock.read(self.now),
+            disk: &host.disk,
+            process: host.process.as_mut().expect("the host runs"),
+            stream: running.shared.as_ref().map(|it| (&log.name, it.stream)),
+            sync_time: syncs_inline.then(|| self.plan.around.sync.1 + host.slow),
+            memory: Memory {
+                queued,
+                others,
+                logs,
+                budget,
+            },
+            is_alone,
+            replaced,
+            workload: &mut *log.crowd.workload,
+            outputs,
+            is_readable: self.trace.is_readable(),
+            about: About::default(),
+            answering: Answering::default(),
+            has_applied: false,
+        });
+        (slot.ran, running.state) = (self.now, running.engine.state());
+        if !running.state.has_waiting_entries {
+            running.queued_bytes = 0;
         }
-        let configured = replica.status().configured;
-        let moved = self.hosts[host].configured != Some(configured);
-        // A snapshot may replace a lost configuration by another one at the same position.
-        if moved || self.checkers.is_lossy() {
-            self.checkers
-                .on_configured(host, configured, replica.configuration())?;
-        }
-        for (at, command, time) in replica.machine().take_applied() {
-            self.checkers.on_applied(host, at, command)?;
-            if !self.checkers.is_lossy() {
-                self.log_times.on_applied(self.now, (at, time))?;
-            }
-        }
-        if let Some(halted) = replica.halted() {
-            return self.on_halted(host, &halted);
-        }
-        if replica.differs_since().is_some() {
-            self.checkers.on_rebuild(host);
-        }
-        let snapshot = replica
-            .snapshot()
-            .map_or_else(Default::default, |meta| meta.position);
-        let shown = Shown {
-            status: replica.status(),
-            applied: replica.applied(),
-            snapshot,
-            digest: Some(replica.digest()).filter(|_| !replica.machine().is_damaged()),
-            differs: replica.differs_since().is_some(),
-            keeps_log: replica.disputed_since().is_some()
-                && replica.status().bytes <= self.plan.limits.log_bytes / 2,
-        };
-        self.hosts[host].configured = Some(configured);
-        self.checkers.on_state(host, &shown, committed)?;
-        self.read_feed(host)
+        ended
     }
 
-    /// Tells the checkers if a member that lost confirmed data counts at the moment.
-    fn follow_participation(&mut self, host: usize) -> Verdict {
-        let machine = &mut self.hosts[host];
-        let Some(process) = &machine.process else {
-            return Ok(());
+    fn on_engine_end(&mut self, at: At, end: End) -> Step {
+        match end {
+            End::Halted(halted) => Err(Exit::Halted(halted).into()),
+            End::Disproved(by) if self.family == Family::Faults => Err(Exit::Disproved(by).into()),
+            End::Disproved(by) => {
+                self.decide(at, None, |admission, _| admission.on_disproved(by))?;
+                Err(Exit::Disk(format!("disproved by {by}, without room to note it")).into())
+            }
+            end => unreachable!("no log is asked to stop: {end:?}"),
+        }
+    }
+
+    fn on_output(&mut self, at: At, output: Output) -> Step {
+        match output {
+            Output::Commit {
+                run,
+                epoch,
+                is_leader,
+            } => self.on_commit(at, &run, epoch, is_leader)?,
+            Output::Persist {
+                record,
+                bytes,
+                rare,
+            } => {
+                rare.inspect(|mark| self.trace.mark(mark));
+                self.on_persist(at, record, bytes)?;
+            }
+            Output::Applied(commands) => self.check_applied(at, commands)?,
+            Output::Placed(place) => self[at].facts.records.on_placed(place),
+            Output::Synced(upto) => {
+                self.trace.mark("a write was synced inline");
+                self.on_synced(at, upto)?;
+            }
+            Output::Reclaim(below) => {
+                // From now on, the records may be missing, because a crash can interrupt their
+                // deletion.
+                self[at].facts.records.reclaim(below);
+                if let Some(history) = self.history_mut(at) {
+                    history.checkers.on_reclaimed(at.host, below);
+                }
+            }
+            Output::JournalFailed(exit) => return Err(Stop::Journal(exit)),
+            Output::Send {
+                to,
+                is_bulk,
+                bytes,
+                about,
+            } => self.send(at, to, is_bulk, bytes, about)?,
+            Output::Reply {
+                request,
+                position,
+                output,
+                by,
+            } => self.on_reply(at, request, position, output, by)?,
+            Output::Read {
+                request,
+                stamp,
+                output,
+                by,
+            } => self.on_read(at, request, &stamp, output, by)?,
+            Output::Opened { request, session } => self.on_opened(at, request, session),
+            Output::Failed { request, failure } => self.refuse(at, request, failure),
+            Output::Snapshot(task) => self.queue_snapshot_task(at, task),
+            Output::Update(update) => self.on_update(at, &update)?,
+            Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
+            Output::Shrinks => self.trace.mark("a log shrank under pressure"),
+        }
+        Ok(())
+    }
+
+    fn on_commit(&mut self, at: At, run: &Committed, epoch: Epoch, is_leader: bool) -> Verdict {
+        let running = self.running_mut(at);
+        running.has_committed = true;
+        if let Some(configuration) = run.batch.configured() {
+            running.last_committed = Some((run.first, configuration));
+        }
+        let Some(history) = self.history_mut(at) else {
+            let what = format!("it commits {} outside of any history", run.first);
+            return Err(self.violation(at, "no acknowledged write is contradicted (H4)", &what));
         };
-        if let Some(by) = process.replica.disproved_by() {
-            return self.on_disproved(host, by);
+        if is_leader && history.checkers.is_lossy() {
+            // It may commit in memory, before it has said anything.
+            history.checkers.on_leader(at.host, epoch)?;
         }
-        if process.replica.is_resting() {
-            self.trace.mark("a log rested");
+        if run.batch.configured().is_some() {
+            history.configured = history.configured.max(run.first);
         }
-        match process.replica.participation() {
-            Participation::Excluded => {
-                machine.returns.excluded = true;
-                self.checkers.on_excluded(host);
-            }
-            Participation::Full if machine.returns.excluded => {
-                (machine.returns.excluded, machine.returns.loss) = (false, None);
-                let has_taken_back = process.replica.has_taken_back();
-                if std::mem::take(&mut machine.returns.repaired) {
-                    // If the disk fails, the next start assumes that the member was not readmitted.
-                    let noted = machine.on_readmitted(self.now);
-                    machine.returns.repaired = noted.is_err();
-                    self.trace.mark("a repaired member was readmitted");
+        history.checkers.on_commit(at.host, epoch, run)
+    }
+
+    fn on_persist(&mut self, at: At, record: CheckedRecord, bytes: u64) -> Verdict {
+        let (mark, print, said) = record;
+        self.line(at, |this| {
+            format!(
+                "persist {mark}: {}",
+                written(&said, this.logs[at.log].rules.chained)
+            )
+        });
+        let is_noop = |one: &Remembered| match one {
+            Remembered::Accepted { runs, .. } => runs.iter().any(|run| run.batch.is_noop()),
+            _ => false,
+        };
+        if matches!(self.phase, Phase::Settling { .. }) && said.iter().any(is_noop) {
+            self.moved = self.now;
+        }
+        if self.family == Family::Hosts {
+            self[at].facts.records.append(print, bytes);
+        }
+        if let Some(history) = self.history_mut(at) {
+            return history.checkers.on_persist(at.host, mark, print, said);
+        }
+        self.running_mut(at)
+            .unchecked
+            .persisted
+            .push((mark, print, said));
+        Ok(())
+    }
+
+    /// Notes that the records of a log are durable up to this one.
+    pub(super) fn on_synced(&mut self, at: At, upto: Mark) -> Verdict {
+        self.hash(at, upto.0);
+        self.line(at, |_| format!("synced up to {upto}"));
+        self[at].facts.records.durable = upto;
+        self.running_mut(at).unchecked.synced = upto;
+        let history = self.history_mut(at);
+        history.map_or(Ok(()), |history| history.checkers.on_synced(at.host, upto))
+    }
+
+    fn on_update(&mut self, at: At, update: &Update) -> Verdict {
+        match update {
+            Update::Report(report) => return self.on_report(at, report),
+            Update::Link(event) => {
+                if (event.direction, event.to) == (ReplicationMode::Auto, ActiveMode::Mixed) {
+                    self.trace
+                        .mark("links: a leader let its followers relay bodies");
                 }
-                if has_taken_back {
-                    self.trace.mark("a damaged member took back its log");
-                }
-                self.trace
-                    .mark("a member was readmitted that had lost data");
-                self.checkers.on_readmitted(host, has_taken_back)?;
+                self.line(at, |_| format!("link {event}"));
             }
-            Participation::LastResort => {
-                let what = format!("member {} gives up", host + 1);
-                return Err(Violation::new("a quorum readmits who returns", what));
+            Update::Configured(configuration) => {
+                return self.on_configured(at, configuration);
+            }
+            Update::Promotion(member, progress) => {
+                if let AutoPromotionProgress::Granted(_) = progress {
+                    self.trace.mark("a learner was promoted by its wish");
+                }
+                self.line(at, |_| format!("wish of {member}: {progress:?}"));
+            }
+            Update::Transfer { to, why, progress } => {
+                self.moved = self.now;
+                if let TransferProgress::Done(_) = progress {
+                    self.trace.mark("a leader gave way by itself");
+                }
+                self.line(at, |_| format!("gives way to {to}, {why}: {progress:?}"));
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Notes if a member has repaired its state.
-    fn follow_repair(&mut self, host: usize) {
-        let process = self.hosts[host].process.as_ref();
-        let differs = process.and_then(|process| process.replica.differs_since());
-        let before = std::mem::replace(&mut self.hosts[host].differs, differs);
-        if before.is_some() && differs.is_none() {
-            self.trace.mark("a state that differed was rebuilt");
-        }
-    }
-
-    fn judge_anomalies(&self, host: usize) -> Verdict {
-        let process = self.hosts[host].process.as_ref();
-        if process.is_none_or(|process| self.protocol.anomalies(process.replica.log().log()) == 0) {
-            return Ok(());
-        }
-        let what = format!("member {} has ignored a message", host + 1);
-        Err(Violation::new(
-            "no member sends an impossible message",
-            what,
-        ))
-    }
-
-    /// Checks that a member's queues respect the limits of its config (law 7 of
-    /// [`ReplicatedLog`](quorate_core::ReplicatedLog)).
-    fn judge_budgets(&self, host: usize) -> Verdict {
-        let Some(process) = &self.hosts[host].process else {
+    fn on_configured(&mut self, at: At, configuration: &Configuration) -> Verdict {
+        (self.running_mut(at).configured, self.moved) = (None, self.now);
+        self.line(at, |_| format!("members: {configuration}"));
+        // In a sparse log, no record shows which configuration is in force. The checkers need it
+        // now: after an inline sync, its only voter leads before this turn ends.
+        let committed = self.running_mut(at).last_committed.take();
+        let is_sparse = !self.logs[at.log].rules.chained;
+        let committed = committed.filter(|(_, last)| is_sparse && last == configuration);
+        let Some(((position, _), history)) = committed.zip(self.history_mut(at)) else {
             return Ok(());
         };
-        let around = &self.plan.around;
-        let (commands, bytes, reads) = process.replica.open();
-        let status = process.replica.status();
-        let log_bytes = self.log_bytes_max();
-        let kept = commands <= around.pending_max
-            && bytes <= around.pending_bytes
-            && reads <= around.pending_max
-            && status.bytes <= log_bytes
-            && process.replica.backlog_bytes() <= log_bytes;
-        if kept {
-            return Ok(());
+        let checkers = &mut history.checkers;
+        checkers.on_configured(at.host, position, configuration)
+    }
+
+    /// Returns the demands of its host on a log. There are none if it has a budget of its own.
+    pub(super) fn pressure(&self, at: At) -> Pressure {
+        let running = self.running(at);
+        let memory = self.hosts[at.host].memory();
+        let shares = running.shared.is_some();
+        let pressure = shares.then(|| Pressure::of(running.held_bytes(), memory, self.budget()));
+        pressure.unwrap_or_default()
+    }
+
+    /// Schedules a turn without an input, unless there is one.
+    pub(super) fn turn_after(&mut self, at: At, wait: Duration) {
+        if !std::mem::replace(&mut self.running_mut(at).has_turn, true) {
+            self.schedule(at, wait, LogEvent::Turn);
         }
-        let what = format!(
-            "member {}: open {:?}, backlog {}, {status:?}",
-            host + 1,
-            process.replica.open(),
-            process.replica.backlog_bytes()
-        );
-        Err(Violation::new("budgets are kept (law 7, L5)", what))
     }
 
-    /// Returns the largest possible size of a log.
-    ///
-    /// This is its limit plus one message. A leader's no-op and the two configurations of a membership change are outside
-    /// all limits. If positions are decided one by one, a new leader takes over the entries of all others in addition to
-    /// those that its own snapshots do not cover yet.
-    pub(super) const fn log_bytes_max(&self) -> u64 {
-        let limits = &self.plan.limits;
-        // Headers of entries, and members that are in both halves of a configuration.
-        let own = 3 * 68 + 2 * 12 * self.hosts.len() as u64;
-        let most = limits.log_bytes + limits.message_bytes + own;
-        if self.rules.chained { most } else { 2 * most }
+    /// Sends the greetings that are due, and sets the timer.
+    pub(super) fn set_wake(&mut self, at: At) {
+        self.greet(at);
+        self.set_timer(at);
     }
 
-    /// Checks the commits of a member before any message or record that depends on them, and against the configuration that
-    /// it had written by then.
-    pub(super) fn judge_commits(&mut self, host: usize) -> Verdict {
-        let Some(process) = &self.hosts[host].process else {
-            return Ok(());
-        };
-        let log = process.replica.log();
-        let status = process.replica.status();
-        while let Some(run) = log.take_commit(process.written) {
-            self.committed = true;
-            if status.role == RoleKind::Leader && self.checkers.is_lossy() {
-                // It may commit in memory, before it has said anything.
-                self.checkers.on_leader(host, status.epoch)?;
-            }
-            self.checkers.on_commit(host, status.epoch, &run)?;
-        }
-        Ok(())
-    }
-
-    /// Schedules the next tick, unless an earlier one is scheduled, which will check the deadline again.
-    pub(super) fn set_wake(&mut self, host: usize) {
+    /// Schedules the next wake-up. An earlier one that is scheduled stays, and looks at the deadline
+    /// again.
+    pub(super) fn set_timer(&mut self, at: At) {
         let grain = self.plan.around.timer_grain.as_nanos() as u64;
-        let machine = &mut self.hosts[host];
-        let Some(deadline) = machine
-            .process
-            .as_ref()
-            .and_then(|process| process.replica.deadline())
-        else {
+        let host = &mut self.hosts[at.host];
+        let slot = &mut host.slots[at.log];
+        let running = slot.running.as_mut().expect("the log is open");
+        let greeting = running.shared.as_ref().and_then(|it| it.peers.deadline());
+        let Some(deadline) = running.engine.wake_at().into_iter().chain(greeting).min() else {
             return;
         };
-        let at = machine
-            .clock
-            .moment_of(deadline)
-            .max(Moment(self.now.0 + 1_000));
-        let at = Moment(at.0.next_multiple_of(grain.max(1)));
-        if machine.wake.is_none_or(|wake| wake > at) {
-            machine.wake = Some(at);
-            self.agenda.put(at, Happening::Wake { host });
+        let due = host.clock.moment_of(deadline).0.max(self.now.0 + 1_000);
+        let due = Moment(due.next_multiple_of(grain.max(1)));
+        if running.wake.is_none_or(|wake| wake > due) {
+            running.wake = Some(due);
+            self.agenda
+                .put(due, Event::Log(at, slot.run, LogEvent::Wake));
         }
+    }
+
+    pub(super) fn on_wake(&mut self, at: At) -> Step {
+        let (now, local) = (self.now, self.hosts[at.host].clock.monotonic(self.now));
+        let running = self.running_mut(at);
+        if running.wake.take_if(|wake| *wake <= now).is_none() {
+            return Ok(());
+        }
+        if running.engine.wake_at().is_none_or(|due| due > local) {
+            self.set_wake(at);
+            return Ok(());
+        }
+        self.hash(at, 0);
+        self.turn(at)?;
+        // A tick has to move the deadline into the future. Otherwise a driver would spin.
+        let running = self.running_mut(at);
+        let deadline = running.state.deadline;
+        let has_passed = deadline.is_some_and(|deadline| deadline <= local);
+        running.idle_ticks = if has_passed {
+            running.idle_ticks + 1
+        } else {
+            0
+        };
+        let holds = running.idle_ticks <= IDLE_TICKS_MAX;
+        let what = || format!("deadline {deadline:?} at {local}");
+        Ok(self.ensure(holds, at, "a tick serves its deadline", what)?)
     }
 }

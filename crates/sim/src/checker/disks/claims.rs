@@ -39,7 +39,7 @@ impl DiskView {
         }
         let what = format!(
             "member {} says {claim:?} before {what} is on its disk (epoch {}, whole up to {})",
-            self.host + 1,
+            self.member + 1,
             self.epoch,
             self.whole
         );
@@ -71,7 +71,7 @@ impl DiskView {
         };
         let what = format!(
             "member {} tells from {first} on what its disk does not hold, or not all: at {wrong} there is {:?}",
-            self.host + 1,
+            self.member + 1,
             self.at(Position(wrong))
         );
         Err(Violation::new(

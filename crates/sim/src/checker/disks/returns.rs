@@ -13,7 +13,7 @@ impl DiskView {
     /// Its former content counts as that of a member that crashed for good, because earlier answers can still be in flight.
     /// New confirmations do not count until the member is readmitted.
     pub(in crate::checker) fn on_loss(&mut self) {
-        let mut before = Self::new(self.host, self.chained);
+        let mut before = Self::new(self.member, self.chained);
         std::mem::swap(&mut before, self);
         self.marks.append(&mut before.marks);
         self.uncounted = std::mem::take(&mut before.uncounted);
@@ -57,7 +57,7 @@ impl DiskView {
         };
         let what = format!(
             "member {} had voted for {:?} in {}, and knows of {vote:?} in {epoch}",
-            self.host + 1,
+            self.member + 1,
             lost.vote,
             lost.epoch
         );
@@ -76,7 +76,7 @@ impl DiskView {
         let slots: Vec<_> = self.slots.iter().copied().zip(self.base.0 + 1..).collect();
         for (held, at) in slots {
             if let Some(held) = held {
-                choices.on_stored(self.host, Position(at), held)?;
+                choices.on_stored(self.member, Position(at), held)?;
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ fn accepted(at: u64, (accepted, born): (u64, u64), command: &'static [u8]) -> Ve
 }
 
 fn apart() -> Checkers {
-    Checkers::new((3, 3, 3), Rules::majorities(3, false), Guarantee::Kept)
+    Checkers::new(3, 0b111, Rules::majorities(3, false), Guarantee::Kept)
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn stop((accepted, born): (u64, u64), voters: &[u64], learners: &[u64]) -> Vec<R
 
 #[test]
 fn what_is_proposed_behind_an_open_stop_sign_or_one_for_other_voters_is_seen() {
-    let mut checkers = Checkers::new((4, 3, 3), Rules::majorities(3, false), Guarantee::Kept);
+    let mut checkers = Checkers::new(4, 0b111, Rules::majorities(3, false), Guarantee::Kept);
     stored(&mut checkers, &[0, 1], 1, &promise(1, 1));
     stored(&mut checkers, &[0], 2, &stop((1, 1), &[1, 2, 4], &[]));
     let behind = |checkers: &mut Checkers, mark, round| {
@@ -203,7 +203,7 @@ fn what_is_proposed_behind_an_open_stop_sign_or_one_for_other_voters_is_seen() {
 
 #[test]
 fn behind_a_stop_sign_for_the_same_voters_its_epoch_goes_on() {
-    let mut checkers = Checkers::new((4, 3, 3), Rules::majorities(3, false), Guarantee::Kept);
+    let mut checkers = Checkers::new(4, 0b111, Rules::majorities(3, false), Guarantee::Kept);
     stored(&mut checkers, &[0, 1], 1, &promise(1, 1));
     stored(&mut checkers, &[0, 1], 2, &stop((1, 1), &[1, 2, 3], &[4]));
     stored(&mut checkers, &[0], 3, &accepted(2, (1, 1), b"a"));
@@ -211,7 +211,7 @@ fn behind_a_stop_sign_for_the_same_voters_its_epoch_goes_on() {
 
 #[test]
 fn behind_a_stop_sign_only_the_disks_of_the_new_voters_choose() {
-    let mut checkers = Checkers::new((4, 3, 3), Rules::majorities(3, false), Guarantee::Kept);
+    let mut checkers = Checkers::new(4, 0b111, Rules::majorities(3, false), Guarantee::Kept);
     let next = stop((1, 1), &[1, 2, 4], &[]);
     stored(&mut checkers, &[0, 1], 1, &promise(1, 1));
     stored(&mut checkers, &[0, 1], 2, &next);

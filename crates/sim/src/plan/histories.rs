@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_core::Rng;
 
 use crate::{
-    Cluster, ExtendedPlan, ExtraFault, ExtraFaultKind, Guarantee, Moment, Options, Plan, Protocol,
-    Rot,
+    Cluster, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, Guarantee, Moment, Options, Plan,
+    Protocol, Rot,
 };
 
 /// First of the seeds that all have a [`HistoryFault`]. Below it, every seventh has.
@@ -14,7 +14,8 @@ pub const HISTORY_SEEDS: u64 = 1_000_000_000_000;
 
 /// Fault of a run in which a member can have several directories. Members count from zero.
 ///
-/// A plan that has one of these has no faults of other kinds.
+/// With one of these in the plan, messages travel over connections that the members have accepted.
+/// Faults that change a disk behind their backs are skipped then, such as [`Fault::Wipe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HistoryFault {
@@ -45,16 +46,18 @@ pub enum HistoryFault {
     Found(usize),
 }
 
-/// Returns `true` if the members of this run start with `--repair`.
-pub(super) fn repairs(seed: u64) -> bool {
-    !Rng::new(seed ^ 0x7265_7061_6972).one_in(5)
-}
+impl Plan {
+    /// Returns `true` if the members of a run with such faults start with `--repair`.
+    pub(crate) fn allows_repairs(&self) -> bool {
+        !Rng::new(self.seed ^ 0x7265_7061_6972).one_in(5)
+    }
 
-/// Returns the settings of the members. Their quorums are majorities, as those of the server are.
-pub(super) fn cluster(plan: &Plan) -> Cluster {
-    Cluster {
-        changes: true,
-        ..plan.cluster()
+    /// Returns the settings of its members. Their quorums are majorities, as those of the server are.
+    pub(crate) fn cluster_of_majorities(&self) -> Cluster {
+        Cluster {
+            changes: true,
+            ..self.cluster()
+        }
     }
 }
 
@@ -65,7 +68,7 @@ impl ExtendedPlan {
         let options = options.of(protocol);
         if (seed % 7 == 6 || seed >= HISTORY_SEEDS) && protocol.readmits() {
             let drawn = draw(seed, &options);
-            if protocol.guarantee(&cluster(&drawn.plan)) == Guarantee::Kept {
+            if protocol.guarantee(&drawn.plan.cluster_of_majorities()) == Guarantee::Kept {
                 return drawn;
             }
         }
@@ -88,11 +91,23 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
             .lasts
             .or(Some(Duration::from_secs(20 + rng.below(20)))),
         directed: options.directed,
+        appointed: options.appointed,
+        transfers: options.transfers,
         ..Options::default()
     };
     let mut plan = Plan::draw(seed, &options);
-    plan.faults.clear();
+    // One run in three keeps the usual faults. In the others, those below meet each other more often.
+    let is_mixed = Rng::new(seed ^ 0x6d69_7865_6400).one_in(3);
+    let loses = |fault: &Fault| matches!(fault, Fault::Decay { .. } | Fault::Wipe(_));
+    plan.faults
+        .retain(|planned| is_mixed && !loses(&planned.fault));
     (plan.lost, plan.core) = (0, (1 << plan.members) - 1);
+    let mut extended = ExtendedPlan::from(plan);
+    extended.extra = draw_faults(rng, &extended.plan);
+    extended
+}
+
+fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
     let mut extra = Vec::new();
     let member = |rng: &mut Rng| rng.below(plan.members as u64) as usize;
     // Most faults strike one member, so that they meet what the others have left.
@@ -109,7 +124,11 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
         };
         let is_early = nth < founding;
         // Without `--repair`, a lost disk can cost writes.
-        let kinds = if is_early || !repairs(seed) { 6 } else { 22 };
+        let kinds = if is_early || !plan.allows_repairs() {
+            6
+        } else {
+            22
+        };
         let fault = match rng.below(kinds) {
             0 | 1 => HistoryFault::Down(one),
             2 | 3 => HistoryFault::Cut(one, member(&mut rng)),
@@ -137,14 +156,12 @@ fn draw(seed: u64, options: &Options) -> ExtendedPlan {
             ExtraFaultKind::History(fault),
         ));
     }
-    if repairs(seed) && rng.one_in(4) {
+    if plan.allows_repairs() && rng.one_in(4) {
         let at = Moment(rng.below(plan.heals.0 / 2));
         extra.extend(unmet_successor(at, victim, member(&mut rng), plan.members));
     }
     extra.sort_by_key(|fault| fault.at);
-    let mut extended = ExtendedPlan::from(plan);
-    extended.extra = extra;
-    extended
+    extra
 }
 
 /// Returns faults after which a disk of `victim` comes back, and reaches only a member that has

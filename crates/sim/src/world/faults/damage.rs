@@ -1,14 +1,16 @@
 //! Damage on most members at once, after which everything is still whole on some of them.
 
+use std::time::Duration;
+
 use quorate_journal::{Disk, Row, SegmentItem, inspect};
 
-use super::{Happening, World};
-use crate::{Protocol, Survival, Workload};
+use crate::Survival;
+use crate::world::{Event, World};
 
 /// Number of records behind the damage. The last vote is repeated among so many.
 const INTACT: usize = 80;
 
-impl<P: Protocol, W: Workload> World<'_, P, W> {
+impl World<'_> {
     /// Corrupts the snapshots of all running members, which do not notice it.
     pub(super) fn damage_snapshots(&mut self) {
         for host in 0..self.hosts.len() {
@@ -48,12 +50,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
                     .disk
                     .flip(&record.file, Some(record.offset + record.bytes / 2));
             }
-            machine.spoilt = true;
+            machine.losses.is_spoilt = true;
         }
     }
 
     fn takes_back(&self) -> bool {
-        self.rules.chained && self.repairs()
+        self.logs[0].rules.chained && self.has_repairs()
     }
 
     fn records(&self, host: usize) -> Vec<Row> {
@@ -67,13 +69,12 @@ impl<P: Protocol, W: Workload> World<'_, P, W> {
         let names = machine.disk.list().unwrap_or_default();
         for name in names.iter().filter(|name| name.ends_with(".snapshot")) {
             machine.disk.flip(name, None);
-            machine.spoilt = true;
+            machine.losses.is_spoilt = true;
         }
     }
 
     fn restart(&mut self, host: usize) {
-        self.survival[host] = Survival::Everything;
-        self.lose_power(host);
-        self.agenda.put(self.now, Happening::Start { host });
+        self.lose_power(host, Survival::Everything);
+        self.after(Duration::ZERO, Event::Start(host));
     }
 }
