@@ -19,12 +19,12 @@ pub(crate) fn compare(suite: &mut Suite) {
     let named = |name| Condition::named(name).expect("a named condition");
     let one_client = Condition {
         clients: 1,
-        ..named("room")
+        ..Condition::new("", 3, Duration::from_millis(20))
     };
     // Losses and elections depend more on chance, so they get more seeds.
     for (name, condition, unit, seeds) in [
         ("full link", named("narrow5"), Unit::Rate, 10),
-        ("lost messages", named("far-lossy"), Unit::Rate, 30),
+        ("lost messages", named("far-lossy"), Unit::Rate, 15),
         ("far follower", named("far-follower"), Unit::Rate, 10),
         ("leader failure", one_client, Unit::Outage, 20),
     ] {
