@@ -6,7 +6,6 @@ mod access;
 mod certificates;
 mod metrics;
 mod protocol;
-mod repairs;
 #[cfg(feature = "metrics")]
 mod shard_metrics;
 mod start;
@@ -17,13 +16,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
-use quorate_core::{Founders, Position};
+use quorate_core::{Durability, Founders, Position};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
 use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
-use quorate_node::{Halted, Host, Keep, Node, StartError, StopReason};
+use quorate_node::{Host, LogFailure, Node, StartError, StopReason};
 use rustix::process::Signal;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,7 +31,6 @@ use tokio::task::JoinHandle;
 use tracing_subscriber::EnvFilter;
 
 use certificates::ForClients;
-use repairs::Repairs;
 
 /// Snapshots are read and freed on another thread while commands are applied. With the C library's allocator, the two
 /// wait for each other for ten milliseconds and more.
@@ -46,47 +44,20 @@ const EXIT_GRACE: Duration = Duration::from_millis(200);
 const ANSWER_GRACE: Duration = Duration::from_millis(100);
 
 fn main() -> ExitCode {
-    if let Some(done) = tools::run() {
-        return done.map_or_else(End::tell, |()| ExitCode::SUCCESS);
-    }
-    prepare().map_or_else(End::tell, |(options, settings, users)| {
-        if let Err(error) = keep_spare_memory() {
-            tracing::warn!(%error, "no thread prepares memory: new keys take longer");
-        }
-        let mut repairs = Repairs::new(&options.member);
-        loop {
-            match serve_once(&options, &settings, users.clone()) {
-                Ok(Next::Exit) => return ExitCode::SUCCESS,
-                Ok(Next::Restart) => {}
-                Err(end) => match repairs.attempt_until_signalled(&settings.node, end) {
-                    Ok(true) => {}
-                    Ok(false) => return ExitCode::SUCCESS,
-                    Err(end) => return end.tell(),
-                },
-            }
-        }
-    })
-}
-
-/// Step of the process after a member has ended without a failure.
-enum Next {
-    Exit,
-    /// The member has learned something from the others that only a start can use.
-    Restart,
+    let done = tools::run().unwrap_or_else(serve_until_stopped);
+    done.map_or_else(End::tell, |()| ExitCode::SUCCESS)
 }
 
 /// Runs the member until it ends.
-fn serve_once(
-    options: &ProcessOptions,
-    settings: &Settings,
-    users: Option<Users>,
-) -> Result<Next, End> {
-    let surroundings = Surroundings::open(options, users)?;
-    let options = &options.member;
+fn serve_until_stopped() -> Result<(), End> {
+    let (options, settings, surroundings) = prepare()?;
+    if let Err(error) = keep_spare_memory() {
+        tracing::warn!(%error, "no thread prepares memory: new keys take longer");
+    }
     let runtime = runtime(settings.threads)?;
-    runtime.block_on(async { access::reload_on_hangup(options, surroundings.users.clone()) })?;
-    let end = runtime.block_on(run(options, settings, surroundings));
-    // Frees all addresses.
+    runtime.block_on(async { access::reload_on_hangup(&options, surroundings.users.clone()) })?;
+    let end = runtime.block_on(run(&options, &settings, surroundings));
+    // A start or a repair may have been cut off, or a disk may not respond.
     runtime.shutdown_timeout(EXIT_GRACE);
     end
 }
@@ -96,14 +67,12 @@ fn serve_once(
 struct End {
     code: u8,
     why: String,
-    /// Part of the data that a repair can keep. `None` if a repair does not help.
-    keep: Option<Keep>,
 }
 
 impl End {
     fn new(code: u8, why: impl std::fmt::Display) -> Self {
-        let (why, keep) = (why.to_string(), None);
-        Self { code, why, keep }
+        let why = why.to_string();
+        Self { code, why }
     }
 
     /// Converts the error of a start, and names the right protocol if the member has a wrong one.
@@ -131,26 +100,13 @@ impl End {
 
 impl From<StartError> for End {
     fn from(error: StartError) -> Self {
-        let keep = error.keep();
-        let end = Self::new(error.exit_code(), error);
-        Self { keep, ..end }
+        Self::new(error.exit_code(), error)
     }
 }
 
-impl From<StopReason> for End {
-    fn from(reason: StopReason) -> Self {
-        let keep = reason.is_repairable().then_some(Keep::Undamaged);
-        let end = Self::new(reason.exit_code(), reason);
-        Self { keep, ..end }
-    }
-}
-
-impl From<Halted> for End {
-    fn from(halted: Halted) -> Self {
-        // The snapshots may contain the wrong state.
-        let keep = halted.differs.then_some(Keep::Nothing);
-        let end = Self::new(halted.exit_code(), halted);
-        Self { keep, ..end }
+impl From<LogFailure> for End {
+    fn from(failure: LogFailure) -> Self {
+        Self::new(failure.exit_code(), failure)
     }
 }
 
@@ -162,19 +118,8 @@ struct Surroundings {
     max_memory: Option<u64>,
 }
 
-impl Surroundings {
-    fn open(options: &ProcessOptions, users: Option<Users>) -> Result<Self, End> {
-        Ok(Self {
-            metrics: metrics::Endpoint::of(&options.member),
-            users,
-            tls: ForClients::open(&options.member)?,
-            max_memory: options.max_memory,
-        })
-    }
-}
-
-/// Reads the settings, and the users, which a repair keeps: their file may be invalid by then.
-fn prepare() -> Result<(ProcessOptions, Settings, Option<Users>), End> {
+/// Reads the settings, the users and the certificates, and starts the log output.
+fn prepare() -> Result<(Options, Settings, Surroundings), End> {
     let all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
     let options = &all.member;
     let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
@@ -193,7 +138,13 @@ fn prepare() -> Result<(ProcessOptions, Settings, Option<Users>), End> {
     if users.as_ref().is_some_and(Users::is_empty) {
         tracing::warn!("--users names no user, so nobody can log in");
     }
-    Ok((all, settings, users))
+    let surroundings = Surroundings {
+        metrics: metrics::Endpoint::of(options),
+        users,
+        tls,
+        max_memory: all.max_memory,
+    };
+    Ok((all.member, settings, surroundings))
 }
 
 /// Writes the log to standard error, with the server's flags. Each call gets one whole event.
@@ -228,31 +179,34 @@ async fn run(
     options: &Options,
     settings: &Settings,
     surroundings: Surroundings,
-) -> Result<Next, End> {
+) -> Result<(), End> {
     let mut signals = Signals::listen()?;
     // Without a handler, a write beyond the limit for file sizes would end the process without a message. With one, it
     // is an error that the journal reports.
     drop(Signals::take(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
     raise_descriptor_limit();
     let disk = SyncDelay::default();
-    let (node, host) = tokio::select! {
+    let (host, node) = tokio::select! {
         started = start::start(options, settings, &disk) => started?,
-        // Nothing is lost: a start can be cut off anywhere.
+        // Nothing is lost: a start can be cut off anywhere, and a repair is repeated.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");
-            return Ok(Next::Exit);
+            return Ok(());
         }
     };
+    // Without a directory, there are no shards.
+    let has_directory = settings.node.journal.durability != Durability::Memory;
+    let shards = has_directory.then_some(&host);
     let (counters, (close, closing)) = (ServerMetrics::default(), watch::channel(false));
     let serving = async {
         check_addresses(settings, &node)?;
         if let Some(metrics) = &surroundings.metrics {
-            metrics.serve(&node, host.as_ref(), &counters).await?;
+            metrics.serve(&node, shards, &counters).await?;
         }
         // Clients are accepted last: they are better refused than kept waiting.
         serve(
             settings,
-            (&node, host.clone()),
+            (&node, shards.cloned()),
             (disk, surroundings),
             counters,
             closing,
@@ -263,40 +217,29 @@ async fn run(
     if serving.is_ok() {
         tokio::select! {
             _ = node.stopped() => {}
-            () = journal_failed(host.as_ref()) => {}
+            // Only a new start can tell what the journal of the shards holds then, and clients would
+            // stay with a host that goes on without its shards.
+            _ = host.failed() => {}
             signal = signals.next() => tracing::info!(signal, "stopping"),
         }
     }
-    let failure = host.as_ref().and_then(Host::failure);
-    match &host {
-        Some(host) => host.stop().await,
-        None => node.stop().await,
-    }
+    let failure = host.failure();
+    host.stop().await;
     let (mut serving, stopped) = (serving?, node.stopped().await);
     // Clients that wait hear that the member has stopped before the process ends.
     close.send_replace(true);
     if let (StopReason::Asked, None) = (&stopped, &failure) {
         let _ = (&mut serving).await;
         tracing::info!("stopped");
-        return Ok(Next::Exit);
+        return Ok(());
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
     if let Some(error) = failure {
         let why = format!("the journal of the shards has failed: {error}");
         return Err(End::new(error.exit_code(), why));
-    } else if node.needs_restart() {
-        return Ok(Next::Restart);
     }
-    Err(node.halted().map_or_else(|| stopped.into(), End::from))
-}
-
-/// Waits until the journal of the shards fails. Only a new start can tell what it holds then, and
-/// clients would stay with a host that goes on without its shards.
-async fn journal_failed(host: Option<&Host>) {
-    match host {
-        Some(host) => drop(host.failed().await),
-        None => std::future::pending().await,
-    }
+    let unknown = || End::new(stopped.exit_code(), &stopped);
+    Err(node.failure().map_or_else(unknown, End::from))
 }
 
 /// Signals that ask the process to stop.

@@ -1,38 +1,22 @@
-//! Start of a member that its program repairs, and not a [`Host`].
+//! Starts of a first log that its program repairs, and not its [`Host`].
 
 use quorate_core::{Life, ReplicatedLog, StateMachine};
-use quorate_host::Settings;
-use quorate_journal::{Disk, MemDisk, SyncDelay};
-use quorate_transport::Port;
-use tracing::Instrument;
+use quorate_journal::{Disk, SyncDelay};
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::host::any_disk::AnyDisk;
-use crate::host::lane_limits::transport_config;
-use crate::host::{Host, HostError, blocking};
+use crate::host::{Host, HostConfig, HostError, LogConfig};
 use crate::log::node::Node;
-use crate::log::recovery::settings;
-use crate::log::start::{OpenDisk, Place, launch};
+use crate::runtime::any_disk::AnyDisk;
 
 /// Start of a member with more choices than [`Node::start`] offers.
 #[must_use]
-pub struct NodeBuilder {
-    config: NodeConfig,
-    settings: Settings,
-    disk: Option<AnyDisk>,
-    delay: Option<SyncDelay>,
-}
+pub struct NodeBuilder(HostConfig);
 
 impl NodeBuilder {
     /// Prepares the start that [`Node::start`] does.
     pub const fn new(config: NodeConfig) -> Self {
-        Self {
-            settings: settings(&config),
-            config,
-            disk: None,
-            delay: None,
-        }
+        Self(HostConfig::of(config))
     }
 
     /// Treats an empty directory as a disk that may be lost. Default: `false`.
@@ -44,14 +28,14 @@ impl NodeBuilder {
     /// Start the member again if it ends and [`Node::needs_restart`] returns `true`, and call
     /// [`repair`](crate::repair) first if the reason [is repairable](crate::StopReason::is_repairable).
     pub const fn repairs(mut self, repairs: bool) -> Self {
-        self.settings.repairs = repairs;
+        self.0.repairs = repairs;
         self
     }
 
     /// Lets an empty member take the number of a restored cluster that it meets, in place of
     /// [`NodeConfig::cluster`]. Default: `false`.
     pub const fn learns_cluster(mut self, learns: bool) -> Self {
-        self.settings.learns_cluster = learns;
+        self.0.learns_cluster = learns;
         self
     }
 
@@ -61,14 +45,14 @@ impl NodeBuilder {
         D: Disk + Send + 'static,
         D::File: Send,
     {
-        self.disk = Some(AnyDisk::new(disk));
+        self.0.disk = Some(AnyDisk::new(disk));
         self
     }
 
     /// Delays the syncs in the directory by `delay`, for tests and demos. That includes the further
     /// logs of its [host](Self::start_with_host), but no [disk](Self::disk) that was given.
     pub fn delay_syncs(mut self, delay: SyncDelay) -> Self {
-        self.delay = Some(delay);
+        self.0.sync_delay = Some(delay);
         self
     }
 
@@ -85,15 +69,7 @@ impl NodeBuilder {
         L: ReplicatedLog + Send + 'static,
         S: StateMachine,
     {
-        let config = self.config;
-        config.check()?;
-        let dir = config.data_dir.clone();
-        let open: OpenDisk = match self.disk {
-            Some(disk) => Box::new(|| Ok(disk)),
-            None if config.is_persistent() => Box::new(|| AnyDisk::of_directory(dir, self.delay)),
-            None => Box::new(|| Ok(AnyDisk::new(MemDisk::new()))),
-        };
-        launch_alone::<L, S>((open, None), config, self.settings, log, empty).await
+        Host::start_alone(self.0, LogConfig::once::<L>(log, empty)).await
     }
 
     /// Starts the member in the same way, as the [first log](Host::FIRST_LOG) of a host that takes further logs.
@@ -112,50 +88,14 @@ impl NodeBuilder {
         L: ReplicatedLog + Send + 'static,
         S: StateMachine,
     {
-        let (config, settings) = (self.config, self.settings);
-        config.check().map_err(StartError::Config)?;
-        if !config.is_persistent() {
+        self.0.node.check().map_err(StartError::Config)?;
+        if !self.0.node.is_persistent() {
             return Err(HostError::Unsupported("a host needs a directory"));
         }
-        let dir = config.data_dir.clone();
-        let (given, delay) = (self.disk, self.delay.clone());
-        let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
-        let disk = blocking(open).await?;
-        let port = Port::open(transport_config(&config), None).await;
-        let (port, own) = (port.map_err(StartError::Bind)?, disk.clone());
-        let place: (OpenDisk, _) = (Box::new(|| Ok(own)), Some(port.clone()));
-        let node = match launch_alone::<L, S>(place, config.clone(), settings, log, empty).await {
-            Ok(node) => node,
-            Err(error) => {
-                port.close().await;
-                return Err(error.into());
-            }
-        };
-        let host = Box::pin(Host::around(
-            &node,
-            (config, settings),
-            (disk, port),
-            self.delay,
-        ))
-        .await?;
+        let log = LogConfig::once::<L>(log, empty);
+        let (host, node) = Host::start_with_first_log(self.0, log).await?;
         Ok((node, host))
     }
-}
-
-async fn launch_alone<L: ReplicatedLog + Send + 'static, S: StateMachine>(
-    (open, port): (OpenDisk, Option<Port>),
-    config: NodeConfig,
-    settings: Settings,
-    log: impl FnOnce(Life) -> L::Config + Send + 'static,
-    empty: impl FnOnce() -> S + Send + 'static,
-) -> Result<Node<S>, StartError> {
-    let span = tracing::info_span!("member", id = %config.id);
-    let memory = None;
-    let place = Place::Own { open, port, memory };
-    let launched = launch::<L, S>(place, config, settings, Box::new(log), Box::new(empty));
-    let launched = async { Ok(launched.await?.spawn(None)) };
-    // Boxed, because the future is large and would enlarge every future around it.
-    Box::pin(launched.instrument(span)).await
 }
 
 impl<S: StateMachine> Node<S> {

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_core::{BudgetError, ClusterId, Life, NodeId, ReplicaConfig};
+use quorate_host::Settings;
+use quorate_host::engine::RuntimeLimits;
 use quorate_journal::{Durability, JournalConfig, JournalError};
 use quorate_transport::{Network, Timing};
 
@@ -57,38 +59,9 @@ pub struct LinkConfig {
     pub strangers_max: usize,
 }
 
-/// Limits on the work and the waiting times of the runtime.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RuntimeLimits {
-    /// Bytes of committed commands that are applied in one iteration of the event loop. Default: 512 KiB.
-    ///
-    /// Clients and other members wait for the end of the iteration, so slow commands are applied a few at a time.
-    pub apply_bytes_per_turn: u64,
-    /// Time limit for syncing small writes inline, on the replica's task. Default: 1 ms.
-    ///
-    /// Inline syncs save two thread wake-ups. If the previous sync took longer than this, the journal thread syncs
-    /// instead. Zero disables inline syncs.
-    pub sync_here_max: Duration,
-    /// Time that a stopping member gives its pending requests, and then its links, to finish. Default: 1 s.
-    pub stop_grace: Duration,
-    /// Delay before the next attempt after a failed snapshot. Default: 5 s.
-    pub snapshot_retry: Duration,
-}
-
 /// Former name of [`RuntimeLimits`].
 #[deprecated(note = "renamed to `RuntimeLimits`")]
 pub type Pace = RuntimeLimits;
-
-impl Default for RuntimeLimits {
-    fn default() -> Self {
-        Self {
-            apply_bytes_per_turn: 512 << 10,
-            sync_here_max: Duration::from_millis(1),
-            stop_grace: Duration::from_secs(1),
-            snapshot_retry: Duration::from_secs(5),
-        }
-    }
-}
 
 impl NodeConfig {
     /// Creates the config of member `id` of `cluster`, which writes to `data_dir` with [`Durability::Fsync`].
@@ -136,6 +109,13 @@ impl NodeConfig {
     /// Returns `true` if the member writes to disk.
     pub(crate) fn is_persistent(&self) -> bool {
         self.journal.durability != Durability::Memory
+    }
+
+    /// Returns the settings of the directory, for a member without further options.
+    pub(crate) const fn settings(&self) -> Settings {
+        let mut settings = Settings::new(self.cluster, self.id, self.journal);
+        settings.may_create = self.may_create;
+        settings
     }
 
     fn check_dir(&self) -> Result<(), ConfigError> {

@@ -1,5 +1,7 @@
 //! Errors at the start of a member, and reasons for its end.
 
+use std::fmt;
+
 use quorate_core::{DecodeError, MalformedSnapshot, Mark, NodeId, RestoreError, SnapshotMeta};
 use quorate_host::RecoveryError;
 use quorate_journal::{JournalError, SnapshotError};
@@ -159,3 +161,37 @@ impl StopReason {
         }
     }
 }
+
+/// Failure of a log as an operator needs it: its cause, and why no repair has helped.
+#[derive(Clone, Debug)]
+pub struct LogFailure {
+    exit_code: u8,
+    cause: String,
+    /// Set if a repair was allowed, but has failed or came too soon after the last one.
+    pub(crate) unrepaired: Option<String>,
+}
+
+impl LogFailure {
+    pub(crate) fn new(exit_code: u8, cause: &dyn fmt::Display) -> Self {
+        Self {
+            exit_code,
+            cause: cause.to_string(),
+            unrepaired: None,
+        }
+    }
+
+    /// Returns the exit code of the cause: that of a [`StartError`], a [`StopReason`] or a
+    /// [`Halted`](quorate_core::Halted).
+    pub const fn exit_code(&self) -> u8 {
+        self.exit_code
+    }
+}
+
+impl fmt::Display for LogFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause)?;
+        (self.unrepaired.iter()).try_for_each(|why| write!(f, ". {why}"))
+    }
+}
+
+impl std::error::Error for LogFailure {}

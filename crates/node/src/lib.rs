@@ -12,7 +12,7 @@
 //!  snapshot thread ► notices ──┤    (owns the replica)└──► tasks ─────► snapshot thread
 //!  clock ─────────► deadline ──┘
 //! ```
-//! In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
+//! The [engine](quorate_host::engine) decides the order. In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
 //! records, sends messages, applies a limited amount of committed commands, answers clients, and sleeps until the next
 //! input or deadline. It never blocks. The journal has a thread, a snapshot gets one, and messages are decoded by the tasks
 //! that read the sockets.
@@ -100,33 +100,35 @@ mod metrics;
 mod offline;
 mod remote;
 mod repair;
+mod runtime;
 
 pub use builder::NodeBuilder;
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
-pub use config::{ConfigError, LinkConfig, NodeConfig, RuntimeLimits};
+pub use config::{ConfigError, LinkConfig, NodeConfig};
 #[doc(hidden)]
 pub use error::StopReason as Stopped;
-pub use error::{StartError, StopReason};
-pub use host::file_check::FileCheck;
+pub use error::{LogFailure, StartError, StopReason};
 pub use host::{Host, HostConfig, HostError, HostStatus, LogConfig};
 pub use log::backup::Backup;
 pub use log::comparison::StateComparison;
-pub use log::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use log::node::Node;
 pub use log::orders::{OrderError, Promoted, Transferred};
 pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
-pub use log::status::{HealthStatus, JournalStatus, Leadership, Load, NodeStatus};
+pub use log::status::{HealthStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
 pub use metrics::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
+pub use quorate_host::engine::{JournalStatus, RuntimeLimits};
 pub use quorate_host::{
     FoundingError, HistoryId, HistoryStatus, NoRepair, Repairs, Standing, StoredHistory,
 };
 pub use quorate_journal::Keep;
+pub use remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use remote::{Client, ClientConfig, ClientError, PortConfig, Queryable, serve_clients};
 pub use repair::repair;
+pub use runtime::file_check::FileCheck;

@@ -22,10 +22,10 @@ use quorate_journal::{
 
 pub use self::logs::StoppedLogs;
 use crate::error::StartError;
-use crate::host::any_disk::AnyDisk;
-use crate::host::clock::unix_time;
-use crate::log::recovery::random;
 use crate::log::snapshot_loading;
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::clock::unix_time;
+use crate::runtime::system::random;
 
 /// Bytes of entries that are applied at once.
 const RUN_BYTES: u64 = 1 << 20;

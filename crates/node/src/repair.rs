@@ -5,7 +5,7 @@ use quorate_journal::{FileDisk, JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
-use crate::log::recovery::{environment, settings};
+use crate::runtime::system::environment;
 
 /// Prepares the directory of a stopped member that has lost confirmed data, so that its next start gets it back from the other members.
 /// Blocks until all data is checked.
@@ -23,7 +23,7 @@ use crate::log::recovery::{environment, settings};
 /// [`JournalError`] if the disk failed or is full, or if the directory belongs to another member. Also if this member is the
 /// only voter: nobody could send it anything, so its files stay as they are.
 pub fn repair(config: &NodeConfig, keep: Keep) -> Result<usize, JournalError> {
-    let (settings, environment) = (settings(config), environment());
+    let (settings, environment) = (config.settings(), environment());
     if !config.is_persistent() {
         return quorate_host::repair(&MemDisk::new(), &settings, environment, keep);
     }

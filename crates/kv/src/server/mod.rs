@@ -251,6 +251,7 @@ impl Server {
         }
         tokio::select! {
             () = following => {}
+            never = observe_each_start(&node, router.first.state.clone()) => match never {},
             never = admin::health::log_fetches(&node) => match never {},
             never = shard::space::free_space(&node) => match never {},
             never = memory::keep_limit(self.memory_max, &router) => match never {},

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 
 use quorate_core::{ByteBudget, ClusterId, NodeId};
 use quorate_host::InvalidName;
-use quorate_journal::{Disk, JournalError};
+use quorate_journal::{Disk, JournalError, SyncDelay};
 use quorate_transport::{Dialer, Network};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::config::NodeConfig;
-use crate::error::StartError;
+use crate::error::{LogFailure, StartError};
 use crate::host::Host;
-use crate::host::any_disk::AnyDisk;
+use crate::runtime::any_disk::AnyDisk;
 
 /// Settings of a [`Host`].
 ///
@@ -21,8 +21,12 @@ use crate::host::any_disk::AnyDisk;
 /// then hold for each log.
 #[must_use]
 pub struct HostConfig {
-    pub(super) node: NodeConfig,
-    pub(super) repairs: bool,
+    pub(crate) node: NodeConfig,
+    pub(crate) repairs: bool,
+    pub(crate) learns_cluster: bool,
+    pub(crate) sync_delay: Option<SyncDelay>,
+    /// Takes the place of the directory, for the first log.
+    pub(crate) disk: Option<AnyDisk>,
     pub(super) dialer: Option<Dialer>,
     pub(super) logs_disk: Option<AnyDisk>,
 }
@@ -32,6 +36,18 @@ impl HostConfig {
     /// listens on a free port of 127.0.0.1.
     pub fn new(cluster: ClusterId, id: NodeId, dir: impl Into<PathBuf>) -> Self {
         NodeConfig::new(cluster, id, dir).into()
+    }
+
+    pub(crate) const fn of(node: NodeConfig) -> Self {
+        Self {
+            node,
+            repairs: false,
+            learns_cluster: false,
+            sync_delay: None,
+            disk: None,
+            dialer: None,
+            logs_disk: None,
+        }
     }
 
     /// Sets the address to listen on for other hosts, `host:port`.
@@ -52,6 +68,21 @@ impl HostConfig {
     /// [`Node`](crate::Node). Otherwise it does not open, or it ends. Default: `false`.
     pub const fn repair(mut self, repairs: bool) -> Self {
         self.repairs = repairs;
+        self
+    }
+
+    /// Lets an empty [first log](Host::FIRST_LOG) take the number of a restored cluster that it
+    /// meets, in place of the one in this config. Default: `false`.
+    ///
+    /// Start the host with [`Host::start_with_first_log`] then, so that the named logs follow.
+    pub const fn learns_cluster(mut self, learns: bool) -> Self {
+        self.learns_cluster = learns;
+        self
+    }
+
+    /// Delays the syncs in the directory by `delay`, for tests and demos.
+    pub fn delay_syncs(mut self, delay: SyncDelay) -> Self {
+        self.sync_delay = Some(delay);
         self
     }
 
@@ -94,12 +125,7 @@ impl HostConfig {
 
 impl From<NodeConfig> for HostConfig {
     fn from(node: NodeConfig) -> Self {
-        Self {
-            node,
-            repairs: false,
-            dialer: None,
-            logs_disk: None,
-        }
+        Self::of(node)
     }
 }
 
@@ -143,6 +169,10 @@ pub enum HostError {
     /// The config is invalid, or the files cannot be used.
     #[error(transparent)]
     Start(#[from] StartError),
+    /// The log of [`Host::start_with_first_log`] is damaged, and its repair has failed or has not
+    /// helped.
+    #[error(transparent)]
+    Unrepaired(LogFailure),
 }
 
 impl From<JournalError> for HostError {

@@ -1,23 +1,23 @@
 //! Protocol, members and state machine of one log of a host.
 
 use std::fmt;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use quorate_core::{Durability, Life, NodeId, ReplicaConfig, ReplicatedLog, StateMachine};
 
 use crate::config::NodeConfig;
-use crate::error::StartError;
-use crate::host::starter::{Site, Starter};
-use crate::log::node::Node;
+use crate::log::engine::{MakeLog, Program};
+use crate::log::parts::Supervision;
+use crate::runtime::park::lock;
+use crate::runtime::system::random;
 
-type Starting<S> = Pin<Box<dyn Future<Output = Result<Node<S>, StartError>> + Send>>;
 type Adjust = Box<dyn FnOnce(&mut NodeConfig) + Send>;
 
 /// Settings of one log of a [`Host`](crate::Host). Its protocol and its replication mode must be the same on all hosts.
 #[must_use]
 pub struct LogConfig<S: StateMachine> {
-    start: Box<dyn FnOnce(Site) -> Starting<S> + Send>,
+    program: Program<S>,
+    pub(super) supervision: Supervision,
     changes: Vec<Adjust>,
 }
 
@@ -38,21 +38,36 @@ impl<S: StateMachine> LogConfig<S> {
         config: impl Fn(NodeId, Life) -> L::Config + Send + Sync + 'static,
         empty: impl Fn() -> S + Send + Sync + 'static,
     ) -> Self {
-        Self::of::<L>(Arc::new(config), Arc::new(empty))
+        Self::of::<L>(Box::new(config), Arc::new(empty))
     }
 
     pub(super) fn of<L: ReplicatedLog + Send + 'static>(
-        config: super::starter::MakeLog<L>,
+        config: Box<MakeLog<L>>,
         empty: Arc<dyn Fn() -> S + Send + Sync>,
     ) -> Self {
-        let start = move |site| -> Starting<S> {
-            Box::pin(async move {
-                let mut starter = Starter::<L, S>::new(site, config, empty);
-                Ok(starter.start(None).await?.spawn(Some(starter)))
-            })
+        let reseeded = move |id, life| {
+            let mut config = config(id, life);
+            L::reseed(&mut config, random());
+            config
         };
         Self {
-            start: Box::new(start),
+            program: Program::new::<L>(Box::new(reseeded), empty),
+            supervision: Supervision::Host,
+            changes: Vec::new(),
+        }
+    }
+
+    /// Describes a log that starts once, with the seed of its config, and ends at any failure.
+    pub(crate) fn once<L: ReplicatedLog + Send + 'static>(
+        config: impl FnOnce(Life) -> L::Config + Send + 'static,
+        empty: impl FnOnce() -> S + Send + 'static,
+    ) -> Self {
+        let (config, empty) = (Mutex::new(Some(config)), Mutex::new(Some(empty)));
+        let config = move |_, life| lock(&config).take().expect("it starts once")(life);
+        let empty = move || lock(&empty).take().expect("it starts once")();
+        Self {
+            program: Program::new::<L>(Box::new(config), Arc::new(empty)),
+            supervision: Supervision::None,
             changes: Vec::new(),
         }
     }
@@ -78,18 +93,15 @@ impl<S: StateMachine> LogConfig<S> {
         self
     }
 
-    /// Returns the config of the log, from that of the host, and the function that starts it.
-    pub(super) fn apply(
-        self,
-        mut config: NodeConfig,
-    ) -> (NodeConfig, impl FnOnce(Site) -> Starting<S>) {
+    /// Returns the config of the log, from that of the host, and its program.
+    pub(super) fn apply(self, mut config: NodeConfig) -> (NodeConfig, Program<S>) {
         self.changes
             .into_iter()
             .for_each(|change| change(&mut config));
         if !config.is_persistent() {
             config.data_dir.clear();
         }
-        (config, self.start)
+        (config, self.program)
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::host::Host;
-use crate::host::park::lock;
 use crate::metrics::Text;
+use crate::runtime::park::lock;
 
 impl Host {
     /// Returns the metrics of each log as [`Node::metrics`](crate::Node::metrics) does, with the label `log`, and those of the host.

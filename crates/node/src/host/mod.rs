@@ -1,31 +1,22 @@
-//! Parts of the process: its directory, its port, its threads and its clocks.
+//! Host of logs: its directory, its port, and the parts that it gives each log.
 //!
-//! A [`Host`] has them once for all its logs. A [`Node`] that runs alone has its own.
+//! `operations.rs` decides once, when a log is opened, if its parts are its own (`first_log.rs`) or
+//! shared (`named_log.rs`).
 
-pub(crate) mod any_disk;
-pub(crate) mod clock;
 mod config;
-pub(crate) mod file_check;
-pub(crate) mod gather;
-pub(crate) mod heartbeats;
-pub(crate) mod journal_thread;
-pub(crate) mod lane_limits;
-pub(crate) mod links;
+mod first_log;
 mod log_config;
-pub(crate) mod memory;
 #[cfg(feature = "metrics")]
 mod metrics;
-pub(crate) mod on_demand;
+mod named_log;
 mod operations;
-pub(crate) mod park;
+mod own_journal;
 #[cfg(feature = "policy")]
 mod policy;
 mod registry;
-pub(crate) mod route;
-pub(crate) mod shared;
-pub(crate) mod shared_journal;
-pub(crate) mod starter;
-pub(crate) mod system;
+mod route;
+mod shared;
+mod shared_journal;
 
 use std::any::Any;
 use std::fmt;
@@ -37,14 +28,17 @@ use quorate_core::{NodeId, StateMachine};
 use quorate_host::LogName;
 use quorate_journal::JournalError;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 pub use self::config::{HostConfig, HostError};
+use self::first_log::Root;
 pub use self::log_config::LogConfig;
 use self::operations::{IfAbsent, State};
-use self::park::lock;
 use crate::error::StartError;
+use crate::log::life;
 use crate::log::node::Node;
+use crate::log::parts::Supervision;
+use crate::runtime::park::lock;
 
 /// Folder of the named logs.
 pub(crate) const LOGS: &str = "logs";
@@ -127,21 +121,68 @@ impl Host {
     /// # Errors
     /// [`HostError`]. Nothing is left running then.
     pub async fn start(config: HostConfig) -> Result<Self, HostError> {
+        config.node.check().map_err(StartError::Config)?;
+        if !config.node.is_persistent() {
+            return Err(HostError::Unsupported(
+                "a host needs a directory: choose durability memory for single logs",
+            ));
+        }
         let span = tracing::info_span!("host", id = %config.node.id);
-        let state = Box::pin(State::start(config).instrument(span)).await?;
-        Ok(Self {
-            state: Arc::new(state),
-        })
+        let start = async { State::new(config).await?.with_named_logs().await };
+        let state = Box::pin(start.instrument(span)).await?;
+        Ok(Self { state })
     }
 
-    pub(crate) async fn around<S: StateMachine>(
-        first: &Node<S>,
-        config: (crate::NodeConfig, quorate_host::Settings),
-        parts: (any_disk::AnyDisk, quorate_transport::Port),
-        delay: Option<quorate_journal::SyncDelay>,
-    ) -> Result<Self, HostError> {
-        let state = Arc::new(State::around(first, config, parts, delay).await?);
-        Ok(Self { state })
+    /// Starts a host for a process that stands and falls with its [first log](Self::FIRST_LOG), and
+    /// [founds](Self::found) that log.
+    ///
+    /// The first log is opened before the shared journal is read, because it may have
+    /// [learned](HostConfig::learns_cluster) the number of the cluster. It has a memory budget of
+    /// its own, as large as that of the named logs. With durability `memory`, the host has no
+    /// directory and takes no named logs.
+    ///
+    /// End the process once that log has [stopped](Node::stopped), with its [`Node::failure`]. Its
+    /// end waits neither for a disk that has failed nor for a repair, so their threads may still run.
+    ///
+    /// # Errors
+    /// [`HostError`].
+    pub async fn start_with_first_log<S: StateMachine>(
+        config: HostConfig,
+        mut log: LogConfig<S>,
+    ) -> Result<(Self, Node<S>), HostError> {
+        if log.supervision == Supervision::Host {
+            log.supervision = Supervision::Process;
+        }
+        let span = tracing::info_span!("member", id = %config.node.id);
+        let state = Box::pin(State::new(config)).await?;
+        let opening = state.open(Self::FIRST_LOG, log, IfAbsent::Found);
+        let first = match Box::pin(opening.instrument(span)).await {
+            Ok(first) => first,
+            Err(error) => {
+                state.stop().await;
+                return Err(error);
+            }
+        };
+        state.follow_first_log(first.history().cluster);
+        let state = Box::pin(state.with_named_logs()).await?;
+        Ok((Self { state }, first))
+    }
+
+    /// Starts the first log of a host that takes no others. Such a host is only its directory, which
+    /// the log holds until it ends.
+    pub(crate) async fn start_alone<S: StateMachine>(
+        config: HostConfig,
+        log: LogConfig<S>,
+    ) -> Result<Node<S>, StartError> {
+        let span = tracing::info_span!("member", id = %config.node.id);
+        let start = async {
+            let (root, supervision) = (Root::open(&config).await?, log.supervision);
+            let (config, program) = log.apply(config.node);
+            let opened = life::open(root.first_log(config, None, supervision), program).await;
+            opened.map_err(|failed| failed.error)
+        };
+        // Boxed, because the future is large and would enlarge every future around it.
+        Box::pin(start.instrument(span)).await
     }
 
     /// Opens the log `name`. If the host does not have it, it becomes one of its founders: the voters that `log` names.
@@ -385,13 +426,4 @@ fn named(name: &str) -> Result<LogName, HostError> {
         ));
     }
     Ok(name.parse()?)
-}
-
-/// Does work that blocks on the disk.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, JournalError> + Send + 'static,
-) -> Result<T, StartError> {
-    let span = Span::current();
-    let done = tokio::task::spawn_blocking(move || span.in_scope(work)).await;
-    Ok(done.map_err(|error| StartError::Panicked(error.to_string()))??)
 }

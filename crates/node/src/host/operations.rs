@@ -5,26 +5,30 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use quorate_core::{ClusterId, Durability, NodeId, StateMachine};
-use quorate_host::{LogDirectory, LogName, Settings};
-use quorate_journal::{Disk, FileDisk, JournalError, SegmentItem, inspect};
+use quorate_core::{ClusterId, NodeId, StateMachine};
+use quorate_host::engine::Shares;
+use quorate_host::{LogDirectory, LogName};
+use quorate_journal::{Disk, FileDisk, JournalError, SegmentItem, SyncDelay, inspect};
 use quorate_transport::Port;
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::host::any_disk::AnyDisk;
-use crate::host::lane_limits::transport_config;
-use crate::host::memory::Gauge;
-use crate::host::park::lock;
+use crate::host::first_log::Root;
+use crate::host::named_log::{InMemory, NamedLog};
 use crate::host::registry::Registry;
 use crate::host::shared::SharedParts;
 use crate::host::shared_journal::Failure;
-use crate::host::starter::{Home, Root, Site};
-use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig, blocking};
+use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig};
+use crate::log::life::{self, NotStarted};
 use crate::log::node::Node;
-use crate::log::recovery::{environment, settings};
-use crate::log::start::Hosted;
+use crate::log::parts::{LogParts, Supervision};
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::blocking;
+use crate::runtime::lane_limits::transport_config;
+use crate::runtime::memory::Gauge;
+use crate::runtime::park::lock;
+use crate::runtime::system::environment;
 
 /// Number of logs that recover at once, each on a thread.
 const OPENINGS_MAX: usize = 4;
@@ -40,7 +44,7 @@ pub(super) struct State {
     /// `None` after the end.
     root: Mutex<Option<Root>>,
     logs_disk: Mutex<Option<AnyDisk>>,
-    sync_delay: Option<quorate_journal::SyncDelay>,
+    sync_delay: Option<SyncDelay>,
     /// Each call holds it for reading, so that the end can wait for them.
     pub(super) calls: RwLock<()>,
     /// Held while the first log is opened or the shared parts are started, because both write the head.
@@ -57,81 +61,45 @@ pub(super) enum IfAbsent {
 }
 
 impl State {
-    pub(super) async fn start(config: HostConfig) -> Result<Self, HostError> {
-        let HostConfig {
-            node,
-            repairs,
-            dialer,
-            logs_disk,
-        } = config;
-        node.check().map_err(StartError::Config)?;
-        if !node.is_persistent() {
-            return Err(HostError::Unsupported(
-                "a host needs a directory: choose durability memory for single logs",
-            ));
-        }
-        let (dir, mut settings) = (node.data_dir.clone(), settings(&node));
-        settings.repairs = repairs;
-        let opened = blocking(move || Ok((FileDisk::open(&dir)?, dir.join(LOGS).is_dir())));
-        let (disk, has_named) = opened.await?;
-        let port = Port::open(transport_config(&node), dialer).await;
-        let has_named = has_named || logs_disk.is_some();
-        let this = Self::new(
-            node,
-            (AnyDisk::new(disk), settings),
-            port.map_err(StartError::Bind)?,
-        );
-        *lock(&this.logs_disk) = logs_disk;
-        if has_named && let Err(error) = this.shared().await {
-            this.port.close().await;
-            return Err(error);
-        }
-        Ok(this)
-    }
-
-    fn new(node: NodeConfig, (disk, settings): (AnyDisk, Settings), port: Port) -> Self {
-        let root = Root {
-            disk,
-            settings,
-            has_named: Arc::default(),
-        };
-        Self {
-            port,
+    /// Locks the directory, and listens for other hosts.
+    pub(super) async fn new(config: HostConfig) -> Result<Self, StartError> {
+        let (root, node) = (Root::open(&config).await?, config.node);
+        Ok(Self {
+            port: Port::open(transport_config(&node), config.dialer).await?,
             logs: Arc::default(),
             memory: Gauge::new(node.replica.budget.total),
             config: Mutex::new(node),
             shared: Mutex::default(),
             failure: Failure::default(),
             root: Mutex::new(Some(root)),
-            logs_disk: Mutex::default(),
-            sync_delay: None,
+            logs_disk: Mutex::new(config.logs_disk),
+            sync_delay: config.sync_delay,
             calls: RwLock::default(),
             head: tokio::sync::Mutex::default(),
             openings: Semaphore::new(OPENINGS_MAX),
-        }
+        })
     }
 
-    /// Creates the host around a member that runs on this disk and port. If that fails, the member is stopped.
-    pub(super) async fn around<S: StateMachine>(
-        first: &Node<S>,
-        (mut node, mut settings): (NodeConfig, Settings),
-        (disk, port): (AnyDisk, Port),
-        sync_delay: Option<quorate_journal::SyncDelay>,
-    ) -> Result<Self, HostError> {
-        // The member may have learned its number, and has checked that the directory may be empty.
-        let cluster = first.history().cluster;
-        (node.cluster, node.may_create) = (cluster, true);
-        (settings.cluster, settings.may_create) = (cluster, true);
-        let has_named = node.data_dir.join(LOGS).is_dir();
-        let mut this = Self::new(node, (disk, settings), port);
-        this.sync_delay = sync_delay;
-        let claim = this.logs.claim(Host::FIRST_LOG)?;
-        claim.set(Some(Arc::new(first.clone())));
-        if has_named && let Err(error) = this.shared().await {
-            this.stop().await;
+    /// Reads the shared journal, if there is one. If that fails, the host is stopped.
+    pub(super) async fn with_named_logs(self) -> Result<Arc<Self>, HostError> {
+        let config = lock(&self.config).clone();
+        let has_named = lock(&self.logs_disk).is_some()
+            || (config.is_persistent() && config.data_dir.join(LOGS).is_dir());
+        if has_named && let Err(error) = self.shared().await {
+            self.stop().await;
             return Err(error);
         }
-        Ok(this)
+        Ok(Arc::new(self))
+    }
+
+    /// Lets the named logs belong to the `cluster` of the first, which may have learned that number.
+    /// It has also checked that the directory may be empty.
+    pub(super) fn follow_first_log(&self, cluster: ClusterId) {
+        let mut config = lock(&self.config);
+        (config.cluster, config.may_create) = (cluster, true);
+        if let Some(Root { settings, .. }) = &mut *lock(&self.root) {
+            (settings.cluster, settings.may_create) = (cluster, true);
+        }
     }
 
     fn root(&self) -> Result<Root, HostError> {
@@ -149,6 +117,7 @@ impl State {
         }
         let root = self.root()?;
         let (mut settings, first) = (root.settings, root.disk.clone());
+        let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
         settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
         root.has_named.store(true, Ordering::Release);
         let marked = match self.logs.get(Host::FIRST_LOG) {
@@ -237,7 +206,9 @@ impl State {
     }
 
     fn has_first(&self) -> Result<bool, HostError> {
-        let disk = self.root()?.disk;
+        let Some(disk) = self.root()?.disk else {
+            return Ok(false);
+        };
         let names = disk.list().map_err(|source| JournalError::Io {
             action: "list",
             file: "the directory".to_owned(),
@@ -280,7 +251,8 @@ impl State {
             .then(|| name.parse())
             .transpose()?;
         let claim = self.logs.claim(name)?.closed()?;
-        let (config, start) = log.apply(lock(&self.config).clone());
+        let supervision = log.supervision;
+        let (config, program) = log.apply(lock(&self.config).clone());
         let _head = match named {
             Some(_) => None,
             None => Some(self.head.lock().await),
@@ -298,35 +270,42 @@ impl State {
                 return Err(moved);
             }
         }
-        let site = self.site(named.clone(), config, absent).await?;
+        self.check_opening(named.as_ref(), &config, absent)?;
+        let parts = self.parts(named.clone(), config, absent, supervision);
+        let parts = parts.await?;
         let _permit = self.openings.acquire().await;
-        let started = start(site).await;
+        let started = life::open(parts, program).await;
         if let Some(name) = named.filter(|_| is_new && started.is_err()) {
             // The first error says more. A log that stays is empty.
             let _ = self.in_directory(move |all| all.remove(&name)).await;
         }
-        let node = started?;
+        let node = started.map_err(|NotStarted { error, failure }| {
+            if supervision == Supervision::Process && failure.unrepaired.is_some() {
+                HostError::Unrepaired(failure)
+            } else {
+                error.into()
+            }
+        })?;
         claim.set(Some(Arc::new(node.clone())));
         Ok(node)
     }
 
-    async fn site(
+    /// Fails if the log may not be opened with this config.
+    fn check_opening(
         &self,
-        name: Option<LogName>,
-        mut config: NodeConfig,
+        name: Option<&LogName>,
+        config: &NodeConfig,
         absent: IfAbsent,
-    ) -> Result<Site, HostError> {
+    ) -> Result<(), HostError> {
         config.check().map_err(StartError::Config)?;
-        let root = self.root()?;
-        let exists = match &name {
+        let exists = match name {
             Some(name) => self.holder_of(name)?.is_some(),
             None => self.has_first()?,
         };
         if !exists && absent == IfAbsent::Fail {
-            return Err(HostError::NotFound(name.map_or_else(
-                || Host::FIRST_LOG.to_owned(),
-                |name| name.to_string(),
-            )));
+            return Err(HostError::NotFound(
+                name.map_or_else(|| Host::FIRST_LOG.to_owned(), LogName::to_string),
+            ));
         } else if !exists {
             self.check_count()?;
         } else if !config.is_persistent() {
@@ -334,30 +313,34 @@ impl State {
                 "this log has data on disk, which durability memory would lose",
             ));
         }
-        let (mut settings, memory) = (settings(&config), self.memory.add_log());
-        (settings.repairs, settings.joins) = (root.settings.repairs, absent != IfAbsent::Found);
-        let home = if let Some(name) = name {
-            settings.rests_after = Some(Settings::REST_AFTER);
-            if config.is_persistent() {
-                config.journal.durability = Durability::Fsync;
-                config.data_dir = config.data_dir.join(LOGS).join(format!("{name}.*"));
-            }
-            let parts = self.shared().await?;
-            (config.cluster, settings.cluster) = (parts.cluster, parts.cluster);
-            Home::Named(Hosted {
-                parts,
-                name,
-                memory: Arc::clone(&memory.0),
-            })
+        Ok(())
+    }
+
+    /// Decides which parts a log has for itself, and which it shares.
+    async fn parts(
+        &self,
+        name: Option<LogName>,
+        config: NodeConfig,
+        absent: IfAbsent,
+        supervision: Supervision,
+    ) -> Result<LogParts, HostError> {
+        let root = self.root()?;
+        let repairs = root.settings.repairs;
+        let mut parts = if let Some(name) = name {
+            let shared = self.shared().await?;
+            NamedLog::parts(shared, name, config, self.memory.add_log())
         } else {
-            Home::First(root, self.port.clone())
+            let mut first = root.first_log(config, Some(self.port.clone()), supervision);
+            if supervision == Supervision::Host {
+                (first.memory, first.shares) = (Some(self.memory.add_log()), Shares::Memory);
+            }
+            first
         };
-        Ok(Site {
-            home,
-            config,
-            settings,
-            memory,
-        })
+        if supervision == Supervision::Host && !parts.config.is_persistent() {
+            parts.records = Box::new(InMemory);
+        }
+        (parts.settings.repairs, parts.settings.joins) = (repairs, absent != IfAbsent::Found);
+        Ok(parts)
     }
 
     pub(super) async fn remove(&self, name: LogName) -> Result<(), HostError> {

@@ -49,6 +49,6 @@ impl<S: StateMachine> LogConfig<S> {
         let voters = voters.to_vec();
         let linked =
             move |id, life| LinkedConfig::new(config.clone(), id, life, &voters, policy.strategy);
-        Self::of::<Linked<L>>(Arc::new(linked), empty)
+        Self::of::<Linked<L>>(Box::new(linked), empty)
     }
 }

@@ -2,29 +2,27 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::{Position, StateMachine};
 
 use crate::host::HostError;
-use crate::host::park::lock;
 use crate::log::node::{Node, Run};
-
-pub(super) type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+use crate::runtime::BoxFuture;
+use crate::runtime::park::lock;
 
 /// A [`Node`] without its type.
 pub(super) trait AnyLog: Any + Send + Sync {
     fn has_ended(&self) -> bool;
     fn has_changed_members(&self) -> bool;
     fn ask_to_stop(&self);
-    fn until_ended(&self) -> Answer<'_, ()>;
+    fn until_ended(&self) -> BoxFuture<'_, ()>;
     fn run(&self) -> Arc<Run>;
     /// Returns `None` if the log has ended, or has no journal.
-    fn mark_beside_logs(&self) -> Answer<'_, Option<Result<(), quorate_journal::JournalError>>>;
+    fn mark_beside_logs(&self) -> BoxFuture<'_, Option<Result<(), quorate_journal::JournalError>>>;
     /// Returns its metrics, with those of its `links` or without.
     #[cfg(feature = "metrics")]
-    fn metrics(&self, links: bool) -> Answer<'_, String>;
+    fn metrics(&self, links: bool) -> BoxFuture<'_, String>;
 }
 
 impl<S: StateMachine> AnyLog for Node<S> {
@@ -40,7 +38,7 @@ impl<S: StateMachine> AnyLog for Node<S> {
         self.handle.ask_to_stop();
     }
 
-    fn until_ended(&self) -> Answer<'_, ()> {
+    fn until_ended(&self) -> BoxFuture<'_, ()> {
         Box::pin(async { drop(self.stopped().await) })
     }
 
@@ -48,7 +46,7 @@ impl<S: StateMachine> AnyLog for Node<S> {
         self.handle.run()
     }
 
-    fn mark_beside_logs(&self) -> Answer<'_, Option<Result<(), quorate_journal::JournalError>>> {
+    fn mark_beside_logs(&self) -> BoxFuture<'_, Option<Result<(), quorate_journal::JournalError>>> {
         let (answer, marked) = tokio::sync::oneshot::channel();
         let request = crate::log::request::Request::MarkBesideLogs { answer };
         // Without weight, so that it finds room.
@@ -65,7 +63,7 @@ impl<S: StateMachine> AnyLog for Node<S> {
     }
 
     #[cfg(feature = "metrics")]
-    fn metrics(&self, links: bool) -> Answer<'_, String> {
+    fn metrics(&self, links: bool) -> BoxFuture<'_, String> {
         Box::pin(self.log_metrics(links))
     }
 }

@@ -5,22 +5,25 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Life, NodeId};
-use quorate_host::{FrameHeader, Greeting, LogFrame, LogName, LogPeers, Outcome};
+use quorate_host::{Greeting, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
-use crate::host::clock::Clocks;
-use crate::host::gather::Gather;
-use crate::host::memory::{Part, Share};
-use crate::host::park::lock;
 use crate::log::admission::Verifier;
+use crate::log::parts::{Addressing, Connections, Frames};
 use crate::log::peer_inbox::Inbox;
+use crate::runtime::BoxFuture;
+use crate::runtime::clock::Clocks;
+use crate::runtime::gather::Gather;
+use crate::runtime::memory::{Part, Share};
+use crate::runtime::park::lock;
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
 const DECISIONS_MAX: usize = 4;
@@ -34,7 +37,7 @@ pub(crate) struct Router {
 }
 
 /// Part of one run of a log in the shared connections.
-pub(crate) struct Route {
+struct Route {
     name: LogName,
     router: Arc<Router>,
     /// Messages enter the inbox under this lock, which keeps them in order.
@@ -45,6 +48,12 @@ pub(crate) struct Route {
     deciding: Mutex<()>,
     changed: Notify,
     is_closed: AtomicBool,
+}
+
+/// A route as its log sees it.
+pub(crate) struct RouteConnections {
+    route: Arc<Route>,
+    transport: Transport,
 }
 
 impl Router {
@@ -64,7 +73,7 @@ impl Router {
         (inbox, memory): (Arc<dyn Inbox>, Arc<Share>),
         verifier: &Arc<Verifier>,
         (transport, clocks): (Transport, Clocks),
-    ) -> Arc<Route> {
+    ) -> RouteConnections {
         let route = Arc::new(Route {
             peers: Mutex::new(LogPeers::new(name.clone(), life, verifier.show(None))),
             name: name.clone(),
@@ -77,9 +86,9 @@ impl Router {
         });
         let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
         routes.insert(name, Arc::clone(&route));
-        let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport, clocks);
+        let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport.clone(), clocks);
         tokio::spawn(greeting.in_current_span());
-        route
+        RouteConnections { route, transport }
     }
 
     /// Writes what logs have queued, once all that are ready have had their turn. Never returns.
@@ -117,42 +126,60 @@ impl Sink for Router {
     }
 }
 
+impl Connections for RouteConnections {
+    fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
+    fn addressing(&self, to: NodeId) -> Addressing<'_> {
+        match lock(&self.route.peers).header(to) {
+            Some(header) => Addressing::Wrapped(header, &self.route.name),
+            None => Addressing::Refused,
+        }
+    }
+
+    /// Sends at once if this log is alone. Otherwise the frames leave with those of the others.
+    fn send(&self, frames: &mut Frames) -> usize {
+        let (gather, transport) = (&self.route.router.gather, &self.transport);
+        if gather.on_use(self.route.id()) {
+            return Connections::send(transport, frames);
+        }
+        let queued = frames.drain(..);
+        let queued = queued.map(|(to, connection, frame)| transport.queue(connection, to, frame));
+        let lost = queued.filter(Result::is_err).count();
+        gather.on_queued();
+        lost
+    }
+
+    fn is_alone(&self) -> bool {
+        self.route.router.gather.is_alone(self.route.id())
+    }
+
+    fn set_members(&self, members: &mut dyn Iterator<Item = NodeId>) {
+        lock(&self.route.peers).set_members(members);
+        self.route.changed.notify_one();
+    }
+
+    fn decisions(&self) -> Option<&Semaphore> {
+        Some(&self.route.router.decisions)
+    }
+
+    fn verify(&self, verifier: &Verifier, decide: &mut dyn FnMut() -> Verdict) {
+        self.route.verify(verifier, None, decide);
+    }
+
+    fn close(&self, _: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async { self.route.close() })
+    }
+}
+
 impl Route {
-    pub(crate) fn header(&self, to: NodeId) -> Option<(FrameHeader, &LogName)> {
-        Some((lock(&self.peers).header(to)?, &self.name))
-    }
-
-    pub(crate) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
-        lock(&self.peers).set_members(members);
-        self.changed.notify_one();
-    }
-
-    /// Notes that this log sends. Returns `true` if it [is alone](Self::is_alone).
-    pub(crate) fn on_sending(&self) -> bool {
-        self.router.gather.on_use(self.id())
-    }
-
-    /// Returns `true` if no other log has sent for a while.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.router.gather.is_alone(self.id())
-    }
-
     fn id(&self) -> u64 {
         std::ptr::from_ref(self).addr() as u64
     }
 
-    /// Has the frames written that were [queued](Transport::queue).
-    pub(crate) fn flush_soon(&self) {
-        self.router.gather.on_queued();
-    }
-
-    /// Waits for the turn of this log to use a thread for [`Self::verify`].
-    pub(crate) async fn permit(&self) -> Option<SemaphorePermit<'_>> {
-        self.router.decisions.acquire().await.ok()
-    }
-
     /// Lets the admission decide, on the greeting that it has `met` or on none, and follows that. Blocks on the disk.
-    pub(crate) fn verify(
+    fn verify(
         &self,
         verifier: &Verifier,
         met: Option<(NodeId, &Greeting)>,
@@ -171,7 +198,7 @@ impl Route {
     }
 
     /// Ends the run. No further frame reaches it.
-    pub(crate) fn close(&self) {
+    fn close(&self) {
         if !self.is_closed.swap(true, Ordering::Relaxed) {
             let routes = self.router.routes.write();
             routes
@@ -228,7 +255,7 @@ impl Route {
                 let _ = transport.send(to, Frame::new(Lane::Control, greeting));
             }
             if let Some((from, greeting)) = arrived {
-                let _permit = self.permit().await;
+                let _permit = self.router.decisions.acquire().await;
                 let (this, verifier, span) =
                     (Arc::clone(&self), Arc::clone(&verifier), Span::current());
                 let met = spawn_blocking(move || {

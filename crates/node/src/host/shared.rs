@@ -18,21 +18,17 @@ use tracing::Instrument;
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::host::any_disk::AnyDisk;
-use crate::host::blocking;
-use crate::host::clock::Clocks;
-use crate::host::file_check::{Checked, FileChecker};
-use crate::host::heartbeats::Repeater;
-use crate::host::lane_limits::transport_config;
-use crate::host::links::Links;
-use crate::host::park::lock;
 use crate::host::route::Router;
 use crate::host::shared_journal::{Copying, Failure, SharedWriter};
-use crate::log::admission::Verifier;
-use crate::log::connections::Connections;
-use crate::log::peer_inbox::Inbox;
-use crate::log::recovery::environment;
-use crate::log::start::Hosted;
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::blocking;
+use crate::runtime::clock::Clocks;
+use crate::runtime::file_check::{Checked, FileChecker};
+use crate::runtime::heartbeats::Repeater;
+use crate::runtime::lane_limits::transport_config;
+use crate::runtime::links::Links;
+use crate::runtime::park::lock;
+use crate::runtime::system::environment;
 
 /// Time between two looks at the journal and the links, and that after a failure to copy records.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -67,7 +63,7 @@ impl SharedParts {
             let (opened, cluster) =
                 open_beside_first_log(open()?, &first, &settings, environment())?;
             let identity = (opened.journal.incarnation(), opened.journal.life());
-            Ok((SharedWriter::start(opened, failure)?, identity, cluster))
+            Ok::<_, JournalError>((SharedWriter::start(opened, failure)?, identity, cluster))
         });
         let (journal, identity, cluster) = opening.await?;
         let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());
@@ -118,24 +114,6 @@ impl SharedParts {
             links,
             repeater,
         })
-    }
-
-    /// Gives a run of a log its part of the connections.
-    pub(crate) fn connect(
-        &self,
-        log: &Hosted,
-        life: Life,
-        inbox: Arc<dyn Inbox>,
-        verifier: &Arc<Verifier>,
-    ) -> Connections {
-        let (run, queues) = ((log.name.clone(), life), (inbox, Arc::clone(&log.memory)));
-        let route = self
-            .router
-            .add(run, queues, verifier, (self.transport.clone(), self.clocks));
-        Connections {
-            transport: self.transport.clone(),
-            route: Some(route),
-        }
     }
 
     /// Ends connections and threads, and releases the files. No log may run.

@@ -14,9 +14,12 @@ use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::host::any_disk::AnyDisk;
-use crate::host::gather::Gather;
-use crate::host::park::lock;
+use crate::error::StopReason;
+use crate::log::parts::Writer;
+use crate::runtime::BoxFuture;
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::gather::Gather;
+use crate::runtime::park::lock;
 
 /// Time without progress on a full disk after which nobody waits for a record.
 const FULL_PATIENCE: Duration = Duration::from_secs(1);
@@ -252,39 +255,43 @@ impl SharedWriter {
 }
 
 impl StreamWriter {
-    pub(crate) fn thread(&self) -> &JournalThread {
+    fn append_with_others(&self, records: &mut Vec<JournalRecord>) {
+        self.journal.queue((&self.name, self.id), records.drain(..));
+        self.journal.gather.on_queued();
+    }
+
+    /// Notes a write. Returns `true` if no other log has written for a while.
+    fn is_alone(&self) -> bool {
+        self.journal.gather.on_use(self.id.get())
+    }
+}
+
+impl Writer for StreamWriter {
+    fn thread(&self) -> &JournalThread {
         &self.journal.thread
     }
 
-    pub(crate) fn append(&self, records: impl IntoIterator<Item = JournalRecord>) {
+    fn append(&self, records: &mut Vec<JournalRecord>) {
         if self.is_alone() {
-            self.journal.append((&self.name, self.id), records);
+            self.journal
+                .append((&self.name, self.id), records.drain(..));
         } else {
             self.append_with_others(records);
         }
     }
 
-    fn append_with_others(&self, records: impl IntoIterator<Item = JournalRecord>) {
-        self.journal.queue((&self.name, self.id), records);
-        self.journal.gather.on_queued();
-    }
-
-    /// Syncs records on this thread if that is quick and no other log writes. Otherwise they may be queued, or left in `records`.
-    pub(crate) fn commit_inline(
-        &self,
-        records: &mut Vec<JournalRecord>,
-        patience: Duration,
-    ) -> Option<Mark> {
+    /// Syncs on this thread only if no other log writes.
+    fn sync_inline(&self, records: &mut Vec<JournalRecord>, limit: Duration) -> Option<Mark> {
         let (journal, last) = (&self.journal, records.last()?.mark);
         if !self.is_alone() {
-            self.append_with_others(records.drain(..));
+            self.append_with_others(records);
             return None;
         }
         let mut table = journal.directory.journal();
         for record in records.iter_mut() {
             *record = table.append((&self.name, self.id), std::mem::take(record));
         }
-        let Some(upto) = journal.thread.try_commit_inline(records, patience) else {
+        let Some(upto) = journal.thread.try_commit_inline(records, limit) else {
             let _ = journal.thread.append(records.drain(..));
             return None;
         };
@@ -292,29 +299,27 @@ impl StreamWriter {
         Some(last)
     }
 
-    pub(crate) fn reclaim(&self, below: Mark) {
+    fn reclaim(&self, below: Mark) {
         self.journal.directory.journal().reclaim(self.id, below);
         self.journal.reclaim();
     }
 
-    pub(crate) fn forget_former(&self) {
+    fn forget_former(&self) {
         self.journal
             .directory
             .journal()
             .forget(&self.name, Some(self.id));
     }
 
-    pub(crate) fn failure(&self) -> Option<JournalError> {
+    fn failure(&self) -> Option<JournalError> {
         self.journal.alive().err()
     }
 
-    pub(crate) async fn close(self) -> Result<(), JournalError> {
-        self.journal.flushed(&self.name).await
-    }
-
-    /// Notes a write. Returns `true` if no other log has written for a while.
-    fn is_alone(&self) -> bool {
-        self.journal.gather.on_use(self.id.get())
+    fn close(self: Box<Self>) -> BoxFuture<'static, Result<(), StopReason>> {
+        Box::pin(async move {
+            let flushed = self.journal.flushed(&self.name).await;
+            flushed.map_err(StopReason::Journal)
+        })
     }
 }
 

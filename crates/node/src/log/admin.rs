@@ -5,10 +5,10 @@ use quorate_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::host::file_check::FileCheck;
 use crate::log::node::Node;
-use crate::log::orders::{OrderError, Promoted, Transferred};
-use crate::log::request::{Order, PeerProgress, Request};
+use crate::log::orders::{Order, OrderError, Promoted, Transferred};
+use crate::log::request::{PeerProgress, Request};
+use crate::runtime::file_check::FileCheck;
 
 impl<S: StateMachine> Node<S> {
     /// Sets the replication mode of the link to `peer`, or of all links if `peer` is `None`.
@@ -97,7 +97,7 @@ impl<S: StateMachine> Node<S> {
             force,
             outcome,
         };
-        self.order(order, fate)
+        self.order(Request::Order(order), fate)
     }
 
     /// Changes the members of the cluster.
@@ -111,7 +111,7 @@ impl<S: StateMachine> Node<S> {
         change: Change,
     ) -> impl Future<Output = Result<Position, OrderError>> + Send + use<S> {
         let (outcome, fate) = oneshot::channel();
-        self.order(Order::Reconfigure { change, outcome }, fate)
+        self.order(Request::Order(Order::Reconfigure { change, outcome }), fate)
     }
 
     /// Transfers leadership to `to`, or to the best suited voter if `to` is `None`.
@@ -123,7 +123,7 @@ impl<S: StateMachine> Node<S> {
         to: Option<NodeId>,
     ) -> impl Future<Output = Result<Transferred, OrderError>> + Send + use<S> {
         let (outcome, fate) = oneshot::channel();
-        self.order(Order::Transfer { to, outcome }, fate)
+        self.order(Request::Order(Order::Transfer { to, outcome }), fate)
     }
 
     /// Takes a snapshot of the current state, unless there is one. Resolves once the snapshot is durable.
@@ -134,7 +134,7 @@ impl<S: StateMachine> Node<S> {
         &self,
     ) -> impl Future<Output = Result<SnapshotMeta, OrderError>> + Send + use<S> {
         let (outcome, fate) = oneshot::channel();
-        self.order(Order::Snapshot { outcome }, fate)
+        self.order(Request::Snapshot { outcome }, fate)
     }
 
     /// Returns the result of the last check of this member's files. They are read in the background once an hour, 8 MiB a second.
@@ -149,10 +149,10 @@ impl<S: StateMachine> Node<S> {
 
     fn order<T: Send>(
         &self,
-        order: Order,
+        order: Request<S>,
         fate: oneshot::Receiver<Result<T, OrderError>>,
     ) -> impl Future<Output = Result<T, OrderError>> + Send + use<S, T> {
-        let pushed = self.push(Request::Order(order));
+        let pushed = self.push(order);
         async move {
             match pushed {
                 Ok(()) => fate.await.unwrap_or(Err(OrderError::Stopped)),

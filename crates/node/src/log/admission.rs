@@ -15,27 +15,21 @@ use quorate_transport::{
     CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
 };
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
+use tracing::Span;
 
 use crate::error::StopReason;
-use crate::host::any_disk::AnyDisk;
-use crate::host::clock::Clocks;
-use crate::log::connections::Connections;
 use crate::log::contacts::Contacts;
 use crate::log::node::Node;
+use crate::log::parts::{Alert, Alerts, Connections, LogParts};
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::clock::Clocks;
 
 /// Time between two calls of [`Admission::tick`].
 const TICK: Duration = Duration::from_millis(100);
 /// Time for which an operator waits for a founding.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Message for the event loop.
-pub(crate) enum Decision {
-    /// The member has founded its cluster.
-    Founded,
-    /// The member has to end.
-    End(StopReason),
-}
 
 /// Verifier of the peers of one member.
 pub(crate) struct Verifier {
@@ -50,7 +44,7 @@ pub(crate) struct Verifier {
     pub(crate) contacts: Contacts,
     /// Result of [`Admission::is_repaired`].
     pub(crate) is_repaired: AtomicBool,
-    notify: Box<dyn Fn(Decision) + Send + Sync>,
+    alerts: Alerts,
     clocks: Clocks,
 }
 
@@ -67,9 +61,8 @@ impl Verifier {
     pub(crate) fn new(
         admission: Admission<AnyDisk>,
         view: View,
-        is_persistent: bool,
-        clocks: Clocks,
-        notify: impl Fn(Decision) + Send + Sync + 'static,
+        parts: &LogParts,
+        alerts: Alerts,
     ) -> Arc<Self> {
         let this = Arc::new(Self {
             status: watch::Sender::new(admission.status()),
@@ -77,10 +70,10 @@ impl Verifier {
             admission: Mutex::new(Some(admission)),
             failure: OnceLock::new(),
             view: watch::Sender::new(view),
-            replaced: (!is_persistent).then(ReplacedDisks::default),
+            replaced: (!parts.config.is_persistent()).then(ReplacedDisks::default),
             contacts: Contacts::default(),
-            notify: Box::new(notify),
-            clocks,
+            alerts,
+            clocks: parts.clocks,
         });
         // A retired member ends before it sends anything.
         this.call(|_, _| Ok(Outcome::default()));
@@ -109,12 +102,12 @@ impl Verifier {
             Ok(outcome) => outcome,
             Err(error) => {
                 let error = self.failure.get_or_init(|| error).clone();
-                (self.notify)(Decision::End(StopReason::Journal(error)));
+                (self.alerts)(Alert::End(StopReason::Journal(error)));
                 return verdict;
             }
         };
         if outcome.has_founded {
-            (self.notify)(Decision::Founded);
+            (self.alerts)(Alert::Founded);
         }
         self.is_repaired
             .store(admission.is_repaired(), Ordering::Relaxed);
@@ -127,7 +120,7 @@ impl Verifier {
         self.status
             .send_if_modified(|known| std::mem::replace(known, status) != *known);
         if let Some(end) = end {
-            (self.notify)(Decision::End(end));
+            (self.alerts)(Alert::End(end));
         }
         verdict.accepted = outcome.accepted;
         verdict.disconnect = outcome.disconnect;
@@ -162,18 +155,46 @@ impl Verifier {
         verdict
     }
 
-    /// Returns the verdict that sends the credentials again. Blocks on the disk.
-    pub(crate) fn renew(&self) -> Verdict {
-        let mut outcome = Outcome::default();
-        outcome.changed = true;
-        self.call(|_, _| Ok(outcome))
+    /// Decides without a peer, on a thread that may block, and carries out the verdict. Returns
+    /// `None` at the end of the runtime.
+    async fn decide<R: Send + 'static>(
+        self: &Arc<Self>,
+        connections: &Arc<dyn Connections>,
+        decide: fn(&Self) -> (Verdict, R),
+    ) -> Option<R> {
+        let _permit = match connections.decisions() {
+            Some(turns) => turns.acquire().await.ok(),
+            None => None,
+        };
+        let (this, connections, span) =
+            (Arc::clone(self), Arc::clone(connections), Span::current());
+        let decided = spawn_blocking(move || {
+            let (_entered, mut result) = (span.entered(), None);
+            connections.verify(&this, &mut || {
+                let (verdict, also) = decide(&this);
+                result = Some(also);
+                verdict
+            });
+            result
+        });
+        decided.await.ok().flatten()
+    }
+
+    /// Sends the credentials again.
+    pub(crate) async fn renew(self: &Arc<Self>, connections: &Arc<dyn Connections>) {
+        let renewed = self.decide(connections, |this| {
+            let mut outcome = Outcome::default();
+            outcome.changed = true;
+            (this.call(|_, _| Ok(outcome)), ())
+        });
+        renewed.await;
     }
 
     /// Passes time and new views to the admission, until the member ends.
-    pub(crate) async fn run(self: Arc<Self>, connections: Connections) {
+    pub(crate) async fn run(self: Arc<Self>, connections: Arc<dyn Connections>) {
         let mut view = self.view.subscribe();
         loop {
-            let ticked = connections.decide(&self, |this| {
+            let ticked = self.decide(&connections, |this| {
                 (
                     this.call(Admission::tick),
                     this.lock().as_ref().map(Admission::is_idle),
@@ -201,9 +222,12 @@ impl Verifier {
     }
 
     /// Orders a founding with a majority, and waits for it.
-    async fn found(self: &Arc<Self>, connections: &Connections) -> Result<(), FoundingError> {
+    async fn found(
+        self: &Arc<Self>,
+        connections: &Arc<dyn Connections>,
+    ) -> Result<(), FoundingError> {
         let mut status = self.status.subscribe();
-        let ordered = connections.decide(self, |this| {
+        let ordered = self.decide(connections, |this| {
             let mut ordered = Err(FoundingError::Undecided);
             let verdict = this.call(|admission, now| {
                 let outcome = admission.order_founding(now)?;
@@ -234,14 +258,17 @@ impl Verifier {
         self.call(|admission, _| admission.on_disproved(by));
     }
 
-    /// Records that the member has stopped with all its data synced. Blocks on the disk.
-    pub(crate) fn on_stopped(&self) {
-        self.call(|admission, now| {
+    /// Records that the member has stopped with all its data synced.
+    pub(crate) async fn on_stopped(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let record = |admission: &mut Admission<AnyDisk>, now| {
             if let Err(error) = admission.tick(now).and_then(|_| admission.on_stopped()) {
                 tracing::warn!(%error, "cannot record the end of this run: the next start assumes that data was lost");
             }
             Ok(Outcome::default())
-        });
+        };
+        // If the runtime is shutting down, this fails. The next start then assumes an unclean end.
+        let _ = spawn_blocking(move || drop(this.call(record))).await;
     }
 
     /// Returns `true` if `id` came back with another disk and this member writes nothing to disk.

@@ -3,11 +3,8 @@
 use quorate_core::{
     Participation, Position, Replica, ReplicatedLog, RequestError, SessionId, StateMachine,
 };
-use quorate_host::{Standing, View};
 use tokio::sync::oneshot;
 
-use crate::error::StopReason;
-use crate::log::core::Core;
 use crate::log::node::Node;
 use crate::log::request::Request;
 
@@ -32,6 +29,27 @@ impl StateComparison {
             returning: replica.participation() == Participation::Excluded,
         }
     }
+
+    /// Logs what has changed since `before`.
+    pub(crate) fn log_changes(self, before: Self) {
+        match (before.differs_since, self.differs_since) {
+            (None, Some(since)) => tracing::error!(
+                %since,
+                "the state of this member differs from that of the majority: the member rebuilds it and refuses clients \
+                 meanwhile; check the memory of this host"
+            ),
+            (Some(_), None) => tracing::info!("the state agrees with that of the majority again"),
+            _ => {}
+        }
+        match (before.disputed_since, self.disputed_since) {
+            (None, Some(since)) => tracing::error!(
+                %since,
+                "the members' states differ, and no majority agrees on one: compare `digest` in the status of all members"
+            ),
+            (Some(_), None) => tracing::info!("a majority agrees on the state again"),
+            _ => {}
+        }
+    }
 }
 
 impl<S: StateMachine> Node<S> {
@@ -50,72 +68,5 @@ impl<S: StateMachine> Node<S> {
         let (answer, agreed) = oneshot::channel();
         self.push(Request::Agreed { answer })?;
         agreed.await.map_err(|_| RequestError::Stopped)
-    }
-}
-
-impl<L: ReplicatedLog, S: StateMachine> Core<L, S> {
-    /// Logs changes of this member's participation, and ends it if its disk has lost confirmed entries.
-    pub(crate) fn follow_participation(&mut self) -> Result<(), StopReason> {
-        if let Some(by) = self.replica.disproved_by() {
-            tracing::error!(
-                leader = %by,
-                "this directory holds less than this member had confirmed to the leader: \
-                 it is an older copy, or the disk loses synced data"
-            );
-            self.outputs.verifier.0.on_disproved(by);
-            return Err(StopReason::Wiped { by });
-        }
-        let (verifier, replica) = (&self.outputs.verifier.0, &self.replica);
-        let is_same = !self.outputs.members.take_news();
-        verifier.follow(
-            |view| is_same && view.has_status_of(replica),
-            || View::of(replica),
-        );
-        let participation = self.replica.participation();
-        if participation == self.state.participation {
-            return Ok(());
-        }
-        self.state.participation = participation;
-        match participation {
-            // The admission says what such a member waits for.
-            Participation::Excluded if verifier.status.borrow().standing != Standing::Admitted => {}
-            Participation::Excluded => tracing::warn!(
-                "this member may have lost entries that it had confirmed: \
-                 it does not vote or count until it has caught up"
-            ),
-            Participation::LastResort => tracing::error!(
-                "too many members lost data at once to leave a quorum: \
-                 they continue with what they have, and acknowledged writes may be lost"
-            ),
-            _ => tracing::info!("this member has caught up: it votes and counts again"),
-        }
-        Ok(())
-    }
-
-    /// Publishes and logs changes.
-    pub(crate) fn follow_comparison(&self) {
-        let present = StateComparison::of(&self.replica);
-        let before = *self.comparison.borrow();
-        if present == before {
-            return;
-        }
-        self.comparison.send_replace(present);
-        match (before.differs_since, present.differs_since) {
-            (None, Some(since)) => tracing::error!(
-                %since,
-                "the state of this member differs from that of the majority: the member rebuilds it and refuses clients \
-                 meanwhile; check the memory of this host"
-            ),
-            (Some(_), None) => tracing::info!("the state agrees with that of the majority again"),
-            _ => {}
-        }
-        match (before.disputed_since, present.disputed_since) {
-            (None, Some(since)) => tracing::error!(
-                %since,
-                "the members' states differ, and no majority agrees on one: compare `digest` in the status of all members"
-            ),
-            (Some(_), None) => tracing::info!("a majority agrees on the state again"),
-            _ => {}
-        }
     }
 }

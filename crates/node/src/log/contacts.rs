@@ -62,9 +62,7 @@ impl<S: StateMachine> Node<S> {
     pub async fn set_contact(&self, contact: impl Into<String>) {
         let run = self.handle.run();
         run.verifier.contacts.lock().own = contact.into();
-        run.connections
-            .decide(&run.verifier, |this| (this.renew(), ()))
-            .await;
+        run.verifier.renew(&run.connections).await;
     }
 
     /// Returns the contact that a member had when this one last met it. Members of version 0.1.1 and

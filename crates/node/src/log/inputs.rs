@@ -1,124 +1,114 @@
 //! Inputs of the event loop.
 
-use std::future::poll_fn;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quorate_core::{Event, Instant, Mark, Restored, StateMachine};
+use quorate_core::{Instant, Mark, Participation, StateMachine};
 use quorate_handoff::{BatchReceiver, Closed, Ended, Observer};
-use quorate_transport::Lane;
+use quorate_host::engine::{Accepting, Notice};
 
 use crate::error::StopReason;
-use crate::host::clock::{Alarm, Clocks};
-use crate::log::admission::Decision;
-use crate::log::peer_inbox::PeerInboxReceiver;
+use crate::log::io::LogIo;
+use crate::log::parts::Alert;
 use crate::log::request::Request;
+use crate::runtime::clock::Alarm;
 
 /// Message from a thread of the member to its event loop.
-pub(crate) enum Notice<M, S> {
-    /// Event for the replica.
-    Event(Event<M>),
-    /// State that was loaded from a snapshot.
-    Loaded(Box<Restored<S>>),
-    /// A snapshot was not written, because the state's type could not decode it.
-    Undecodable,
-    /// Files on disk are damaged, but the state in memory is whole.
-    Damaged,
-    /// A record of this log in the shared journal is damaged.
-    RecordsDamaged,
-    /// Decision about the member's place in its cluster.
-    Decided(Decision),
-    /// The member has to end.
-    Failed(StopReason),
+pub(crate) enum News<S> {
+    Snapshots(Notice<S>),
+    Alert(Alert),
 }
 
-impl<M, S> Notice<M, S> {
-    /// Returns the memory that the notice holds while it is queued, in bytes.
+impl<S> News<S> {
+    /// Returns the memory that it holds while it is queued, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        let data = match self {
-            Self::Event(Event::ChunkRead { data, .. }) => data.as_ref().map_or(0, Bytes::len),
-            _ => 0,
-        };
-        256 + data
+        match self {
+            // These find room in any queue. The others are repeated, or only wake the task.
+            Self::Alert(Alert::Founded | Alert::End(_)) => 0,
+            Self::Snapshots(Notice::ChunkRead { data, .. }) => {
+                256 + data.as_ref().map_or(0, Bytes::len)
+            }
+            _ => 256,
+        }
     }
 }
 
-/// Receiving ends of all queues into the event loop.
-pub(crate) struct Inputs<M, S: StateMachine> {
+/// Receiving ends of the queues into the event loop, apart from that of messages.
+pub(crate) struct Queues<S: StateMachine> {
     pub(crate) clients: BatchReceiver<Request<S>>,
-    pub(crate) peers: PeerInboxReceiver<M>,
-    pub(crate) notices: BatchReceiver<Notice<M, S>>,
-    pub(crate) durable: Option<Durable>,
     pub(crate) stop: StopSignal,
+    pub(crate) run: RunQueues<S>,
+}
+
+/// Those of them that end with a run. The others pass to the next one.
+pub(crate) struct RunQueues<S> {
+    pub(crate) news: BatchReceiver<News<S>>,
+    /// Empty between iterations.
+    pub(crate) taken: Vec<News<S>>,
+    /// `None` if the member writes nothing to disk.
+    pub(crate) durable: Option<Durable>,
     pub(crate) alarm: Alarm,
 }
 
-/// Inputs that the event loop can accept at the moment. The others wait in bounded queues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Accepting {
-    /// Entries from other members.
-    pub(crate) bulk: bool,
-    /// Requests from clients.
-    pub(crate) requests: bool,
-}
-
-/// Requests of clients, messages of other members, and notices of threads.
-type Queues<M, S> = (
-    BatchReceiver<Request<S>>,
-    PeerInboxReceiver<M>,
-    BatchReceiver<Notice<M, S>>,
-);
-
-impl<M, S: StateMachine> Inputs<M, S> {
-    pub(crate) fn new(
-        (clients, peers, notices): Queues<M, S>,
-        durable: Option<Durable>,
-        stopping: Observer,
-        clocks: Clocks,
-    ) -> Self {
-        Self {
-            clients,
-            peers,
-            notices,
-            durable,
-            stop: StopSignal::new(stopping),
-            alarm: Alarm::new(clocks),
+impl<S: StateMachine> Queues<S> {
+    /// Takes what has arrived. Returns the last durable record, if there are new ones.
+    ///
+    /// # Errors
+    /// A thread has failed, or the admission has ended the member.
+    pub(crate) fn take(
+        &mut self,
+        accepting: Accepting,
+        notices: &mut Vec<Notice<S>>,
+        requests: &mut Vec<Request<S>>,
+        io: &mut LogIo,
+    ) -> Result<Option<Mark>, StopReason> {
+        let durable = self.run.durable.as_mut().map_or(Ok(None), Durable::take);
+        // If the journal has failed, nothing more may be acknowledged.
+        let durable = durable.map_err(|_| io.journal_failure())?;
+        self.run.news.take(&mut self.run.taken);
+        for news in self.run.taken.drain(..) {
+            notices.push(match news {
+                News::Snapshots(notice) => notice,
+                // It only wakes this task: the engine asks the journal, which may know more.
+                News::Alert(Alert::Room) => continue,
+                News::Alert(Alert::FilesDamaged) => Notice::FilesDamaged,
+                News::Alert(Alert::RecordsDamaged) => Notice::RecordsDamaged,
+                News::Alert(Alert::Founded) => {
+                    // A founder has not caught up with anything.
+                    io.notes.participation = Participation::Full;
+                    Notice::Founded
+                }
+                News::Alert(Alert::End(stopped)) => return Err(stopped),
+            });
         }
+        io.on_taking(accepting);
+        if accepting.requests {
+            self.clients.take(requests);
+        }
+        Ok(durable)
     }
 
-    /// Waits for an input or for `deadline`. Returns `true` if there was no need to wait.
-    pub(crate) async fn ready(&mut self, accepting: Accepting, deadline: Option<Instant>) -> bool {
-        let mut at_once = true;
-        poll_fn(|context| {
-            if self.poll_any(accepting, deadline, context) {
-                return Poll::Ready(at_once);
-            }
-            at_once = false;
-            Poll::Pending
-        })
-        .await
-    }
-
-    /// Polls the sources up to the first with an input. Without one, each of them can wake the task.
-    fn poll_any(
+    /// Polls the queues up to the first with an input. Without one, each of them can wake the task.
+    pub(crate) fn poll(
         &mut self,
         accepting: Accepting,
         deadline: Option<Instant>,
+        poll_messages: impl FnOnce(&Context<'_>) -> bool,
         context: &mut Context<'_>,
     ) -> bool {
-        // An iteration takes all other inputs, but learns of the signal only here. So nothing may hide it.
+        // An iteration takes all other inputs, but learns of the signal only here. So nothing may
+        // hide it.
         self.stop.poll_news(context)
-            || (self.durable.as_mut()).is_some_and(|durable| durable.poll_news(context))
-            || self.peers.poll_arrived(Lane::Control, context)
-            || (accepting.bulk && self.peers.poll_arrived(Lane::Bulk, context))
+            || (self.run.durable.as_mut()).is_some_and(|durable| durable.poll_news(context))
+            || poll_messages(context)
             || (accepting.requests && has_items(self.clients.poll_ready(context)))
-            || has_items(self.notices.poll_ready(context))
-            || deadline.is_some_and(|deadline| self.alarm.poll(deadline, context))
+            || has_items(self.run.news.poll_ready(context))
+            || deadline.is_some_and(|deadline| self.run.alarm.poll(deadline, context))
     }
 }
 
 /// Returns `true` if a queue has items. A closed queue is no reason to wake up.
-pub(crate) const fn has_items(ready: Poll<Result<(), Closed>>) -> bool {
+const fn has_items(ready: Poll<Result<(), Closed>>) -> bool {
     matches!(ready, Poll::Ready(Ok(())))
 }
 
@@ -147,7 +137,7 @@ impl Durable {
     ///
     /// # Errors
     /// The journal has ended. Nothing more becomes durable.
-    pub(crate) fn take(&mut self) -> Result<Option<Mark>, Ended> {
+    fn take(&mut self) -> Result<Option<Mark>, Ended> {
         let known = self.news.take().transpose()?;
         let risen = self.observer.observe()?.map(Mark);
         Ok(risen.or(known))
@@ -169,7 +159,7 @@ impl StopSignal {
     }
 
     /// Returns `true` once, when the signal is raised.
-    fn poll_news(&mut self, context: &Context<'_>) -> bool {
+    pub(crate) fn poll_news(&mut self, context: &Context<'_>) -> bool {
         if self.raised {
             return false;
         }

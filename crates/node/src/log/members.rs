@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use quorate_core::{Configuration, Instant, Position, Replica, ReplicatedLog, StateMachine};
+use quorate_core::{Configuration, Instant};
 
-use crate::host::links::{Held, Links};
-use crate::host::route::Route;
+use crate::log::node::Run;
+use crate::log::parts::Connections;
+use crate::runtime::links::{Held, Links};
 
 /// Keeps the links to other members in line with the configuration in force.
 pub(crate) struct Members {
     links: Arc<Links>,
-    route: Option<Arc<Route>>,
+    connections: Arc<dyn Connections>,
     configuration: Arc<Configuration>,
     held: Held,
     /// Set until the links are adjusted to the configuration.
@@ -22,18 +23,11 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(crate) fn new<L: ReplicatedLog, S: StateMachine>(
-        replica: &Replica<L, S>,
-        links: Arc<Links>,
-        route: Option<Arc<Route>>,
-    ) -> Self {
-        if replica.status().configured == Position::ZERO {
-            links.dial_all();
-        }
+    pub(crate) fn new(configuration: Configuration, run: &Run) -> Self {
         let mut this = Self {
-            links,
-            route,
-            configuration: Arc::new(replica.configuration().clone()),
+            links: Arc::clone(&run.links),
+            connections: Arc::clone(&run.connections),
+            configuration: Arc::new(configuration),
             held: Held::new(),
             changed: true,
             is_new: true,
@@ -66,9 +60,7 @@ impl Members {
         if std::mem::take(&mut self.changed) {
             self.links
                 .follow(now, &mut self.held, self.configuration.members());
-            if let Some(route) = &self.route {
-                route.set_members(self.held.keys().copied());
-            }
+            self.connections.set_members(&mut self.held.keys().copied());
             self.sweep_at = self.links.deadline();
         }
         if self.sweep_at.is_some_and(|at| at <= now) {

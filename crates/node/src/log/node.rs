@@ -16,22 +16,21 @@ use quorate_transport::{Faults, LaneStatus, Transport};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::error::StopReason;
-use crate::host::file_check::LastCheck;
-use crate::host::links::Links;
-use crate::host::memory::{Part, Share};
-use crate::host::park::lock;
+use crate::error::{LogFailure, StopReason};
 use crate::log::admission::Verifier;
 use crate::log::backup::Backup;
 use crate::log::comparison::StateComparison;
-use crate::log::connections::Connections;
 use crate::log::halted::HaltedAt;
-
-use crate::log::recovery::random;
+use crate::log::parts::Connections;
 use crate::log::request::{Applied, Digest, Request, WriteKind};
 use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
 use crate::log::status::{Leadership, NodeStatus};
+use crate::runtime::file_check::LastCheck;
+use crate::runtime::links::Links;
+use crate::runtime::memory::{Part, Share};
+use crate::runtime::park::lock;
+use crate::runtime::system::random;
 
 /// Handle to a running member of a replicated log.
 ///
@@ -49,13 +48,13 @@ pub(crate) struct Handle<S: StateMachine> {
     /// Transport of the first run. Later ones have the same address and faults.
     pub(crate) transport: Transport,
     pub(crate) run: watch::Receiver<Arc<Run>>,
-    /// `None` unless the log runs on a host.
+    /// `None` if the log has its own budget.
     pub(crate) memory: Option<Arc<Share>>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) storage: watch::Receiver<crate::log::status::Storage>,
-    pub(crate) memory_room: crate::log::space::MemoryRoom,
-    pub(crate) ended: watch::Receiver<Option<StopReason>>,
+    pub(crate) memory_room: crate::log::memory_room::MemoryRoom,
+    pub(crate) ended: watch::Receiver<Option<(StopReason, LogFailure)>>,
     pub(crate) halted: HaltedAt,
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
     pub(crate) version: Arc<AtomicU16>,
@@ -67,7 +66,7 @@ pub(crate) struct Handle<S: StateMachine> {
 
 /// Parts of a [`Handle`] that are new after a host has started the member again.
 pub(crate) struct Run {
-    pub(crate) connections: Connections,
+    pub(crate) connections: Arc<dyn Connections>,
     pub(crate) links: Arc<Links>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) file_check: LastCheck,
@@ -477,7 +476,7 @@ impl<S: StateMachine> Node<S> {
 
     /// Returns the state of the connections to the other members.
     pub fn links(&self) -> Vec<LaneStatus> {
-        self.handle.run().connections.transport.links()
+        self.handle.run().connections.transport().links()
     }
 
     /// Returns the handle for injecting faults into the links, for tests and demos.
@@ -504,7 +503,16 @@ impl<S: StateMachine> Node<S> {
             .await
             .ok()
             .and_then(|end| end.clone());
-        end.unwrap_or(StopReason::Aborted)
+        end.map_or(StopReason::Aborted, |(reason, _)| reason)
+    }
+
+    /// Returns the exit code and the last words for a process that ends because this member has.
+    /// `None` while the member runs, and after a normal stop.
+    pub fn failure(&self) -> Option<LogFailure> {
+        match &*self.handle.ended.borrow() {
+            None | Some((StopReason::Asked, _)) => None,
+            Some((_, failure)) => Some(failure.clone()),
+        }
     }
 
     /// Returns the command that the state machine could not apply, and the reason. [`Node::until_halted`] waits for that.

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use quorate_core::{
-    ChangeError, Epoch, LeadershipError, NodeId, Position, Rejection, Report, RequestError,
+    Change, ChangeError, Epoch, LeadershipError, NodeId, Position, Rejection, Report, RequestError,
     SnapshotMeta, Ticket,
 };
+use quorate_host::engine::Request;
 use tokio::sync::oneshot;
 
 /// Result of a promotion: the member leads.
@@ -121,9 +122,26 @@ impl From<Rejection> for OrderError {
 /// Channel for the outcome of a request.
 pub(crate) type Outcome<T> = oneshot::Sender<Result<T, OrderError>>;
 
+/// Request of an operator.
+pub(crate) enum Order {
+    Promote {
+        round: Option<u64>,
+        force: bool,
+        outcome: Outcome<Promoted>,
+    },
+    Reconfigure {
+        change: Change,
+        outcome: Outcome<Position>,
+    },
+    Transfer {
+        to: Option<NodeId>,
+        outcome: Outcome<Transferred>,
+    },
+}
+
 /// Channel of a pending request.
 #[derive(Debug)]
-pub(crate) enum Waiter {
+enum Waiter {
     Promote(Outcome<Promoted>),
     Reconfigure(Outcome<Position>),
     Transfer(Outcome<Transferred>),
@@ -141,8 +159,29 @@ pub(crate) struct Orders {
 impl Orders {
     const MAX: usize = 16;
 
+    /// Adds an order, and returns it as the engine takes it.
+    pub(crate) fn call_of(&mut self, order: Order) -> Request {
+        match order {
+            Order::Promote {
+                round,
+                force,
+                outcome,
+            } => Request::Promote {
+                ticket: self.take(Waiter::Promote(outcome)),
+                round,
+                force,
+            },
+            Order::Reconfigure { change, outcome } => {
+                Request::Reconfigure(self.take(Waiter::Reconfigure(outcome)), change)
+            }
+            Order::Transfer { to, outcome } => {
+                Request::Transfer(self.take(Waiter::Transfer(outcome)), to)
+            }
+        }
+    }
+
     /// Adds a request and returns its id.
-    pub(crate) fn take(&mut self, waiter: Waiter) -> Ticket {
+    fn take(&mut self, waiter: Waiter) -> Ticket {
         if self.open.len() >= Self::MAX {
             self.open.remove(0).1.fail(OrderError::Replaced);
         }

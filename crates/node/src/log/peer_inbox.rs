@@ -7,15 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use quorate_core::{Message, NodeId, ReplicaMessage, SenderInfo, decode_with_info};
+use quorate_core::{Message, NodeId, decode_with_info};
 use quorate_handoff::{BatchReceiver, BatchSender, PushError, batch_queue};
+use quorate_host::engine::Arrival;
 use quorate_transport::{Lane, LaneLimits, Received, Sink};
 
 /// Memory counted for each message besides its bytes.
 const OVERHEAD: usize = 128;
-
-/// Sender of a message, the message, and the sender's info.
-pub(crate) type Arrival<M> = (NodeId, (ReplicaMessage<M>, SenderInfo));
 
 /// Sending side, used by the transport.
 ///
@@ -87,9 +85,10 @@ impl<M: Message> PeerInbox<M> {
     }
 }
 
-/// Inbox of a log on shared connections, whatever its messages are.
-pub(crate) trait Inbox: Send + Sync {
-    /// Queues a message. Returns `false` if it is dropped: a reader that waited would stop all logs.
+/// Inbox of a log, whatever its messages are. A transport of its own uses it as a [`Sink`].
+pub(crate) trait Inbox: Sink {
+    /// Queues a message from shared connections. Returns `false` if it is dropped: a reader that
+    /// waited would stop all logs.
     fn offer(&self, from: NodeId, lane: Lane, payload: Bytes) -> bool;
 }
 
@@ -237,7 +236,7 @@ mod tests {
     use std::task::Wake;
 
     use bytes::Bytes;
-    use quorate_core::{Incarnation, Life, Serial, encode};
+    use quorate_core::{Incarnation, Life, ReplicaMessage, Serial, encode};
     use quorate_raft::Message;
 
     use super::*;

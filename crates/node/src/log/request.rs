@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    AppliedCommands, Change, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions,
-    ReadStamp, ReplicationMode, RequestError, SessionCall, SessionId, SnapshotMeta, StateMachine,
-    Timestamp,
+    AppliedCommands, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp,
+    ReplicationMode, RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
 };
+pub(crate) use quorate_host::engine::WriteKind;
 use quorate_journal::JournalError;
 use tokio::sync::oneshot;
 
 use crate::log::backup::Backup;
-use crate::log::orders::{Outcome, Promoted, Transferred};
+use crate::log::orders::{Order, Outcome};
 
 /// Result of a command that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,13 +45,13 @@ pub struct PeerProgress {
 }
 
 impl PeerProgress {
-    pub(crate) fn of(peer: &PeerStatus, now: Instant) -> Self {
-        let PeerStatus { id, matched, heard } = *peer;
-        Self {
+    pub(crate) fn of_all(peers: &[PeerStatus], now: Instant) -> Vec<Self> {
+        let progress = |&PeerStatus { id, matched, heard }| Self {
             id,
             matched,
             silent_for: now.since(heard),
-        }
+        };
+        peers.iter().map(progress).collect()
     }
 }
 
@@ -70,26 +70,6 @@ pub(crate) type OpenAnswer = oneshot::Sender<Result<SessionId, RequestError>>;
 
 /// Channel for the outcome of closing a session.
 pub(crate) type CloseAnswer = oneshot::Sender<Result<(), RequestError>>;
-
-/// Way in which a command is passed to the replica.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum WriteKind {
-    Plain,
-    /// The caller has checked the command on its own thread, so the state machine need not.
-    Checked,
-    Session(SessionCall),
-}
-
-impl WriteKind {
-    /// Returns the kind of a command with this session, number, and number up to which replies were received.
-    pub(crate) const fn at((session, sequence, received): (SessionId, u64, u64)) -> Self {
-        Self::Session(SessionCall::Apply {
-            session,
-            sequence,
-            received,
-        })
-    }
-}
 
 /// Request of a client.
 pub(crate) enum Request<S: StateMachine> {
@@ -151,27 +131,10 @@ pub(crate) enum Request<S: StateMachine> {
     MarkBesideLogs {
         answer: oneshot::Sender<Result<(), JournalError>>,
     },
-    Order(Order),
-}
-
-/// Request of an operator.
-pub(crate) enum Order {
-    Promote {
-        round: Option<u64>,
-        force: bool,
-        outcome: Outcome<Promoted>,
-    },
-    Reconfigure {
-        change: Change,
-        outcome: Outcome<Position>,
-    },
-    Transfer {
-        to: Option<NodeId>,
-        outcome: Outcome<Transferred>,
-    },
     Snapshot {
         outcome: Outcome<SnapshotMeta>,
     },
+    Order(Order),
 }
 
 impl<S: StateMachine> Request<S> {
@@ -197,6 +160,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::Agreed { .. }
                 | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
+                | Self::Snapshot { .. }
                 | Self::Order(_) => 0,
             }
     }
@@ -219,6 +183,7 @@ impl<S: StateMachine> Request<S> {
             | Self::Agreed { .. }
             | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
+            | Self::Snapshot { .. }
             | Self::Order(_) => {}
         }
     }

@@ -2,13 +2,16 @@
 
 use std::panic::resume_unwind;
 use std::sync::mpsc::{self, SyncSender};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, Scope};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{MalformedSnapshot, Restored, Restorer, SnapshotMeta, StateMachine};
 use quorate_host::Restore;
-use quorate_journal::{Disk, SnapshotError, SnapshotStore};
+use quorate_host::engine::load_snapshot;
+use quorate_journal::{SnapshotChunks, SnapshotError, SnapshotStore};
+
+use crate::runtime::any_disk::AnyDisk;
 
 /// Number of chunks that are read before they are needed. They keep the loading thread busy while a received snapshot is synced.
 const CHUNKS_AHEAD: usize = 64;
@@ -82,55 +85,37 @@ impl<S> ArrivingState<S> {
     }
 }
 
-/// Loads a snapshot as state, with those that it continues.
-pub(crate) fn load<D, S>(
-    store: &SnapshotStore<D>,
+/// Loads a snapshot as state, with those that it continues. Another thread reads and checks the
+/// chunks meanwhile.
+pub(crate) fn load<S: StateMachine>(
+    store: &SnapshotStore<AnyDisk>,
     snapshot: SnapshotMeta,
     restore: &Restore<S>,
-) -> Result<Result<Restored<S>, MalformedSnapshot>, SnapshotError>
-where
-    D: Disk + Send,
-    D::File: Send,
-    S: StateMachine,
-{
-    let mut state = None;
-    for part in store.read_parts(&snapshot) {
-        let (part, chunks) = part?;
-        let restored = read_ahead(chunks, |chunks| match state.take() {
-            None => Restored::read_with(part, chunks, restore),
-            Some(state) => Restored::extend(state, part, chunks),
-        })?;
-        match restored {
-            Ok(restored) => state = Some(restored),
-            Err(malformed) => return Ok(Err(malformed)),
-        }
-    }
-    state.map(Ok).ok_or(SnapshotError::Gone(snapshot))
+) -> Result<Result<Restored<S>, MalformedSnapshot>, SnapshotError> {
+    thread::scope(|scope| {
+        load_snapshot(
+            store,
+            snapshot,
+            |part, chunks| Restored::read_with(part, chunks, restore),
+            |chunks| read_ahead(scope, chunks),
+        )
+    })
 }
 
-/// Calls `with` with the chunks, which another thread reads and checks meanwhile.
-fn read_ahead<R>(
-    chunks: impl Iterator<Item = Result<Bytes, SnapshotError>> + Send,
-    with: impl FnOnce(&mut dyn Iterator<Item = Bytes>) -> R,
-) -> Result<R, SnapshotError> {
+fn read_ahead<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    chunks: SnapshotChunks<AnyDisk>,
+) -> mpsc::IntoIter<Result<Bytes, SnapshotError>> {
     let (read, next) = mpsc::sync_channel(CHUNKS_AHEAD);
-    thread::scope(|scope| {
-        scope.spawn(move || {
-            for chunk in chunks {
-                // Fails if the reader needs no more.
-                if read.send(chunk).is_err() {
-                    return;
-                }
+    scope.spawn(move || {
+        for chunk in chunks {
+            // Fails if the reader needs no more.
+            if read.send(chunk).is_err() {
+                return;
             }
-        });
-        let mut failed = None;
-        let mut chunks = next
-            .into_iter()
-            .map_while(|chunk| chunk.map_err(|error| failed = Some(error)).ok());
-        let result = with(&mut chunks);
-        drop(chunks);
-        failed.map_or(Ok(result), Err)
-    })
+        }
+    });
+    next.into_iter()
 }
 
 #[cfg(test)]

@@ -6,8 +6,6 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_journal::{Disk, SnapshotError, SnapshotWriter};
-
 /// Bytes between two syncs of a short step.
 const STEP_BYTES: usize = 512 << 10;
 /// Short steps last for this part of the time since the last snapshot began.
@@ -41,22 +39,18 @@ impl Pace {
         self.short_until += short;
     }
 
-    /// Writes the next chunk of the snapshot.
-    pub(crate) fn write<D: Disk>(
-        &mut self,
-        writer: &mut SnapshotWriter<D>,
-        chunk: &[u8],
-    ) -> Result<(), SnapshotError> {
-        writer.write(chunk)?;
-        if Instant::now() < self.short_until {
-            thread::yield_now();
-            self.unsynced += chunk.len();
-            if self.unsynced >= STEP_BYTES {
-                self.unsynced = 0;
-                writer.verify()?;
-            }
+    /// Notes that a chunk of the snapshot was written. Returns `true` if a short step ends with it.
+    pub(crate) fn on_written(&mut self, bytes: usize) -> bool {
+        if Instant::now() >= self.short_until {
+            return false;
         }
-        Ok(())
+        thread::yield_now();
+        self.unsynced += bytes;
+        let is_step = self.unsynced >= STEP_BYTES;
+        if is_step {
+            self.unsynced = 0;
+        }
+        is_step
     }
 }
 

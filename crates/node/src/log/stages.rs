@@ -70,7 +70,7 @@ pub(crate) struct StageTimes {
 
 /// Measures the stages of one member.
 pub(crate) struct Stages {
-    pub(crate) times: Arc<StageTimes>,
+    times: Arc<StageTimes>,
     disk: Steps,
     network: Steps,
     applying: Steps,
@@ -79,9 +79,9 @@ pub(crate) struct Stages {
 }
 
 impl Stages {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(times: Arc<StageTimes>) -> Self {
         Self {
-            times: Arc::default(),
+            times,
             disk: Steps::new(),
             network: Steps::new(),
             applying: Steps::new(),

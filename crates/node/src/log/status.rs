@@ -1,16 +1,18 @@
 //! Status that a member reports about itself.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use quorate_core::{
-    Configuration, DiskSpace, Epoch, Health, Incarnation, Life, Mark, NodeId, Position, RoleKind,
+    Configuration, DiskSpace, Epoch, Health, Incarnation, Life, NodeId, Position, RoleKind,
     SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
 };
-use quorate_journal::Durability;
+use quorate_host::engine::JournalStatus;
 use tokio::sync::watch;
 
+use crate::log::comparison::StateComparison;
+use crate::log::memory_room::MemoryRoom;
 use crate::log::node::Node;
-use crate::log::space::MemoryRoom;
 
 /// Status of a member, as of the last iteration of its event loop.
 ///
@@ -47,21 +49,6 @@ pub struct NodeStatus {
     /// Number of entries that this member applied and then lost since the start, because a promoted leader did not have
     /// them. `None` if some were lost and their number is unknown.
     pub entries_lost: Option<u64>,
-}
-
-/// Status of the journal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JournalStatus {
-    /// Durability of the journal. Performance figures mean little without it.
-    pub durability: Durability,
-    /// Journal sequence number of the last record written.
-    pub written: Mark,
-    /// Journal sequence number of the last durable record.
-    pub durable: Mark,
-    /// Payload bytes that were written and are not durable yet.
-    pub bytes_under_way: u64,
-    /// `false` if the disk is full. Entries are then accepted only for a while: see [`Node::disk_space`].
-    pub has_room: bool,
 }
 
 /// Health of a member as it measures itself, and its automatic leadership transfers.
@@ -139,29 +126,34 @@ impl<S: StateMachine> Node<S> {
     }
 }
 
-/// Publishes status and leadership to their watchers.
+/// Publishes status and leadership to the handles of a log. It passes from one run to the next.
 #[derive(Debug)]
 pub(crate) struct StatusPublisher {
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) storage: watch::Sender<Storage>,
-    /// Goes the other way. It is here because the publisher passes from one run to the next.
+    pub(crate) comparison: watch::Sender<StateComparison>,
+    /// Version of commands in use.
+    pub(crate) version: Arc<AtomicU16>,
+    /// Goes the other way.
     pub(crate) memory_room: MemoryRoom,
     leader_changes: u64,
     /// Published values. Every iteration compares them, and the channels would take a lock for that.
-    last: (Leadership, Storage),
+    last: (Leadership, Storage, StateComparison),
 }
 
 impl StatusPublisher {
-    pub(crate) fn new(status: NodeStatus) -> Self {
+    pub(crate) fn new(status: NodeStatus, comparison: StateComparison) -> Self {
         let leadership = Leadership::of(&status.log);
         Self {
             status: watch::Sender::new(status),
             leadership: watch::Sender::new(leadership),
             storage: watch::Sender::default(),
+            comparison: watch::Sender::new(comparison),
+            version: Arc::default(),
             memory_room: MemoryRoom::default(),
             leader_changes: 0,
-            last: (leadership, Storage::default()),
+            last: (leadership, Storage::default(), comparison),
         }
     }
 
@@ -169,6 +161,19 @@ impl StatusPublisher {
         if std::mem::replace(&mut self.last.1, storage) != storage {
             self.storage.send_replace(storage);
         }
+    }
+
+    /// Publishes and logs changes.
+    pub(crate) fn publish_comparison(&mut self, present: StateComparison) {
+        let before = std::mem::replace(&mut self.last.2, present);
+        if present != before {
+            self.comparison.send_replace(present);
+            present.log_changes(before);
+        }
+    }
+
+    pub(crate) fn publish_version(&self, version: u16) {
+        self.version.store(version, Ordering::Relaxed);
     }
 
     /// Publishes `status`. Watchers are woken only if it has changed.

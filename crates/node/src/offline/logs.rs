@@ -10,7 +10,7 @@ use quorate_journal::{FileDisk, FoundersFile, SetAside, inspect_remains};
 use super::{Entries, Files, Newest, StoppedMember, failed, read, restore, set_founders};
 use crate::error::StartError;
 use crate::host::LOGS;
-use crate::host::any_disk::AnyDisk;
+use crate::runtime::any_disk::AnyDisk;
 
 /// Named logs in the directory of a [`Host`](crate::Host) that does not run. Reading them changes nothing there.
 ///

@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use super::Queryable;
 use super::connection::Remote;
 use super::messages::{Answer, Call, WITH_TIMES, read_page};
-use crate::log::feed::{Feed, FeedCursor, Page};
 use crate::log::retries::{NO_ANSWER, Retrying};
+use crate::remote::feed::{Feed, FeedCursor, Page};
 use crate::{Applied, SessionConfig};
 
 /// Addresses, timeouts and encryption of a [`Client`].

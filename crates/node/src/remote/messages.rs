@@ -9,8 +9,8 @@ use quorate_transport::{Frame, Lane};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::log::feed::Page;
 use crate::log::retries::NO_ANSWER;
+use crate::remote::feed::Page;
 
 /// Largest head of a message, in bytes.
 pub(super) const HEAD_BYTES_MAX: u32 = 64;

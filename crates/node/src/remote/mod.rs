@@ -7,6 +7,7 @@
 mod calls;
 mod client;
 mod connection;
+pub(crate) mod feed;
 mod limits;
 mod messages;
 mod nesting;

@@ -1,6 +1,7 @@
 //! A command that panics on every member, until a corrected program is installed.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -15,17 +16,20 @@ use crate::harness::within;
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
+/// Set once the corrected program is installed. A second type would compile the node again.
+static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
+
 /// Adds up numbers. The first version of the program does not expect an empty command.
 #[derive(Default)]
-struct Sum<const VERSION: u8>(u64);
+struct Sum(u64);
 
-impl<const VERSION: u8> StateMachine for Sum<VERSION> {
+impl StateMachine for Sum {
     type Reply = u64;
     type Snapshot = Option<Bytes>;
 
     fn apply(&mut self, _: ApplyContext, command: &[u8]) -> u64 {
         self.0 += 1000;
-        if VERSION > 1 && command.is_empty() {
+        if IS_CORRECTED.load(Ordering::Relaxed) && command.is_empty() {
             self.0 -= 1000;
             return self.0;
         }
@@ -47,8 +51,8 @@ impl<const VERSION: u8> StateMachine for Sum<VERSION> {
     }
 }
 
-async fn start<const VERSION: u8>(dir: &Path) -> Vec<Node<Sum<VERSION>>> {
-    let mut members = Vec::<Node<Sum<VERSION>>>::new();
+async fn start(dir: &Path) -> Vec<Node<Sum>> {
+    let mut members = Vec::<Node<Sum>>::new();
     for id in VOTERS {
         let mut config = NodeConfig::new(ClusterId(7), id, dir.join(id.to_string()));
         config.journal.segment_bytes = 1 << 20;
@@ -72,7 +76,7 @@ async fn start<const VERSION: u8>(dir: &Path) -> Vec<Node<Sum<VERSION>>> {
 }
 
 /// Waits until every member has met the command, and checks what it still serves.
-async fn assert_halted(members: &[Node<Sum<1>>], sum: u64) {
+async fn assert_halted(members: &[Node<Sum>], sum: u64) {
     for member in members {
         let local = within(async {
             loop {
@@ -96,7 +100,7 @@ async fn assert_halted(members: &[Node<Sum<1>>], sum: u64) {
 #[tokio::test]
 async fn no_acknowledged_write_is_lost_to_a_command_that_panics() {
     let dir = tempfile::tempdir().unwrap();
-    let members = start::<1>(dir.path()).await;
+    let members = start(dir.path()).await;
     let mut last = Position::ZERO;
     for sum in 1..=9 {
         let applied = within(members[1].propose("\u{1}".into())).await.unwrap();
@@ -111,12 +115,13 @@ async fn no_acknowledged_write_is_lost_to_a_command_that_panics() {
         member.stop().await;
     }
     // The same program meets the command again, and does not end.
-    let members = start::<1>(dir.path()).await;
+    let members = start(dir.path()).await;
     assert_halted(&members, 9).await;
     for member in members {
         member.stop().await;
     }
-    let members = start::<2>(dir.path()).await;
+    IS_CORRECTED.store(true, Ordering::Relaxed);
+    let members = start(dir.path()).await;
     let applied = within(members[2].propose("\u{1}".into())).await.unwrap();
     assert_eq!(applied.reply, 10);
     assert_eq!(members[2].halted(), None);

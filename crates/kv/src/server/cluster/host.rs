@@ -160,7 +160,7 @@ impl ShardHost {
             reason = node.stopped() => reason,
             () = leaderless.clone().follow(node.leadership()) => node.stopped().await,
             never = self.await_own_turn(route.id, &joining) => match never {},
-            never = observe_each_start(route, &joining) => match never {},
+            never = observe_each_start(node, joining.clone()) => match never {},
             never = route.evaluator.serve(route.member.clone()) => match never {},
             never = log_fetches(node) => match never {},
             never = free_space(node) => match never {},
@@ -332,14 +332,17 @@ pub(crate) async fn on_accept_error(error: &std::io::Error) {
 }
 
 /// Observes the new state of a log that was repaired. Its leader changes before it serves.
-async fn observe_each_start(route: &Route<Backing>, joining: &Arc<Joining>) -> Infallible {
-    let (status, mut leadership) = (route.member.node.status(), route.member.node.leadership());
+pub(crate) async fn observe_each_start(
+    node: &Node<KvStore>,
+    observer: Arc<dyn Observer>,
+) -> Infallible {
+    let (status, mut leadership) = (node.status(), node.leadership());
     let mut observed = status.borrow().life;
     while leadership.changed().await.is_ok() {
-        let life = status.borrow().life;
-        if life != observed && route.member.observe(joining.clone()).await.is_ok() {
+        let (life, own) = (status.borrow().life, Arc::clone(&observer));
+        if life != observed && node.inspect(|store, _| store.observe(own)).await.is_ok() {
             observed = life;
-            joining.on_gap();
+            observer.on_gap();
         }
     }
     std::future::pending().await

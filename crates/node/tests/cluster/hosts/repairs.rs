@@ -1,6 +1,8 @@
 //! Logs whose data is damaged, lost or outdated.
 
 use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
 
 use quorate_journal::MemDisk;
 
@@ -213,4 +215,69 @@ async fn damage_in_a_removed_log_costs_a_sole_voter_nothing() {
     let kept = host.open("kept", raft(&[HURT])).await.unwrap();
     assert_eq!(count(&kept, "x").await, written);
     host.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_log_that_cannot_be_repaired_ends_its_process_with_the_code_of_the_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |repairs| {
+        let config = HostConfig::new(ClusterId(1), HURT, dir.path()).repair(repairs);
+        Host::start_with_first_log(config, raft(&[HURT]))
+    };
+    let (host, only) = start(false).await.unwrap();
+    for _ in 0..3 {
+        increment_surely(&only, "x").await;
+    }
+    host.stop().await;
+    assert!(only.failure().is_none());
+    flip(&dir.path().join("0000000000000001.segment"), 4096 + 30);
+
+    let Err(HostError::Start(damage)) = start(false).await else {
+        panic!("the damage is not reported");
+    };
+    let Err(HostError::Unrepaired(failure)) = start(true).await else {
+        panic!("the only voter was repaired");
+    };
+    let begin = format!("{damage}. Cannot repair: ");
+    assert!(failure.to_string().starts_with(&begin), "{failure}");
+    assert_eq!((damage.exit_code(), failure.exit_code()), (65, 65));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_can_stop_although_the_repair_of_its_first_log_takes_long() {
+    let mut hosts = Hosts::start(small_segments, &[Host::FIRST_LOG]).await;
+    let (own, copy) = (hosts.dir(HURT), hosts.dir.path().join("copy"));
+    hosts.increment(Host::FIRST_LOG, "x").await;
+    count(&hosts.log(HURT, Host::FIRST_LOG), "x").await;
+    hosts.stop_host(HURT).await;
+    fs::create_dir(&copy).unwrap();
+    for file in fs::read_dir(&own).unwrap().map(|file| file.unwrap()) {
+        fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+    }
+    hosts.start_host(HURT, &[Host::FIRST_LOG]).await;
+    count(&hosts.log(HURT, Host::FIRST_LOG), "x").await;
+    hosts.stop_host(HURT).await;
+    fs::remove_dir_all(&own).unwrap();
+    fs::rename(&copy, &own).unwrap();
+
+    // The others retire the older copy. The start behind its repair then waits for this test.
+    let ((release, released), starts) = (mpsc::channel::<()>(), Arc::<AtomicUsize>::default());
+    let (released, counted) = (Mutex::new(released), Arc::clone(&starts));
+    let empty = move || {
+        if counted.fetch_add(1, Ordering::Relaxed) > 0 {
+            released.lock().unwrap().recv().unwrap_err();
+        }
+        Counters::default()
+    };
+    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), empty);
+    let started = Host::start_with_first_log(hosts.config(HURT).repair(true), log);
+    let (host, first) = started.await.unwrap();
+    for other in hosts.running.values() {
+        other.set_peer(HURT, host.address());
+    }
+    until(|| starts.load(Ordering::Relaxed) > 1).await;
+    within(host.stop()).await;
+    assert!(first.failure().is_none(), "{:?}", first.failure());
+    drop(release);
+    hosts.stop().await;
 }

@@ -16,8 +16,8 @@ use quorate_core::{Instant, NodeId};
 use quorate_transport::{ConnectionId, Frame, Transport};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::host::clock::Clocks;
-use crate::host::park::lock;
+use crate::runtime::clock::Clocks;
+use crate::runtime::park::lock;
 
 /// Interval of the repetitions.
 const EVERY: Duration = Duration::from_millis(50);

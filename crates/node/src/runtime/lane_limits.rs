@@ -4,7 +4,7 @@ use quorate_core::ByteBudget;
 use quorate_transport::{HEADER_BYTES, LaneLimits, TransportConfig};
 
 use crate::config::NodeConfig;
-use crate::log::recovery::random;
+use crate::runtime::system::random;
 
 /// Records of this size can hold any message that a log sends by default.
 const LARGE_RECORD: u64 = 8 << 20;

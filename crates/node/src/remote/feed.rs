@@ -18,9 +18,6 @@ use crate::log::request::Request;
 use crate::remote::{ClientError, Members};
 use crate::{Applied, Node};
 
-/// Bytes of the log that a reader gets at once.
-pub(crate) const PAGE_BYTES: u64 = 256 << 10;
-
 /// Applied commands from a log index on: in order, and each once.
 ///
 /// The feed reads the log when it is asked, so a slow reader costs the member nothing. Log indexes

@@ -1,7 +1,22 @@
 //! Facts about the host that each operating system tells in its own way.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use quorate_host::Environment;
+
+use crate::runtime::clock::unix_time;
+
+/// Reads the wall clock and the boot of the host, and draws a seed.
+pub(crate) fn environment() -> Environment {
+    Environment::new(unix_time().as_micros() as u64, boot(), random())
+}
+
+/// Draws a random number. The standard library seeds its hashers from the operating system.
+pub(crate) fn random() -> u64 {
+    RandomState::new().hash_one(unix_time())
+}
 
 /// Returns the time in which the host was suspended while [`std::time::Instant`] stood still. Never
 /// decreases.
@@ -15,7 +30,7 @@ pub(crate) fn suspended() -> Duration {
 }
 
 /// Returns an id of the current boot of the host, or `None` if the system does not tell one.
-pub(crate) fn boot() -> Option<u64> {
+fn boot() -> Option<u64> {
     let uuid = os::boot_uuid()?;
     let digits: String = uuid.chars().filter(char::is_ascii_hexdigit).collect();
     let id = u128::from_str_radix(&digits, 16).ok()?;

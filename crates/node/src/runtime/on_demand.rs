@@ -6,7 +6,7 @@ use std::thread::{Builder, JoinHandle};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::host::park::lock;
+use crate::runtime::park::lock;
 
 /// State of such a thread. It has a queue of its own.
 pub(crate) trait Work: Send + 'static {
@@ -47,9 +47,10 @@ impl OnDemand {
         }
     }
 
-    /// Notes that a task was queued. [`Self::resume`] has to follow.
-    pub(crate) const fn demand(&mut self) {
+    /// Notes that a task was queued, and starts a thread unless one runs.
+    pub(crate) fn demand(&mut self) {
         self.is_wanted = true;
+        self.resume();
     }
 
     /// Starts a thread if one is needed. If the system refuses, the next call tries again.

@@ -9,8 +9,8 @@ use quorate_journal::{DamagedFile, scrub};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::host::any_disk::AnyDisk;
-use crate::host::park::lock;
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::park::lock;
 
 /// Bytes that are read in a second.
 const BYTES_PER_SECOND: u32 = 8 << 20;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quorate_core::{Clock, ClockDifference, Instant, Timestamp};
 use tokio::time::{Instant as TokioInstant, Sleep, sleep_until};
 
-use crate::host::system::suspended;
+use crate::runtime::system::suspended;
 
 /// Reads the monotonic clock and the wall clock.
 ///

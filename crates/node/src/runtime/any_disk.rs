@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_journal::{Disk, DiskFile, FileDisk, JournalError, SlowDisk, SyncDelay};
 
-use crate::host::park::lock;
+use crate::runtime::park::lock;
 
 /// A disk of any kind. Threads can share it, although a [`Disk`] need not be `Sync`: each call works on a clone.
 #[derive(Clone)]

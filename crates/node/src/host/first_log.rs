@@ -1,0 +1,193 @@
+//! Parts of the first log. It keeps the files and the connections that a single member has always
+//! had: a journal in the directory itself, and a transport of its own.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorate_core::Incarnation;
+use quorate_host::engine::Shares;
+use quorate_host::{RecoveryError, Settings, Store};
+use quorate_journal::{Identity, JournalError, Keep, MemDisk, mark_beside_logs};
+use quorate_transport::{Port, PortUser, Transport, Verdict};
+
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::host::HostConfig;
+use crate::host::own_journal::OwnJournal;
+use crate::log::admission::Verifier;
+use crate::log::parts::{
+    Alert, Alerts, Connected, Connections, Files, Frames, LogParts, Opened, Peers, Records,
+    RunIdentity, Supervision,
+};
+use crate::log::peer_inbox::Inbox;
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::clock::Clocks;
+use crate::runtime::file_check::FileChecker;
+use crate::runtime::heartbeats::Repeater;
+use crate::runtime::lane_limits::transport_config;
+use crate::runtime::links::Links;
+use crate::runtime::system::{environment, random};
+use crate::runtime::{BoxFuture, blocking};
+
+/// Directory of a host. The files of its first log lie directly in it.
+#[derive(Clone)]
+pub(super) struct Root {
+    /// `None` if the host writes nothing to disk.
+    pub(super) disk: Option<AnyDisk>,
+    pub(super) settings: Settings,
+    /// Set once the directory has named logs, or is about to.
+    pub(super) has_named: Arc<AtomicBool>,
+}
+
+impl Root {
+    /// Checks the config, and locks the directory if there is one.
+    pub(super) async fn open(config: &HostConfig) -> Result<Self, StartError> {
+        let (node, mut disk) = (&config.node, config.disk.clone());
+        node.check()?;
+        if disk.is_none() && node.is_persistent() {
+            let (dir, delay) = (node.data_dir.clone(), config.sync_delay.clone());
+            disk = Some(blocking(move || AnyDisk::of_directory(dir, delay)).await?);
+        }
+        let mut settings = node.settings();
+        (settings.repairs, settings.learns_cluster) = (config.repairs, config.learns_cluster);
+        Ok(Self {
+            disk,
+            settings,
+            has_named: Arc::default(),
+        })
+    }
+
+    /// Returns the parts of the first log, with a budget of its own. Without a `port`, it listens
+    /// by itself.
+    pub(super) fn first_log(
+        self,
+        config: NodeConfig,
+        port: Option<Port>,
+        supervision: Supervision,
+    ) -> LogParts {
+        let mut settings = config.settings();
+        settings.repairs = self.settings.repairs;
+        settings.learns_cluster = self.settings.learns_cluster;
+        LogParts {
+            config,
+            settings,
+            records: Box::new(self),
+            peers: Box::new(OwnTransport(port)),
+            memory: None,
+            shares: Shares::Nothing,
+            clocks: Clocks::new(),
+            supervision,
+        }
+    }
+
+    /// Makes older programs refuse the directory if it has named logs. The first log must not run.
+    /// Blocks on the disk.
+    pub(super) fn mark(&self) -> Result<(), JournalError> {
+        let has_named = self.has_named.load(Ordering::Acquire);
+        let Some(disk) = self.disk.as_ref().filter(|_| has_named) else {
+            return Ok(());
+        };
+        let identity = Identity {
+            cluster: self.settings.cluster,
+            member: self.settings.id,
+            fresh: Some(Incarnation(random())),
+            unix_micros: 0,
+        };
+        mark_beside_logs(disk, identity)
+    }
+
+    /// Returns the disk for a run. One in memory begins empty.
+    fn disk(&self) -> AnyDisk {
+        let disk = self.disk.clone();
+        disk.unwrap_or_else(|| AnyDisk::new(MemDisk::new()))
+    }
+}
+
+impl Records for Root {
+    fn open(&self, settings: &Settings) -> Result<(Store<AnyDisk>, AnyDisk), RecoveryError> {
+        // A repair makes a new head.
+        self.mark()?;
+        let disk = self.disk();
+        Ok((Store::open(disk.clone(), settings, environment())?, disk))
+    }
+
+    fn repair(&self, settings: &Settings, keep: Keep) -> Result<usize, JournalError> {
+        quorate_host::repair(&self.disk(), settings, environment(), keep)
+    }
+
+    fn start(&self, opened: Opened, alerts: Alerts) -> Result<Option<Files>, StartError> {
+        let Some(journal) = opened.journal else {
+            return Ok(None);
+        };
+        let (checker, damaged) = (FileChecker::start(), Arc::clone(&alerts));
+        let checker = checker.map_err(StartError::Thread)?;
+        let checked = checker.add(opened.disk, move || damaged(Alert::FilesDamaged));
+        let (writer, durable) = OwnJournal::start(journal, alerts)?;
+        Ok(Some(Files {
+            writer: Box::new(writer),
+            durable,
+            last_check: checked.last(),
+            checked,
+        }))
+    }
+}
+
+/// Source of a transport for each run, at the port of the host if that has one.
+struct OwnTransport(Option<Port>);
+
+impl Peers for OwnTransport {
+    fn connect<'a>(
+        &'a self,
+        parts: &'a LogParts,
+        identity: RunIdentity,
+        inbox: Arc<dyn Inbox>,
+        verifier: &'a Arc<Verifier>,
+    ) -> BoxFuture<'a, Result<Connected, StartError>> {
+        Box::pin(async move {
+            let (config, verifier) = (&parts.config, Arc::clone(verifier));
+            let mut bound = transport_config(config);
+            (bound.incarnation, bound.life) = (identity.incarnation, identity.life);
+            bound.cluster = verifier.status.borrow().cluster;
+            let transport = match &self.0 {
+                Some(port) => port.bind(PortUser::Node, bound, inbox, verifier).await?,
+                None => Transport::bind_with_verifier(bound, inbox, verifier).await?,
+            };
+            let repeater = match Repeater::start(transport.clone(), parts.clocks) {
+                Ok(repeater) => repeater,
+                Err(error) => {
+                    transport.shutdown(Duration::ZERO).await;
+                    return Err(StartError::Thread(error));
+                }
+            };
+            let links = Links::new(transport.clone(), config.id, config.peers.clone(), false);
+            Ok(Connected {
+                connections: Arc::new(transport),
+                links: Arc::new(links),
+                repeater,
+            })
+        })
+    }
+}
+
+impl Connections for Transport {
+    fn transport(&self) -> &Transport {
+        self
+    }
+
+    fn send(&self, frames: &mut Frames) -> usize {
+        let sent = frames.drain(..);
+        let sent = sent.map(|(to, connection, frame)| self.send_over(connection, to, frame));
+        sent.filter(Result::is_err).count()
+    }
+
+    fn verify(&self, _: &Verifier, decide: &mut dyn FnMut() -> Verdict) {
+        Self::verify(self, decide);
+    }
+
+    fn close(&self, grace: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.shutdown(grace).await;
+        })
+    }
+}

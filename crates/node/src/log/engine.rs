@@ -1,0 +1,242 @@
+//! The engine behind a trait object. This is all of a node that is compiled for each protocol.
+
+use std::sync::Arc;
+use std::task::Context;
+
+use quorate_core::{
+    Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine,
+};
+use quorate_host::engine::{Accepting, End, Engine, EngineConfig, Inputs};
+use quorate_host::{Admission, LoadedState, RecoveryError, Store, View};
+use quorate_journal::{Journal, SnapshotStore};
+use quorate_transport::Lane;
+
+use crate::error::StopReason;
+use crate::log::comparison::StateComparison;
+use crate::log::inputs::Queues;
+use crate::log::io::{LogIo, ReplicaStatus};
+use crate::log::outputs::Outputs;
+use crate::log::parts::LogParts;
+use crate::log::peer_inbox::{Inbox, PeerInboxReceiver, peer_inbox};
+use crate::log::request::Request;
+use crate::log::status::{StatusPublisher, Storage};
+use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::{clock, lane_limits};
+
+/// Weight of the entries that are stored behind a complete snapshot, in percent of its length,
+/// before the next one is complete.
+///
+/// With more, complete snapshots are rarer, and a start takes longer.
+const ENTRIES_PERCENT: u64 = 100;
+
+/// Engine of a log with its queue of messages, whatever its protocol is.
+pub(crate) trait AnyEngine<S: StateMachine>: Send {
+    /// Takes the inputs that have arrived, does one iteration, and publishes the status.
+    fn turn(
+        &mut self,
+        queues: &mut Queues<S>,
+        outputs: &mut Outputs<S>,
+        publisher: &mut StatusPublisher,
+    ) -> Result<Wait, StopReason>;
+
+    /// Returns `true` if messages wait. Otherwise the task is woken when one arrives.
+    fn poll_messages(&mut self, accepting: Accepting, context: &Context<'_>) -> bool;
+
+    fn status(&self, io: &LogIo) -> ReplicaStatus;
+
+    /// Calls [`Engine::stop`].
+    fn stop(&mut self);
+
+    /// Fails the pending requests, and takes no further messages.
+    fn close(&mut self, outputs: &mut Outputs<S>);
+}
+
+/// Conditions for the next iteration.
+#[derive(Clone, Copy)]
+pub(crate) struct Wait {
+    pub(crate) is_busy: bool,
+    pub(crate) accepting: Accepting,
+    pub(crate) deadline: Option<Instant>,
+    /// Number of pending commands and reads.
+    pub(crate) open: usize,
+}
+
+/// Function that creates the config of a protocol, from the id of the member and its start number.
+pub(crate) type MakeLog<L> = dyn Fn(NodeId, Life) -> <L as ReplicatedLog>::Config + Send + Sync;
+
+type Recover<S> = dyn Fn(Store<AnyDisk>, LoadedState<AnyDisk, S>, &LogParts) -> Recovery<S>
+    + Send
+    + Sync
+    + 'static;
+
+type Recovery<S> = Result<Recovered<S>, RecoveryError>;
+
+/// Protocol and state machine of a log.
+pub(crate) struct Program<S: StateMachine> {
+    /// Creates the state before the first command.
+    pub(crate) empty: Arc<dyn Fn() -> S + Send + Sync>,
+    /// Restores the log. Blocks until everything is read.
+    pub(crate) recover: Box<Recover<S>>,
+}
+
+/// Member that has recovered, and is not connected yet.
+pub(crate) struct Recovered<S: StateMachine> {
+    pub(crate) engine: Box<dyn AnyEngine<S>>,
+    pub(crate) inbox: Arc<dyn Inbox>,
+    pub(crate) admission: Admission<AnyDisk>,
+    pub(crate) view: View,
+    pub(crate) comparison: StateComparison,
+    pub(crate) configuration: Configuration,
+    /// `true` if that is from the log, and not from the config.
+    pub(crate) is_configured: bool,
+    pub(crate) journal: Option<Journal<AnyDisk>>,
+    pub(crate) durable: Mark,
+    pub(crate) snapshots: SnapshotStore<AnyDisk>,
+}
+
+impl<S: StateMachine> Program<S> {
+    pub(crate) fn new<L: ReplicatedLog + Send + 'static>(
+        log: Box<MakeLog<L>>,
+        empty: Arc<dyn Fn() -> S + Send + Sync>,
+    ) -> Self {
+        let recover =
+            move |store, state, parts: &LogParts| recover::<L, S>(&log, store, state, parts);
+        Self {
+            empty,
+            recover: Box::new(recover),
+        }
+    }
+}
+
+fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
+    log: &MakeLog<L>,
+    store: Store<AnyDisk>,
+    state: LoadedState<AnyDisk, S>,
+    parts: &LogParts,
+) -> Recovery<S> {
+    let (config, budget) = (&parts.config, parts.config.replica.budget);
+    let log = L::within(log(config.id, store.life()), &lane_limits::log(config));
+    let member = store.recover::<L, S>(log, config.replica.clone(), state, parts.clocks.now())?;
+    let mut replica = member.replica;
+    replica.store_entries(ENTRIES_PERCENT);
+    let mut engine = EngineConfig::new(budget);
+    (engine.limits, engine.shares) = (config.pace, parts.shares);
+    engine.durability = config.journal.durability;
+    let (inbox, peers) = peer_inbox(&lane_limits::control(&budget), &lane_limits::bulk(&budget));
+    Ok(Recovered {
+        inbox,
+        admission: member.admission,
+        view: View::of(&replica),
+        comparison: StateComparison::of(&replica),
+        configuration: replica.configuration().clone(),
+        is_configured: replica.status().configured > Position::ZERO,
+        journal: member.journal,
+        durable: member.durable,
+        snapshots: member.snapshots,
+        engine: Box::new(TypedEngine {
+            engine: Engine::new(replica, member.durable, engine),
+            inputs: Inputs::default(),
+            peers,
+        }),
+    })
+}
+
+struct TypedEngine<L: ReplicatedLog, S: StateMachine> {
+    engine: Engine<L, S>,
+    /// Empty between iterations. Its buffers keep their capacity.
+    inputs: Inputs<L::Message, S, Request<S>>,
+    peers: PeerInboxReceiver<L::Message>,
+}
+
+impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
+    /// Tells the admission, the operator and the handles what an iteration has changed.
+    fn publish(&mut self, io: &mut LogIo, publisher: &mut StatusPublisher) {
+        while let Some(difference) = self.engine.replica_mut().next_clock_difference() {
+            clock::report(difference);
+        }
+        let (replica, now) = (self.engine.replica(), self.engine.now());
+        let is_same = !io.members.take_news();
+        io.verifier.0.follow(
+            |view| is_same && view.has_status_of(replica),
+            || View::of(replica),
+        );
+        io.follow_participation(replica.participation());
+        io.follow_health(now, || replica.health(now));
+        io.warn_of_short_timeout(|| replica.log().too_far());
+        let version = replica.machine().version_in_use();
+        publisher.publish_version(version);
+        io.require_version(version, replica.has_switched());
+        let status = self.status(io);
+        publisher.publish(io.after_turn(status));
+        publisher.publish_storage(Storage {
+            space: replica.disk_space(now),
+            fetch: replica.snapshot_fetch(),
+        });
+    }
+}
+
+impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S> {
+    fn turn(
+        &mut self,
+        queues: &mut Queues<S>,
+        outputs: &mut Outputs<S>,
+        publisher: &mut StatusPublisher,
+    ) -> Result<Wait, StopReason> {
+        let (engine, inputs) = (&mut self.engine, &mut self.inputs);
+        let accepting = engine.accepting(&outputs.io);
+        let (notices, requests) = (&mut inputs.notices, &mut inputs.requests);
+        inputs.durable = queues.take(accepting, notices, requests, &mut outputs.io)?;
+        self.peers.take(Lane::Control, &mut inputs.control);
+        if accepting.entries {
+            self.peers.take(Lane::Bulk, &mut inputs.entries);
+        }
+        outputs.io.stages.begin();
+        let room = publisher.memory_room.get();
+        engine.replica_mut().set_memory_room(room);
+        let turned = engine.turn(accepting, inputs, outputs);
+        publisher.publish_comparison(StateComparison::of(engine.replica()));
+        if let Err(end) = &turned
+            && !matches!(end, End::Stopped)
+        {
+            return Err(outputs.io.on_end(end));
+        }
+        outputs.after_turn(engine.replica());
+        self.publish(&mut outputs.io, publisher);
+        turned.map_err(|_| StopReason::Asked)?;
+        let (commands, _, reads) = self.engine.replica().open();
+        Ok(Wait {
+            is_busy: self.engine.is_busy(),
+            accepting: self.engine.accepting(&outputs.io),
+            deadline: self.engine.wake_at(),
+            open: commands + reads,
+        })
+    }
+
+    fn poll_messages(&mut self, accepting: Accepting, context: &Context<'_>) -> bool {
+        self.peers.poll_arrived(Lane::Control, context)
+            || (accepting.entries && self.peers.poll_arrived(Lane::Bulk, context))
+    }
+
+    fn status(&self, io: &LogIo) -> ReplicaStatus {
+        let replica = self.engine.replica();
+        ReplicaStatus {
+            log: replica.status(),
+            applied: replica.applied(),
+            snapshot: replica.snapshot(),
+            journal: self.engine.journal(io),
+            open: replica.open(),
+            backlog_bytes: replica.backlog_bytes(),
+            malformed: self.peers.malformed(),
+        }
+    }
+
+    fn stop(&mut self) {
+        self.engine.stop();
+    }
+
+    fn close(&mut self, outputs: &mut Outputs<S>) {
+        self.engine.fail_pending(outputs);
+        // Nobody may wait for room in it.
+        self.peers.close();
+    }
+}

@@ -1,0 +1,397 @@
+//! Clocks, journal and connections of a log, and the counters of its status.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_core::{
+    Clock, Health, Instant, Mark, Participation, Position, Report, SenderInfo, SnapshotMeta,
+    Status, TransferProgress,
+};
+use quorate_host::engine::{Accepting, End, Io, JournalStatus, Outgoing, Update};
+use quorate_host::{Pressure, Standing};
+use quorate_journal::JournalRecord;
+use quorate_transport::{Frame, Lane};
+use tokio::task::block_in_place;
+
+use crate::error::StopReason;
+use crate::log::admission::CloseOnDrop;
+use crate::log::halted::HaltedAt;
+use crate::log::members::Members;
+use crate::log::orders::{OrderError, Orders};
+use crate::log::parts::{Addressing, Connections, Frames, RunIdentity, Writer};
+use crate::log::stages::Stages;
+use crate::log::status::{HealthStatus, Load, NodeStatus};
+use crate::runtime::clock::Clocks;
+use crate::runtime::heartbeats::{Heartbeats, has_other_threads};
+use crate::runtime::memory::{Part, Share};
+
+/// Side of an engine that depends on none of its types. Only an inline sync blocks here.
+pub(crate) struct LogIo {
+    pub(crate) identity: RunIdentity,
+    pub(crate) clocks: Clocks,
+    /// `None` if the member writes nothing to disk.
+    pub(crate) writer: Option<Box<dyn Writer>>,
+    pub(crate) connections: Arc<dyn Connections>,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) members: Members,
+    /// Checks the disk ids of other members. Dropping it releases the directory.
+    pub(crate) verifier: CloseOnDrop,
+    /// `None` if the log has its own budget.
+    pub(crate) memory: Option<Arc<Share>>,
+    /// Command that the state machine could not apply.
+    pub(crate) halted: HaltedAt,
+    pub(crate) stages: Stages,
+    /// Operators' requests without an outcome.
+    pub(crate) orders: Orders,
+    pub(crate) frames: Frames,
+    pub(crate) chunks_refused: u64,
+    pub(crate) notes: Notes,
+}
+
+/// Counters of a run, and what it has logged.
+#[derive(Default)]
+pub(crate) struct Notes {
+    messages_lost: u64,
+    /// Number of changes of replication mode.
+    link_changes: u64,
+    /// Health, and automatic leadership transfers.
+    health: HealthStatus,
+    /// Time at which the health was measured.
+    measured: Option<Instant>,
+    /// Number of applied entries that the current leader does not have.
+    entries_lost: u64,
+    /// Set if further ones were lost, whose number is unknown.
+    has_uncounted_losses: bool,
+    /// Participation that was logged last.
+    pub(crate) participation: Participation,
+    has_warned_of_short_timeout: bool,
+    has_forgotten_former_records: bool,
+}
+
+/// Part of a [`NodeStatus`] that the engine knows.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplicaStatus {
+    pub(crate) log: Status,
+    pub(crate) applied: Position,
+    pub(crate) snapshot: Option<SnapshotMeta>,
+    pub(crate) journal: JournalStatus,
+    /// Result of [`Replica::open`](quorate_core::Replica::open).
+    pub(crate) open: (usize, u64, usize),
+    pub(crate) backlog_bytes: u64,
+    /// Number of messages that could not be decoded.
+    pub(crate) malformed: u64,
+}
+
+impl Io for LogIo {
+    fn clock(&self) -> Clock {
+        self.clocks.read()
+    }
+
+    fn now(&self) -> Instant {
+        self.clocks.now()
+    }
+
+    fn append(&mut self, records: &mut Vec<JournalRecord>) {
+        self.writer().append(records);
+    }
+
+    fn sync_inline(&mut self, records: &mut Vec<JournalRecord>, limit: Duration) -> Option<Mark> {
+        self.writer().sync_inline(records, limit)
+    }
+
+    fn reclaim(&mut self, below: Mark) {
+        self.writer().reclaim(below);
+    }
+
+    fn queued_bytes(&self) -> u64 {
+        (self.writer.as_ref()).map_or(0, |writer| writer.thread().queued_bytes())
+    }
+
+    fn spare_bytes(&self) -> Option<u64> {
+        (self.writer.as_ref()).map_or(Some(u64::MAX), |writer| writer.thread().spare_bytes())
+    }
+
+    fn has_reserve(&self) -> bool {
+        (self.writer.as_ref()).is_none_or(|writer| writer.thread().has_reserve())
+    }
+
+    fn send(&mut self, mut message: Outgoing<'_>) {
+        let lane = if message.is_bulk {
+            Lane::Bulk
+        } else {
+            Lane::Control
+        };
+        let (to, addressing) = (message.to, self.connections.addressing(message.to));
+        if matches!(addressing, Addressing::Refused) {
+            self.notes.messages_lost += 1;
+            return;
+        }
+        // The peer may come back with another program, or without its data, before the frame is
+        // sent. So only this connection may take it.
+        let connection = self.connections.transport().connection(to, lane);
+        if connection.version() < 2 {
+            message.info = SenderInfo::default();
+        } else {
+            message.info.met_former = self.verifier.0.met_former(to);
+        }
+        let mut encoded = message.encode();
+        if let Addressing::Wrapped(header, name) = addressing {
+            encoded.head = header.wrap(name, &encoded.head);
+        }
+        let frame = Frame::of(lane, encoded);
+        if let Some(kind) = message.heartbeat_kind {
+            let sent = (connection, &frame);
+            self.heartbeats.on_sent((to, kind), message.now, sent);
+        }
+        self.frames.push((to, connection, frame));
+    }
+
+    fn flush(&mut self, now: Instant) {
+        if !self.frames.is_empty() {
+            self.notes.messages_lost += self.connections.send(&mut self.frames) as u64;
+        }
+        self.members.follow(now);
+    }
+
+    fn is_alone(&self) -> bool {
+        self.connections.is_alone()
+    }
+
+    fn pressure(&mut self, held_bytes: u64) -> Pressure {
+        self.memory
+            .as_ref()
+            .map_or_else(Pressure::default, |share| {
+                share.set(Part::Replica, held_bytes);
+                share.pressure()
+            })
+    }
+
+    fn apply(&mut self, now: Instant, is_slow: bool, apply: &mut dyn FnMut()) {
+        self.heartbeats.begin(now);
+        if is_slow && has_other_threads() {
+            // Tasks that wait for this thread, such as those of the sockets, go to another one.
+            block_in_place(apply);
+        } else {
+            apply();
+        }
+        self.heartbeats.end();
+    }
+
+    fn on_update(&mut self, update: Update) {
+        match update {
+            Update::Configured(configuration) => self.members.on_configured(configuration),
+            Update::Link(event) => {
+                self.notes.link_changes += 1;
+                tracing::info!(link = %event, "link changed");
+            }
+            Update::Promotion(learner, answer) => {
+                tracing::info!(%learner, ?answer, "automatic promotion of a learner");
+            }
+            Update::Transfer { to, why, progress } => {
+                tracing::warn!(%to, reason = %why, answer = ?progress, "automatic leadership transfer");
+                if let TransferProgress::Done(_) = progress {
+                    self.notes.health.hand_overs += 1;
+                    self.notes.health.last = Some((to, why));
+                }
+            }
+            Update::Report(report) => self.on_report(report),
+            Update::SnapshotFailed { is_undecodable } => {
+                self.orders.on_snapshot_failed(if is_undecodable {
+                    OrderError::UNDECODABLE
+                } else {
+                    OrderError::SnapshotFailed
+                });
+            }
+            Update::FailedCommand(command) => self.halted.set(command),
+            _ => {}
+        }
+    }
+}
+
+impl LogIo {
+    fn writer(&self) -> &dyn Writer {
+        let writer = self.writer.as_deref();
+        writer.expect("an engine without a journal passes no records on")
+    }
+
+    /// Notes that the event loop empties these queues.
+    pub(crate) fn on_taking(&self, accepting: Accepting) {
+        let Some(share) = &self.memory else { return };
+        if accepting.requests {
+            share.set(Part::Requests, 0);
+        }
+        if accepting.entries {
+            share.set(Part::Entries, 0);
+        }
+    }
+
+    /// Returns the reason for the end of the journal thread.
+    pub(crate) fn journal_failure(&self) -> StopReason {
+        let error = self.writer.as_ref().and_then(|writer| writer.failure());
+        error.map_or(StopReason::Aborted, StopReason::Journal)
+    }
+
+    /// Records why the engine has ended.
+    pub(crate) fn on_end(&self, end: &End) -> StopReason {
+        match *end {
+            End::Stopped => StopReason::Asked,
+            End::Halted(ref halted) => {
+                // `StopReason` cannot get another variant without breaking programs, so
+                // `Node::halted` returns this reason.
+                self.halted.set(Some(halted.clone()));
+                StopReason::Aborted
+            }
+            End::Disproved(by) => {
+                tracing::error!(
+                    leader = %by,
+                    "this directory holds less than this member had confirmed to the leader: \
+                     it is an older copy, or the disk loses synced data"
+                );
+                self.verifier.0.on_disproved(by);
+                StopReason::Wiped { by }
+            }
+            _ => StopReason::Aborted,
+        }
+    }
+
+    fn on_report(&mut self, report: Report) {
+        log_report(&report);
+        if let Report::Lost { .. } = report {
+            match report.lost() {
+                Some(count) => self.notes.entries_lost += count,
+                None => self.notes.has_uncounted_losses = true,
+            }
+        }
+        self.orders.on_report(report);
+    }
+
+    /// Logs changes of this member's participation.
+    pub(crate) fn follow_participation(&mut self, participation: Participation) {
+        if std::mem::replace(&mut self.notes.participation, participation) == participation {
+            return;
+        }
+        let standing = self.verifier.0.status.borrow().standing;
+        match participation {
+            // The admission says what such a member waits for.
+            Participation::Excluded if standing != Standing::Admitted => {}
+            Participation::Excluded => tracing::warn!(
+                "this member may have lost entries that it had confirmed: \
+                 it does not vote or count until it has caught up"
+            ),
+            Participation::LastResort => tracing::error!(
+                "too many members lost data at once to leave a quorum: \
+                 they continue with what they have, and acknowledged writes may be lost"
+            ),
+            _ => tracing::info!("this member has caught up: it votes and counts again"),
+        }
+    }
+
+    /// Measures the health for the status, unless that was just done: a busy log has thousands of
+    /// iterations a second.
+    pub(crate) fn follow_health(&mut self, now: Instant, measure: impl FnOnce() -> Health) {
+        let is_due = |last| now.since(last) >= Duration::from_millis(10);
+        if self.notes.measured.is_none_or(is_due) {
+            (self.notes.measured, self.notes.health.measured) = (Some(now), measure());
+        }
+    }
+
+    /// Warns once if the election timeout is too short for the round trip to the other members.
+    pub(crate) fn warn_of_short_timeout(&mut self, too_far: impl FnOnce() -> Option<Duration>) {
+        if !self.notes.has_warned_of_short_timeout
+            && let Some(trip) = too_far()
+        {
+            self.notes.has_warned_of_short_timeout = true;
+            warn_of_round_trip(trip);
+        }
+    }
+
+    /// Refuses programs that would skip commands of the `version` in use.
+    pub(crate) fn require_version(&self, version: u16, has_switched: bool) {
+        if has_switched {
+            self.connections.transport().require_version(3);
+        } else if version > 1 {
+            self.connections.transport().require_version(2);
+        }
+    }
+
+    /// Follows an iteration, and returns the status after it.
+    pub(crate) fn after_turn(&mut self, replica: ReplicaStatus) -> NodeStatus {
+        if !self.notes.has_forgotten_former_records
+            && !self.verifier.0.is_repaired.load(Ordering::Relaxed)
+        {
+            self.notes.has_forgotten_former_records = true;
+            self.writer
+                .as_ref()
+                .inspect(|writer| writer.forget_former());
+        }
+        self.orders.on_snapshot(replica.snapshot);
+        let status = self.status(replica);
+        self.stages.note(&status);
+        status
+    }
+
+    pub(crate) fn status(&self, replica: ReplicaStatus) -> NodeStatus {
+        let (notes, (commands_open, command_bytes_open, reads_open)) = (&self.notes, replica.open);
+        NodeStatus {
+            id: self.identity.id,
+            incarnation: self.identity.incarnation,
+            life: self.identity.life,
+            log: replica.log,
+            configuration: self.members.configuration(),
+            applied: replica.applied,
+            snapshot: replica.snapshot,
+            journal: replica.journal,
+            load: Load {
+                commands_open,
+                command_bytes_open,
+                reads_open,
+                backlog_bytes: replica.backlog_bytes,
+                parcels_lost: notes.messages_lost,
+                parcels_malformed: replica.malformed,
+                pieces_refused: self.chunks_refused,
+            },
+            leader_changes: 0,
+            link_changes: notes.link_changes,
+            health: notes.health,
+            entries_lost: (!notes.has_uncounted_losses).then_some(notes.entries_lost),
+        }
+    }
+}
+
+fn warn_of_round_trip(trip: Duration) {
+    tracing::warn!(
+        round_trip_ms = trip.as_millis(),
+        "the election timeout is too short for these links, so leaders step down before the first answer arrives: \
+         set `election_timeout` to at least twice the round trip on all members"
+    );
+}
+
+/// Logs a report of the log.
+fn log_report(report: &Report) {
+    match report {
+        Report::Promoted { epoch, missing, .. } => {
+            tracing::warn!(%epoch, entries_missing = missing, "this member was promoted to leader");
+        }
+        Report::Reconfigured { at, .. } => tracing::info!(position = %at, "members changed"),
+        Report::Transferred { to, epoch, .. } => {
+            tracing::info!(%to, %epoch, "leadership transferred");
+        }
+        Report::Declined { why, .. } => tracing::warn!(reason = %why, "order declined"),
+        Report::Undecided { .. } => tracing::warn!(
+            "the leader did not report the outcome of an order: check the configuration, then repeat the order"
+        ),
+        Report::Lost { epoch, first, last } => tracing::error!(
+            %epoch,
+            first = first.map(Position::get),
+            %last,
+            "applied entries lost: the new leader does not have them"
+        ),
+        Report::Cut { epoch, first, last } => tracing::warn!(
+            %epoch,
+            %first,
+            %last,
+            "entries discarded that the new leader does not have"
+        ),
+    }
+}

@@ -1,0 +1,43 @@
+//! Means of the process that logs and hosts use: clocks, threads, disks, links and memory.
+
+pub(crate) mod any_disk;
+pub(crate) mod clock;
+pub(crate) mod file_check;
+pub(crate) mod gather;
+pub(crate) mod heartbeats;
+pub(crate) mod lane_limits;
+pub(crate) mod links;
+pub(crate) mod memory;
+pub(crate) mod on_demand;
+pub(crate) mod park;
+pub(crate) mod system;
+
+use std::pin::Pin;
+
+use tracing::Span;
+
+use crate::error::StartError;
+
+/// Future of a method of a trait object.
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Does work that blocks on the disk.
+pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, StartError>
+where
+    StartError: From<E>,
+{
+    // Boxed, so that tokio's task is compiled for each kind of result, and not for each call.
+    let (span, work): (_, Box<dyn FnOnce() -> Result<T, E> + Send>) =
+        (Span::current(), Box::new(work));
+    let done = spawn(span, work).await;
+    Ok(done.map_err(|error| StartError::Panicked(error.to_string()))??)
+}
+
+fn spawn<T: Send + 'static>(
+    span: Span,
+    work: Box<dyn FnOnce() -> T + Send>,
+) -> tokio::task::JoinHandle<T> {
+    tokio::task::spawn_blocking(move || span.in_scope(work))
+}
