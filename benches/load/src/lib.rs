@@ -18,6 +18,7 @@ mod connection;
 mod line;
 mod load_client;
 mod measured;
+mod middle;
 mod open;
 #[cfg_attr(not(target_os = "linux"), path = "coarse_pacer.rs")]
 mod pacer;
@@ -36,6 +37,8 @@ pub use self::answer::Answer;
 pub use self::closed::{Closed, closed};
 pub use self::connection::Connection;
 pub use self::measured::{Latency, Measured, Tally};
+#[allow(deprecated, reason = "older programs use it")]
+pub use self::middle::Middle;
 pub use self::open::{End, Ending, Open, Opened, RatePhase, open};
 pub use self::resp::{Resp, RespSession, Shared};
 pub use self::target::{RequestOutcome, Session, Target};
