@@ -160,7 +160,8 @@ def check_cli(port: int) -> None:
     assert cli(port, "mset", "{a}1", "1", "{a}2", "2") == "OK"
     assert cli(port, "mget", "a", "b").startswith("CROSSSLOT")
     assert "cluster_state:ok" in cli(port, "cluster", "info")
-    assert "All 16384 slots covered" in cli(port, "--cluster", "check", f"127.0.0.1:{port}")
+    report = cli(port, "--cluster", "check", f"127.0.0.1:{port}")
+    assert "All 16384 slots covered" in report, report
 
 
 def check_data_set_on_its_port(hosts: Hosts, first: RedisCluster) -> None:
