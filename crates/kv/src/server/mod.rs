@@ -83,7 +83,7 @@ use crate::KvStore;
 use admin::member::{Admin, Member};
 pub use admin::metrics::ServerMetrics;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
-use cluster::host::{Arrival, ShardHost, on_accept_error};
+use cluster::host::{Arrival, ShardHost, observe_each_start, on_accept_error};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
 use connection::budget::Budget;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use crate::ports::reserved_address;
-use crate::process::{LONG, Member, NEW, member, refused, wait_for};
+use crate::process::{LONG, Member, NEW, member, peers, refused, wait_for};
 
 /// Processes of one cluster; killed when the test ends.
 struct Cluster {
@@ -384,4 +384,60 @@ fn the_log_names_the_commands_of_the_server() {
     let mut lines = BufReader::new(member.child.stderr.take().unwrap()).lines();
     let said = lines.find_map(|line| line.ok().filter(|line| line.contains("has no vote")));
     assert!(said.unwrap().contains("QUORATE FOUND goes on"));
+}
+
+#[test]
+fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let data = |name: &str| dir.path().join(name);
+    let start = |id: usize| {
+        let more = [
+            "--peers",
+            &list,
+            "--peer-addr",
+            &addresses[id - 1],
+            "--repair",
+        ];
+        Member::start(id as u64, &data(&id.to_string()), &more)
+    };
+    let (others, third) = ([start(1), start(2)], start(3));
+    third.until("SET a 1\n", "+OK\r\n");
+    third.stop();
+    let copy = Command::new("cp")
+        .arg("-R")
+        .args([data("3"), data("old")])
+        .status();
+    assert!(copy.unwrap().success());
+    let third = start(3);
+    third.until("SET a 2\n", "+OK\r\n");
+    for other in &others {
+        other.until("GET a\n", "$1\r\n2\r\n");
+    }
+    third.stop();
+    std::fs::remove_dir_all(data("3")).unwrap();
+    std::fs::rename(data("old"), data("3")).unwrap();
+
+    // The server begins with the older copy, which the others retire when they go on.
+    others.iter().for_each(|other| other.signal("-STOP"));
+    let third = start(3);
+    assert_eq!(third.ask("PING\n"), "+PONG\r\n");
+    others.iter().for_each(|other| other.signal("-CONT"));
+    third.until("GET a\n", "$1\r\n2\r\n");
+    let mut files = std::fs::read_dir(data("3")).unwrap();
+    assert!(files.any(|file| {
+        file.unwrap()
+            .path()
+            .extension()
+            .is_some_and(|it| it == "damaged")
+    }));
+
+    let mut subscriber = TcpStream::connect(&third.client).unwrap();
+    subscriber.set_read_timeout(Some(LONG)).unwrap();
+    subscriber
+        .write_all(b"SUBSCRIBE __keyspace@0__:b\n")
+        .unwrap();
+    let mut lines = BufReader::new(subscriber).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line == ":1"));
+    third.until("SET b 1\n", "+OK\r\n");
+    assert!(lines.any(|line| line == "set"));
 }

@@ -21,12 +21,12 @@ use crate::reconciler::{keep_logs, lead};
 use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, peer_address};
 use crate::server::config::ServerConfig;
+use crate::server::shard::ShardState;
 use crate::server::shard::address::Entrance;
 use crate::server::shard::joining::Joining;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::{KnownHost, Map, Route, Router};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
-use crate::server::shard::{Shard as _, ShardState};
 use crate::server::support::lock;
 use crate::store::{Observer, Slots};
 
