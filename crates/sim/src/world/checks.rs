@@ -146,6 +146,16 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Tells the checkers of a readmission in this turn, after an inline sync: the member may commit
+    /// by its own disk before the turn ends.
+    pub(super) fn follow_readmission(&mut self, at: At) -> Verdict {
+        let (running, state) = (self.running(at), &self.running(at).state);
+        let is_full = state.participation == Participation::Full;
+        let is_readmitted = running.was_excluded && is_full && !state.has_taken_back;
+        let history = self.history_mut(at).filter(|_| is_readmitted);
+        history.map_or(Ok(()), |it| it.checkers.on_readmitted(at.host, false))
+    }
+
     /// Tells the checkers if a member that lost confirmed data counts at the moment.
     fn follow_participation(&mut self, at: At, history: usize) -> Verdict {
         let running = self.running_mut(at);

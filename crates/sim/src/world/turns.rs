@@ -140,6 +140,7 @@ impl World<'_> {
             Output::Synced(upto) => {
                 self.trace.mark("a write was synced inline");
                 self.on_synced(at, upto)?;
+                self.follow_readmission(at)?;
             }
             Output::Reclaim(below) => {
                 // From now on, the records may be missing, because a crash can interrupt their
