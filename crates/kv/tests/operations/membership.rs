@@ -398,7 +398,8 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
             &addresses[id - 1],
             "--repair",
         ];
-        Member::start(id as u64, &data(&id.to_string()), &more)
+        let log = std::fs::File::create(data(&format!("{id}.log"))).unwrap();
+        Member::start_with(NEW, id as u64, &data(&id.to_string()), &more, log.into())
     };
     let (others, third) = ([start(1), start(2)], start(3));
     third.until("SET a 1\n", "+OK\r\n");
@@ -423,13 +424,8 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
     assert_eq!(third.ask("PING\n"), "+PONG\r\n");
     others.iter().for_each(|other| other.signal("-CONT"));
     third.until("GET a\n", "$1\r\n2\r\n");
-    let mut files = std::fs::read_dir(data("3")).unwrap();
-    assert!(files.any(|file| {
-        file.unwrap()
-            .path()
-            .extension()
-            .is_some_and(|it| it == "damaged")
-    }));
+    let said = std::fs::read_to_string(data("3.log")).unwrap();
+    assert!(said.contains("repairing this member"), "{said}");
 
     let mut subscriber = TcpStream::connect(&third.client).unwrap();
     subscriber.set_read_timeout(Some(LONG)).unwrap();
