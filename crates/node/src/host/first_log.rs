@@ -122,13 +122,13 @@ impl Records for Root {
         };
         let (checker, damaged) = (FileChecker::start(), Arc::clone(&alerts));
         let checker = checker.map_err(StartError::Thread)?;
-        let checked = checker.add(opened.disk, move || damaged(Alert::FilesDamaged));
+        let files = checker.add(opened.disk, move || damaged(Alert::FilesDamaged));
         let (writer, durable) = OwnJournal::start(journal, alerts)?;
         Ok(Some(Files {
             writer: Box::new(writer),
             durable,
-            last_check: checked.last(),
-            checked,
+            last_check: files.last(),
+            checked: files,
         }))
     }
 }

@@ -84,15 +84,15 @@ impl Records for NamedLog {
             .stream
             .expect("the log was opened in the shared journal");
         let checker = Arc::clone(&shared.checker);
-        let checked = checker.add(opened.disk, move || damaged(Alert::FilesDamaged));
+        let files = checker.add(opened.disk, move || damaged(Alert::FilesDamaged));
         let on_damage = move || alerts(Alert::RecordsDamaged);
         let stream = (self.name.clone(), stream);
         let (writer, durable) = shared.journal.add(stream, opened.durable, on_damage)?;
         Ok(Some(Files {
             writer: Box::new(writer),
             durable,
-            last_check: checked.last().and(shared.journal_check.last()),
-            checked,
+            last_check: files.last().and(shared.journal_check.last()),
+            checked: files,
         }))
     }
 }
