@@ -337,11 +337,11 @@ pub(crate) async fn observe_each_start(
     observer: Arc<dyn Observer>,
 ) -> Infallible {
     let (status, mut leadership) = (node.status(), node.leadership());
-    let mut observed = status.borrow().life;
+    let mut known = status.borrow().life;
     while leadership.changed().await.is_ok() {
         let (life, own) = (status.borrow().life, Arc::clone(&observer));
-        if life != observed && node.inspect(|store, _| store.observe(own)).await.is_ok() {
-            observed = life;
+        if life != known && node.inspect(|store, _| store.observe(own)).await.is_ok() {
+            known = life;
             observer.on_gap();
         }
     }
