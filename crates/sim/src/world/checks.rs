@@ -146,14 +146,17 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Tells the checkers of a readmission in this turn, after an inline sync: the member may commit
-    /// by its own disk before the turn ends.
+    /// Tells the checkers of a readmission in this turn, after an inline sync: the member may vote,
+    /// or commit by its own disk, before the turn ends.
     pub(super) fn follow_readmission(&mut self, at: At) -> Verdict {
         let (running, state) = (self.running(at), &self.running(at).state);
         let is_full = state.participation == Participation::Full;
-        let is_readmitted = running.was_excluded && is_full && !state.has_taken_back;
+        let (is_readmitted, has_taken_back) =
+            (running.was_excluded && is_full, state.has_taken_back);
         let history = self.history_mut(at).filter(|_| is_readmitted);
-        history.map_or(Ok(()), |it| it.checkers.on_readmitted(at.host, false))
+        history.map_or(Ok(()), |it| {
+            it.checkers.on_readmitted(at.host, has_taken_back)
+        })
     }
 
     /// Tells the checkers if a member that lost confirmed data counts at the moment.
