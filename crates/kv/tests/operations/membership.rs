@@ -419,10 +419,14 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
     std::fs::rename(data("old"), data("3")).unwrap();
 
     // The server begins with the older copy, which the others retire when they go on.
-    others.iter().for_each(|other| other.signal("-STOP"));
+    for other in &others {
+        other.signal("-STOP");
+    }
     let third = start(3);
     assert_eq!(third.ask("PING\n"), "+PONG\r\n");
-    others.iter().for_each(|other| other.signal("-CONT"));
+    for other in &others {
+        other.signal("-CONT");
+    }
     third.until("GET a\n", "$1\r\n2\r\n");
     let said = std::fs::read_to_string(data("3.log")).unwrap();
     assert!(said.contains("repairing this member"), "{said}");
