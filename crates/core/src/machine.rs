@@ -159,7 +159,7 @@ pub trait StateMachine: Sized + Send + 'static {
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot>;
 
     /// Takes over what is no part of the replicated state, such as observers, from the machine that
-    /// this one replaces after a snapshot was loaded. The default does nothing.
+    /// this one replaces when a snapshot is loaded or the state is rebuilt. The default does nothing.
     fn on_replace(&mut self, _former: &mut Self) {}
 
     /// Returns the part of the machine that saves its state, if the state lives on disk. The default keeps it in memory.

@@ -94,10 +94,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return false;
         }
         let mut chunks = core::iter::from_fn(|| initial.next_chunk(CHUNK_BYTES));
-        let Ok(machine) = S::restore(&mut chunks) else {
+        let Ok(mut machine) = S::restore(&mut chunks) else {
             return false;
         };
         self.panics.initial = Some(machine.snapshot());
+        machine.on_replace(&mut self.state.machine);
         let limits = self.state.bookkeeping.sessions.limits;
         self.state = State::of(Restored::empty(machine).keeping(limits));
         self.condition.on_replaced();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -386,21 +386,22 @@ fn the_log_names_the_commands_of_the_server() {
     assert!(said.unwrap().contains("QUORATE FOUND goes on"));
 }
 
+/// Starts one of three founders with a `flag`. Its log goes to a file in `dir`.
+fn start_logged(dir: &Path, id: usize, (list, addresses): (&str, &[String]), flag: &str) -> Member {
+    let more = ["--peers", list, "--peer-addr", &addresses[id - 1], flag];
+    let log = std::fs::File::create(dir.join(format!("{id}.log"))).unwrap();
+    Member::start_with(NEW, id as u64, &dir.join(id.to_string()), &more, log.into())
+}
+
+fn log_of(dir: &Path, id: usize) -> String {
+    std::fs::read_to_string(dir.join(format!("{id}.log"))).unwrap()
+}
+
 #[test]
 fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
     let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
     let data = |name: &str| dir.path().join(name);
-    let start = |id: usize| {
-        let more = [
-            "--peers",
-            &list,
-            "--peer-addr",
-            &addresses[id - 1],
-            "--repair",
-        ];
-        let log = std::fs::File::create(data(&format!("{id}.log"))).unwrap();
-        Member::start_with(NEW, id as u64, &data(&id.to_string()), &more, log.into())
-    };
+    let start = |id| start_logged(dir.path(), id, (&list, &addresses), "--repair");
     let (others, third) = ([start(1), start(2)], start(3));
     third.until("SET a 1\n", "+OK\r\n");
     third.stop();
@@ -428,7 +429,7 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
         other.signal("-CONT");
     }
     third.until("GET a\n", "$1\r\n2\r\n");
-    let said = std::fs::read_to_string(data("3.log")).unwrap();
+    let said = log_of(dir.path(), 3);
     assert!(said.contains("repairing this member"), "{said}");
 
     let mut subscriber = TcpStream::connect(&third.client).unwrap();
@@ -440,4 +441,23 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
     assert!(lines.any(|line| line == ":1"));
     third.until("SET b 1\n", "+OK\r\n");
     assert!(lines.any(|line| line == "set"));
+}
+
+#[test]
+fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let start = |id| start_logged(dir.path(), id, (&list, &addresses), "--allow-faults");
+    let members = [1, 2, 3].map(start);
+    let (first, third) = (&members[0], &members[2]);
+    third.until("SET k v\n", "+OK\r\n");
+    let transaction = "MULTI\nSET other 1\nGET k\nEXEC\n";
+    let answers = "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\nv\r\n";
+    third.until(transaction, answers);
+
+    assert_eq!(third.ask("QUORATE FAULT state\n"), "+OK\r\n");
+    wait_for("a state that agrees again", || {
+        first.ask("INCR n\n");
+        log_of(dir.path(), 3).contains("agrees with that")
+    });
+    third.until(transaction, answers);
 }
