@@ -67,7 +67,7 @@ fn script(name: &str, path: &'static str) -> Step {
 }
 
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
-/// that are new. The seeds that stay also find every mutant of their log (`crates/sim/mutants/README.md`).
+/// that are new. Keep the former above the seeds that mutants need (`crates/sim/mutants/README.md`).
 const SIMULATED: [(&str, u64, u64); 7] = [
     ("raft", 800, 350),
     ("paxos", 750, 350),
@@ -81,7 +81,7 @@ const SIMULATED: [(&str, u64, u64); 7] = [
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
     primary-backup-mixed";
 /// Hosts with several logs, on seeds that reach every rare state.
-const HOSTS: &str = "xtask sim --log hosts --seeds 300 --coverage";
+const HOSTS: &str = "xtask sim --log hosts --seeds 350 --coverage";
 /// New seeds of hosts.
 const FRESH_HOSTS: u64 = 120;
 /// First of the seeds that all lose directories, and the number of new ones for each log.
