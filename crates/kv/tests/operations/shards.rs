@@ -467,3 +467,13 @@ fn a_copy_that_would_not_fit_into_memory_is_undone_before_it_fills_it() {
     );
     assert_eq!(member.ask("SELECT 1\nDBSIZE\n"), "+OK\r\n:340\r\n");
 }
+
+#[test]
+fn a_list_waits_for_the_catalog_after_a_start_but_answers_without_a_quorum() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let own = ["--peers", &list, "--peer-addr", &addresses[0]];
+    let member = Member::start(1, dir.path(), &[&QUIET[..], &own].concat());
+    let asked = std::time::Instant::now();
+    assert_eq!(rows(&member, "SHARDS").len(), 1);
+    assert!(asked.elapsed() >= std::time::Duration::from_secs(1));
+}

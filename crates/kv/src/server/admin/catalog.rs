@@ -22,6 +22,9 @@ use crate::store::{KvStore, Reply, ShardCommand, Slots};
 
 /// Time for which the first order waits until all hosts have told their versions.
 const VERSIONS_WAIT: Duration = Duration::from_millis(500);
+/// Time for which a list waits until a host that has started has caught up. It is short, because
+/// operators need the lists most when the catalog has no quorum.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 const DATABASE: &str = "DATABASE <n> <CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> …] [CLUSTER] \
@@ -75,6 +78,9 @@ pub(crate) async fn answer<M: Member>(
 }
 
 async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
+    // After a start, the map is that of the last snapshot.
+    let deadline = Deadline::after(CATCH_UP_WAIT);
+    let _ = router.await_map(ReadLevel::Local, deadline).await;
     let map = router.map();
     let rows = match verb {
         b"databases" => listing::databases(&map.catalog),

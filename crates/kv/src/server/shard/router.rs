@@ -293,10 +293,19 @@ impl<M: super::Shard> Router<M> {
 
     /// Waits until the map has all that was ordered before.
     pub(crate) async fn update_map(&self, deadline: Deadline) -> Result<(), Answer> {
+        self.await_map(ReadLevel::Linearizable, deadline).await
+    }
+
+    /// Waits until the map has the catalog that a read of this `level` returns.
+    pub(crate) async fn await_map(
+        &self,
+        mut level: ReadLevel,
+        deadline: Deadline,
+    ) -> Result<(), Answer> {
         if !self.has_host {
             return Ok(());
         }
-        let (mut news, mut level) = (self.news().subscribe(), ReadLevel::Linearizable);
+        let mut news = self.news().subscribe();
         let updated = timeout_at(deadline.at, async {
             loop {
                 let catalog = |store: &KvStore, _| store.catalog().cloned();
