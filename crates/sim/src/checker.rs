@@ -5,7 +5,7 @@
 
 mod applied;
 mod choices;
-mod disks;
+mod durable;
 mod feed;
 mod freshness;
 mod levels;
@@ -24,7 +24,7 @@ use quorate_core::{Committed, Configuration, Epoch, Mark, NodeId, Position, Role
 use crate::{Claim, Guarantee, Remembered, Rules};
 use applied::Applied;
 use choices::Choices;
-use disks::{DiskView, Said, having};
+use durable::{DiskView, Said, having};
 use losses::Losses;
 use members::{Camp, Members};
 use opinions::Opinions;

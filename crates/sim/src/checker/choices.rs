@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{Committed, Epoch, Position};
 
-use super::disks::DiskView;
+use super::durable::DiskView;
 use super::having;
 use super::members::Camp;
 use super::value::{Held, Value, values};

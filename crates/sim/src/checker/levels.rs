@@ -3,7 +3,7 @@
 
 use quorate_core::{Committed, Epoch, NodeId, Position};
 
-use super::disks::having;
+use super::durable::having;
 use super::{Checkers, Verdict, Violation};
 use crate::Guarantee;
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{Configuration, Epoch, NodeId, Position, VotingRole};
 
-use super::disks::Said;
+use super::durable::Said;
 use super::{Verdict, Violation};
 use crate::Rules;
 use crate::campaign::STOP_SIGNS;
