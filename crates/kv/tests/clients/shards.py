@@ -243,6 +243,7 @@ def main(stack: contextlib.ExitStack) -> None:
             check_transactions(r)
         assert node("tests", *TAGS) == "OK"
         check_cli(port)
+        assert all("myself" in cli(other, "cluster", "nodes") for other in hosts.ports.values())
 
     def split_and_move() -> None:
         shard = hosts.shards()[-1]

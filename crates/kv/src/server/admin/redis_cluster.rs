@@ -27,6 +27,8 @@ struct Topology {
     own: NodeId,
     epoch: u32,
     primaries: Vec<Primary>,
+    /// Other hosts that are up, as primaries without slots. Clients expect every node to list itself.
+    spare: Vec<Primary>,
     /// Address of each host, and `true` if it is up.
     hosts: BTreeMap<NodeId, (ClientAddress, bool)>,
 }
@@ -89,7 +91,22 @@ fn topology<M: Shard>(map: &Map<M>, database: u16, offset: u16) -> Topology {
         (primary.replicas).retain(|id| !named.contains(id) && hosts[id].1);
         named.extend(&primary.replicas);
     }
+    let mut spare = Vec::new();
+    for (&id, host) in &map.hosts {
+        if let Some(address) = &host.address
+            && host.is_up
+            && !named.contains(&id)
+        {
+            hosts.insert(id, (address.with_offset(offset), true));
+            spare.push(Primary {
+                id,
+                slots: Vec::new(),
+                replicas: Vec::new(),
+            });
+        }
+    }
     Topology {
+        spare,
         own: map.own,
         epoch: map.catalog.last_change,
         primaries: primaries.into_values().collect(),
@@ -166,7 +183,7 @@ impl Topology {
 
     fn nodes(&self) -> String {
         let mut text = String::new();
-        for primary in &self.primaries {
+        for primary in self.primaries.iter().chain(&self.spare) {
             for id in primary.hosts() {
                 let (ClientAddress { host, port }, is_up) = &self.hosts[&id];
                 let own = if id == self.own { "myself," } else { "" };
@@ -203,7 +220,7 @@ impl Topology {
         };
         let (assigned, ok, epoch) = (count(false), count(true), self.epoch);
         let state = if ok == Slots::COUNT { "ok" } else { "fail" };
-        let nodes = self.primaries.iter().flat_map(Primary::hosts).count();
+        let nodes = self.primaries.iter().flat_map(Primary::hosts).count() + self.spare.len();
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{ok}\r\n\
              cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{nodes}\r\ncluster_size:{}\r\n\
