@@ -205,6 +205,7 @@ impl World {
             for log in self.stored(id) {
                 self.mark(Rare::LostDisk, self.logs[&log].head.members.votes(id));
                 self.log(log).replicas.remove(&id);
+                self.put_back_older_copy(log, id, lasts + ms(2000));
             }
             let empty = State::empty(first, (*self.logs[&first].head.members).clone());
             self.log(first)
@@ -215,6 +216,28 @@ impl World {
             let has_removed = world.stored(id).iter().any(|log| !world.is_needed(*log));
             world.mark(Rare::RemovedLog, has_removed);
             Process::start(world, id);
+        });
+    }
+
+    /// Gives a host the copy that it had as the only voter of a log that has grown since. The operator deletes it when it has `lasted`.
+    fn put_back_older_copy(&mut self, id: ShardId, host: NodeId, lasted: Duration) {
+        let (catalog, log) = (self.catalog(), &self.logs[&id]);
+        let (Some(state), Some(shard)) = (log.last_alone.clone(), catalog.shards.get(&id)) else {
+            return;
+        };
+        let has_grown = shard.hosts != [host] && shard.settled >= state.configured;
+        if log.is_in_memory() || state.members.voters() != [host] || !has_grown {
+            return;
+        }
+        self.mark(Rare::OlderCopy, shard.hosts.contains(&host));
+        let copy = Replica {
+            is_older_copy: true,
+            ..Replica::new(&state, false)
+        };
+        self.log(id).replicas.insert(host, copy);
+        self.after(lasted, move |world| {
+            let replicas = &mut world.log(id).replicas;
+            replicas.retain(|id, it| *id != host || !it.is_older_copy);
         });
     }
 

@@ -188,6 +188,20 @@ impl Process {
     }
 }
 
+fn state_of(replica: &Replica, now: Duration) -> LogState {
+    let node = NodeId::ZERO;
+    LogState {
+        leads: replica.leads.map(|round| Epoch { round, node }),
+        configuration: replica.held.members.clone(),
+        configured: replica.held.configured,
+        committed: replica.applied.position,
+        durable: replica.held.position,
+        // It is noticed only when the repair begins, which a host can miss.
+        differs: now < replica.wrong_until && replica.wrong_until < now + HEARTBEAT,
+        is_returning: !replica.is_admitted && !replica.is_older_copy,
+    }
+}
+
 impl Logs for Process {
     fn id(&self) -> NodeId {
         self.id
@@ -256,17 +270,7 @@ impl Logs for Process {
     fn state(&self, log: ShardId) -> Option<LogState> {
         let mut world = self.sim.world();
         let now = world.now;
-        let replica = world.replica(log, self.id)?;
-        let node = NodeId::ZERO;
-        Some(LogState {
-            leads: replica.leads.map(|round| Epoch { round, node }),
-            configuration: replica.held.members.clone(),
-            configured: replica.held.configured,
-            committed: replica.applied.position,
-            durable: replica.held.position,
-            // It is noticed only when the repair begins, which a host can miss.
-            differs: now < replica.wrong_until && replica.wrong_until < now + HEARTBEAT,
-        })
+        Some(state_of(world.replica(log, self.id)?, now))
     }
 
     async fn peers(&self, log: ShardId) -> Vec<Peer> {
@@ -318,7 +322,13 @@ impl Logs for Process {
         self.sim.world().stored(self.id)
     }
 
-    async fn open(&self, id: ShardId, shard: &Shard, founds: bool) {
+    async fn open(
+        &self,
+        id: ShardId,
+        shard: &Shard,
+        founds: bool,
+        check: impl FnOnce(&LogState) -> Result<(), String>,
+    ) {
         self.hop().await;
         if self.is_unlucky() || self.state(id).is_some() {
             return;
@@ -333,11 +343,20 @@ impl Logs for Process {
         let is_slow = !shard.hosts.contains(&self.id) && world.is_busy() && world.rng.one_in(12);
         world.mark(Rare::SlowFetch, is_slow);
         let fetches_until = world.now + if is_slow { SLOW_FETCH } else { Duration::ZERO };
+        let now = world.now;
         let replicas = &mut world.logs.entry(id).or_insert_with(new).replicas;
-        replicas.entry(self.id).or_insert_with(|| Replica {
+        let replica = replicas.entry(self.id).or_insert_with(|| Replica {
             fetches_until,
             ..Replica::new(&empty, founds)
         });
+        let is_older_copy = replica.is_older_copy;
+        if let Err(why) = check(&state_of(replica, now)) {
+            return world.trace(format_args!("host {} closes {id}: {why}", self.id));
+        }
+        if is_older_copy && shard.hosts.contains(&self.id) {
+            let invariant = "an older copy does not serve alone (K4)";
+            world.fail(invariant, format_args!("host {} in shard {id}", self.id));
+        }
         self.run_log(&mut world, id);
         world.notify(self.id);
     }

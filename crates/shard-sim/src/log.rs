@@ -75,6 +75,8 @@ pub(crate) struct Replica {
     pub(crate) founds: bool,
     /// `true` if its vote counts. An empty copy has to catch up first.
     pub(crate) is_admitted: bool,
+    /// `true` if it was put back from the time when it was the only voter.
+    pub(crate) is_older_copy: bool,
     /// Epoch in which it believes that it leads.
     pub(crate) leads: Option<u64>,
     /// Log index and time of the last answer of each follower.
@@ -96,6 +98,7 @@ impl Replica {
             snapshot: state.clone(),
             founds,
             is_admitted: false,
+            is_older_copy: false,
             leads: None,
             peers: BTreeMap::new(),
             stalled_until: Duration::ZERO,
@@ -117,6 +120,8 @@ pub(crate) struct Log {
     pub(crate) epoch: u64,
     /// Last time at which the leader reached a quorum.
     pub(crate) led_at: Duration,
+    /// Last state with a single voter before a change of the members.
+    pub(crate) last_alone: Option<Rc<State>>,
 }
 
 impl Log {
@@ -130,6 +135,7 @@ impl Log {
             floor: 0,
             epoch: 0,
             led_at: Duration::ZERO,
+            last_alone: None,
         }
     }
 
@@ -325,6 +331,9 @@ impl World {
         let (log, next) = (self.log(id), Rc::new(next));
         let former = std::mem::replace(&mut log.head, next.clone());
         let leader = log.leader;
+        if next.configured > former.configured && former.has_quorum(|it| it == leader) {
+            log.last_alone = Some(former.clone());
+        }
         // Primary-backup waits for a majority only to change the members.
         let needs_quorum = log.policy.keeps_acknowledged() || next.configured == next.position;
         self.deliver(id, leader, &next);

@@ -49,6 +49,7 @@ rare! {
     OldCatalog "a host started with an older catalog"
     RemovedLog "a host started with the log of a removed shard"
     LostDisk "a voter lost its disk"
+    OlderCopy "a host got back its copy from the time as the only voter"
     LostEntries "a promotion lost entries"
     LostFreeze "a promotion lost a freeze"
     LostMemory "a log in memory lost everything"

@@ -1,12 +1,12 @@
 //! Opening and deletion of the logs of a host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use quorate_core::{Durability, Instant, NodeId, Position, ReadLevel};
 
-use super::{LINGER, LogState, Logs, TICK, catalog};
-use crate::catalog::{Catalog, ShardId, State};
+use super::{LINGER, LogState, Logs, TICK, Why, catalog};
+use crate::catalog::{Catalog, Shard, ShardId, State};
 
 /// Opens the logs that the catalog gives this host, and deletes the others.
 pub async fn keep_logs(host: &impl Logs) -> Infallible {
@@ -14,12 +14,20 @@ pub async fn keep_logs(host: &impl Logs) -> Infallible {
     let mut is_current = false;
     let mut unwanted = BTreeMap::<ShardId, Instant>::new();
     let mut founders = BTreeMap::new();
+    // They stay closed, because the others no longer recognise an older copy after many starts.
+    let mut refused = BTreeSet::new();
     loop {
         if let Ok(known) = catalog(host, ReadLevel::Local).await {
             let (wanted, stored) = (known.logs_of(host.id()), host.stored());
-            for id in &wanted {
-                if is_current || stored.contains(id) {
-                    open(host, &known, *id, &mut founders).await;
+            refused.retain(|id| stored.contains(id));
+            for id in &wanted - &refused {
+                let shard = &known.shards[&id];
+                let check = |state: &LogState| {
+                    check_sole_voter(host.id(), shard, is_current, state)
+                        .inspect_err(|_| refused.extend([id]))
+                };
+                if is_current || (stored.contains(&id) && shard.hosts != [host.id()]) {
+                    open(host, &known, id, &mut founders, check).await;
                 }
             }
             founders.retain(|id, _| wanted.contains(id));
@@ -36,6 +44,7 @@ pub async fn keep_logs(host: &impl Logs) -> Infallible {
         }
         if !is_current && catalog(host, ReadLevel::Linearizable).await.is_ok() {
             is_current = true;
+            refused.clear();
         } else {
             host.pause(ShardId::FIRST, TICK).await;
         }
@@ -48,6 +57,7 @@ async fn open(
     catalog: &Catalog,
     id: ShardId,
     founders: &mut BTreeMap<ShardId, Vec<NodeId>>,
+    check: impl FnOnce(&LogState) -> Result<(), Why>,
 ) {
     let (shard, founds) = (&catalog.shards[&id], founds(host, catalog, id));
     if let Some(state) = host.state(id) {
@@ -61,7 +71,33 @@ async fn open(
     }
     let offered = founds.then(|| shard.hosts.clone());
     founders.insert(id, offered.unwrap_or_default());
-    host.open(id, shard, founds).await;
+    host.open(id, shard, founds, check).await;
+}
+
+/// Fails if a log would lead alone, but may be an older copy.
+///
+/// Other voters expose an older copy before it can serve. A sole voter asks nobody, so only the catalog can.
+fn check_sole_voter(
+    own: NodeId,
+    shard: &Shard,
+    is_current: bool,
+    state: &LogState,
+) -> Result<(), Why> {
+    let members = &state.configuration;
+    if members.voters() != [own] || members.is_joint() || state.is_returning {
+        Ok(())
+    } else if !is_current {
+        Err("it waits for the present catalog, because this host is its only voter".into())
+    } else if shard.hosts != [own] && state.configured <= shard.settled {
+        // The only voter stores every change of the members, also the one that has added the others.
+        Err(
+            "its files are an older copy, from the time when this host was its only voter. \
+            They were left alone: start this host on an empty directory, with --repair"
+                .into(),
+        )
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns `true` if an empty log may begin here. Once a shard on disk has had a leader, that would hide a loss.
@@ -87,7 +123,7 @@ async fn retire(host: &impl Logs, catalog: &Catalog, id: ShardId) {
     // A late order of a former leader can bring a member back. The leader then removes it again, and tells the catalog.
     let is_out = |state: Option<LogState>| state.is_some_and(|it| it.configured <= shard.settled);
     if host.state(id).is_none() {
-        host.open(id, shard, false).await;
+        host.open(id, shard, false, |_| Ok(())).await;
     }
     if is_out(host.state(id)) && is_out(host.close(id).await) {
         host.remove(id).await;

@@ -57,6 +57,8 @@ pub struct LogState {
     pub durable: Position,
     /// `true` while the state of this host is known to differ from that of the majority.
     pub differs: bool,
+    /// `true` while this host gives no vote, because it has to catch up first.
+    pub is_returning: bool,
 }
 
 /// Progress of another member, as the leader knows it.
@@ -124,7 +126,15 @@ pub trait Logs {
     fn stored(&self) -> Vec<ShardId>;
 
     /// Opens a log, or tries to. If the host does not have it, it `founds` it with the shard's hosts, or joins them.
-    async fn open(&self, log: ShardId, shard: &Shard, founds: bool);
+    ///
+    /// If `check` fails, the log is closed again before it has served a request.
+    async fn open(
+        &self,
+        log: ShardId,
+        shard: &Shard,
+        founds: bool,
+        check: impl FnOnce(&LogState) -> Result<(), String>,
+    );
 
     /// Stops a log, and returns its last state.
     async fn close(&self, log: ShardId) -> Option<LogState>;

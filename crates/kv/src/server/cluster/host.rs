@@ -189,7 +189,7 @@ impl ShardHost {
         let why = crate::config::with_flags(&why.to_string());
         let before = lock(&self.router.failures).insert(id, (Instant::now(), why.clone()));
         if before.is_none_or(|(_, before)| before != why) {
-            tracing::error!(shard = %id, why, "the log of a shard does not run; it is tried again");
+            tracing::error!(shard = %id, why, "the log of a shard does not run");
         }
     }
 

@@ -30,14 +30,15 @@ fn name(id: ShardId) -> String {
 
 fn state_of(node: &Node<KvStore>) -> LogState {
     let status = node.status();
-    let status = status.borrow();
+    let (status, comparison) = (status.borrow(), node.state_comparison());
     LogState {
         leads: (status.log.role == RoleKind::Leader).then_some(status.log.epoch),
         configuration: Arc::clone(&status.configuration),
         configured: status.log.configured,
         committed: status.log.committed,
         durable: status.log.durable,
-        differs: node.state_comparison().differs_since.is_some(),
+        differs: comparison.differs_since.is_some(),
+        is_returning: comparison.returning,
     }
 }
 
@@ -145,7 +146,13 @@ impl Logs for Arc<ShardHost> {
         names.iter().filter_map(number).map(ShardId::new).collect()
     }
 
-    async fn open(&self, log: ShardId, shard: &Shard, founds: bool) {
+    async fn open(
+        &self,
+        log: ShardId,
+        shard: &Shard,
+        founds: bool,
+        check: impl FnOnce(&LogState) -> Result<(), String>,
+    ) {
         let failed = lock(&self.router.failures)
             .get(&log)
             .map(|(at, _)| at.elapsed());
@@ -167,6 +174,10 @@ impl Logs for Arc<ShardHost> {
         };
         match opened {
             Ok(node) => {
+                if let Err(why) = check(&state_of(&node)) {
+                    node.stop().await;
+                    return self.on_failure(log, &why);
+                }
                 self.adopt(log, shard, node.clone());
                 if founds_alone {
                     // It fails if the log is founded already.
