@@ -16,6 +16,9 @@ use crate::store::{
 /// Largest number of reads in a command of the log. Each may keep a former page of a value alive.
 const READS_MAX: usize = 1024;
 
+/// Answer to a read whose values nobody has taken. A repair replaces the store, and the server observes the new one a moment later.
+const MISSED: &str = "the other commands were applied, but this member was being repaired and has missed the values: read again";
+
 /// Watched keys, with what `WATCH` has noted of each.
 pub(crate) type Watched = Vec<(Bytes, Watch)>;
 
@@ -112,15 +115,17 @@ impl Block {
     }
 
     /// Returns the answers for the `outcomes` of that command, and the entries that its reads have
-    /// `taken`. Returns `None` if that takes more than `work`.
+    /// `taken` if it had a reader. Returns `None` if that takes more than `work`.
     pub(crate) fn answer(
         &self,
         outcomes: &Outcomes,
-        taken: &[Vec<Entry>],
+        taken: Option<&[Vec<Entry>]>,
         bytes_max: usize,
         mut work: Work,
     ) -> Option<Answer> {
-        let (mut steps, mut taken, time) = (outcomes.steps.iter(), taken.iter(), outcomes.time);
+        let (mut steps, time) = (outcomes.steps.iter(), outcomes.time);
+        let is_update = self.fingerprints().next().is_none();
+        let mut taken = taken.filter(|_| is_update).map(<[_]>::iter);
         self.collect(bytes_max, |item| {
             if let Item::Ready(answer) = item {
                 work.spend(8 * answer.weight())?;
@@ -141,18 +146,17 @@ impl Block {
                             entries.push(Entry::found(key, value, *expiry));
                         }
                     }
-                    (read, Some(entries))
+                    (read, entries)
                 }
-                (Item::Read(read), _) => (read, taken.next().cloned()),
+                (Item::Read(read), _) => match taken.as_mut().map(Iterator::next) {
+                    Some(Some(entries)) => (read, entries.clone()),
+                    Some(None) => return Some(Answer::err(MISSED)),
+                    None => return Some(too_large(bytes_max)),
+                },
                 _ => return Some(too_large(bytes_max)),
             };
-            match entries {
-                Some(entries) => {
-                    work.spend(read.bytes())?;
-                    read.answer(&KvStore::holding(time, entries), time, bytes_max, &mut work)
-                }
-                None => Some(too_large(bytes_max)),
-            }
+            work.spend(read.bytes())?;
+            read.answer(&KvStore::holding(time, entries), time, bytes_max, &mut work)
         })
     }
 

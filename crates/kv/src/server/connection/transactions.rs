@@ -66,7 +66,7 @@ impl<M: Member> Connection<M> {
     pub(super) async fn answer(&mut self, proposed: Proposed, reply: Reply) -> Answer {
         let Proposed { block, reader } = proposed;
         let (taken, bytes) = match &reply {
-            Reply::Bulk(bytes) => (reader.map(Reader::take).unwrap_or_default(), bytes.len()),
+            Reply::Bulk(bytes) => (reader.map(Reader::take), bytes.len()),
             Reply::Refused(_) if self.has_updates() => {
                 return Answer::Error(MOVING.into());
             }
@@ -76,7 +76,7 @@ impl<M: Member> Connection<M> {
         let bytes_max = self.shared.config.limits.answer_bytes_max;
         let answer = move |mut work: Work| {
             work.spend(bytes)?;
-            block.answer(&Outcomes::of(&reply)?, &taken, bytes_max, work)
+            block.answer(&Outcomes::of(&reply)?, taken.as_deref(), bytes_max, work)
         };
         if let Some(answer) = answer(Work::QUICK) {
             return answer;

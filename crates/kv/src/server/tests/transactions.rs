@@ -32,6 +32,20 @@ async fn a_transaction_is_one_command_of_the_log() {
 }
 
 #[tokio::test]
+async fn a_read_whose_values_were_missed_says_so() {
+    let (member, _server, mut client) = updated(3, UNLIMITED).await;
+    let transaction = "MULTI\nINCR a\nGET a\nEXEC";
+    assert!(client.ask(transaction).await.ends_with("*2 :1 $1 1"));
+    // As after a repair, nobody observes this store.
+    member.state.lock().unwrap().store = crate::KvStore::new();
+    let said = client.ask(transaction).await;
+    assert!(
+        said.contains("*2 :1 -ERR the other commands were applied"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
 async fn transactions_in_a_row_do_not_wait_for_each_other() {
     let (member, _server, mut client) = updated(3, 0).await;
     let transaction = "MULTI\nINCR a\nEXEC\n";
