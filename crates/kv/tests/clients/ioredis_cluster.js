@@ -13,15 +13,16 @@ async function allKeys() {
   const flush = async () => {
     // A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
     await promisify(r.refreshSlotsCache).call(r);
-    await onPrimaries((node) => node.flushdb());
+    const answers = await Promise.allSettled([onPrimaries((node) => node.flushdb()), onPrimaries((node) => node.dbsize())]);
+    answers.forEach(({ reason }) => assert.ifError(reason));
   };
   // A host that has lost a shard says so once on each connection.
-  await flush().catch((error) => (/^CLUSTERDOWN other hosts/.test(error.message) ? flush() : Promise.reject(error)));
+  await flush().catch((error) => (/CLUSTERDOWN other hosts/.test(error.message) ? flush() : Promise.reject(error)));
   await Promise.all(keys.map((key) => r.set(key, key)));
   assert.deepEqual(await Promise.all(keys.map((key) => r.get(key))), keys);
   assert.equal((await onPrimaries((node) => node.dbsize())).reduce((sum, size) => sum + size), keys.length);
   const scanned = await onPrimaries((node) => node.scanStream({ count: 7 }).toArray());
-  assert.deepEqual(scanned.flat(2).sort(), [...keys].sort());
+  assert.deepEqual([...new Set(scanned.flat(2))].sort(), [...keys].sort());
   assert.deepEqual((await onPrimaries((node) => node.keys("*"))).flat().sort(), [...keys].sort());
   await assert.rejects(r.mset("a", 1, "b", 2), /CROSSSLOT/);
 }

@@ -111,13 +111,12 @@ def check_keys(r: RedisCluster) -> None:
         # A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
         r.nodes_manager.initialize()
         try:
-            return bool(r.flushdb())
+            return bool(r.flushdb()) and r.dbsize(target_nodes=r.PRIMARIES) == 0
         except redis.exceptions.ClusterDownError:
             # A host that has lost a shard says so once on each connection.
             return False
 
     until(flush)
-    assert r.dbsize(target_nodes=r.PRIMARIES) == 0
     pipe = r.pipeline()
     for key in KEYS:
         pipe.set(key, 1).incr(key).get(key)
@@ -126,7 +125,7 @@ def check_keys(r: RedisCluster) -> None:
     assert {r.get_node_from_key(key).name for key in KEYS} == {node.name for node in r.get_primaries()}
     assert r.cluster_keyslot("{user}:name") == r.keyslot("user")
     assert r.dbsize(target_nodes=r.PRIMARIES) == len(KEYS)
-    assert sorted(r.scan_iter(count=7)) == sorted(r.keys(target_nodes=r.PRIMARIES)) == sorted(KEYS)
+    assert sorted(set(r.scan_iter(count=7))) == sorted(r.keys(target_nodes=r.PRIMARIES)) == sorted(KEYS)
     assert r.delete(*KEYS[:50]) == r.exists(*KEYS) == 50
     assert r.mset({"{user}:name": "Ada", "{user}:town": "London"})
     assert r.mget("{user}:name", "{user}:town") == ["Ada", "London"]

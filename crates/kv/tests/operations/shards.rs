@@ -344,6 +344,99 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     assert_eq!(size().unwrap(), 0);
 }
 
+#[test]
+fn scans_and_flushes_with_the_map_from_before_an_election_reach_all_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = start_three(dir.path(), &QUIET);
+    hosts[0].until("QUORATE DATABASE 1 CREATE raft SHARDS 2\n", "+OK\r\n");
+    let client = || connect(&format!("{}/1", hosts[0].client));
+    let epoch = || {
+        let info: String = ask(&mut client(), "CLUSTER INFO");
+        let (_, last) = info.trim_end().rsplit_once("cluster_my_epoch:").unwrap();
+        last.parse::<u64>().unwrap()
+    };
+    // A change that has ended shows another epoch than it did while it was open.
+    let before = epoch();
+    change(&hosts[0], "SHARD 1 HOSTS 1 2");
+    change(&hosts[0], "SHARD 2 HOSTS 2 1");
+    until(|| epoch() == before + 4);
+    // These keys are in different shards.
+    hosts[0].until("SELECT 1\nSET a 1\nSET b 1\n", &"+OK\r\n".repeat(3));
+    for host in &hosts[..2] {
+        let scan = &mut connect(&format!("{}/1", host.client));
+        let (cursor, keys): (u64, BTreeSet<String>) = ask(scan, "SCAN 0 COUNT 100");
+        assert_eq!((cursor, keys), (0, ["a".into(), "b".into()].into()));
+    }
+    // An election may have left this host without a shard to lead.
+    let flush = |host: &Member| host.ask("SELECT 1\nFLUSHALL\n") == "+OK\r\n+OK\r\n";
+    assert!(hosts[..2].iter().any(flush));
+    let left = hosts[0].ask("SELECT 1\nEXISTS a\nEXISTS b\n");
+    assert_eq!(left, "+OK\r\n:0\r\n:0\r\n");
+}
+
+#[test]
+fn cluster_info_fails_on_each_host_while_a_shard_has_no_quorum() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut hosts = start_three(dir.path(), &QUIET);
+    hosts[0].until(
+        "QUORATE DATABASE 1 CREATE raft HOSTS 2 3 CLUSTER\n",
+        "+OK\r\n",
+    );
+    let all_say = |hosts: &[Member], state: &str| {
+        let says = |host: &Member| host.ask("SELECT 1\nCLUSTER INFO\n").contains(state);
+        until(|| hosts.iter().all(says));
+    };
+    all_say(&hosts, "cluster_state:ok");
+    hosts.pop().unwrap().stop();
+    all_say(&hosts, "cluster_state:fail");
+}
+
+#[test]
+fn an_older_copy_of_a_former_sole_host_never_serves() {
+    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
+    let data = |name: &str| dir.path().join(name);
+    let start = |id: usize| {
+        let own = [
+            "--peers",
+            &list,
+            "--peer-addr",
+            &addresses[id - 1],
+            "--repair",
+        ];
+        Member::start(
+            id as u64,
+            &data(&id.to_string()),
+            &[&QUIET[..], &own].concat(),
+        )
+    };
+    let (first, _second, third) = (start(1), start(2), start(3));
+    first.until("QUORATE DATABASE 1 CREATE raft HOSTS 3\n", "+OK\r\n");
+    third.until("SELECT 1\nSET key old\n", "+OK\r\n+OK\r\n");
+    third.stop();
+    let copy = std::process::Command::new("cp")
+        .arg("-R")
+        .args([data("3"), data("copy")])
+        .status();
+    assert!(copy.unwrap().success());
+    let third = start(3);
+    third.until("SELECT 1\nEXISTS key\n", "+OK\r\n:1\r\n");
+    change(&first, "SHARD 1 HOSTS 1 2 3");
+    first.until("SELECT 1\nSET key new\n", "+OK\r\n+OK\r\n");
+    third.stop();
+    std::fs::remove_dir_all(data("3")).unwrap();
+    std::fs::rename(data("copy"), data("3")).unwrap();
+
+    let third = start(3);
+    until(|| {
+        let said = third.ask("SELECT 1\nGET key\nQUORATE SHARD 1 STATUS\n");
+        assert!(!said.contains("\r\nold\r\n"), "{said}");
+        said.contains("its files are an older copy")
+    });
+    third.stop();
+    std::fs::remove_dir_all(data("3")).unwrap();
+    start(3).until("SELECT 1\nGET key\n", "+OK\r\n$3\r\nnew\r\n");
+}
+
 /// Gives an order, and returns its only change once that has ended.
 fn outcome(member: &Member, order: &str) -> Row {
     let [number]: [usize; 1] = ask(&mut connect(&member.client), &format!("QUORATE {order}"));

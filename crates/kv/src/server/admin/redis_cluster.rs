@@ -8,6 +8,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 use quorate_core::NodeId;
 
+use crate::catalog::Catalog;
 use crate::server::commands::answer::Answer;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
@@ -25,7 +26,9 @@ struct Primary {
 /// Data set as clients see it.
 struct Topology {
     own: NodeId,
-    epoch: u32,
+    epoch: u64,
+    /// Number of the slots that are served, as far as this host can tell.
+    served: u16,
     primaries: Vec<Primary>,
     /// Other hosts that are up, as primaries without slots. Clients expect every node to list itself.
     spare: Vec<Primary>,
@@ -68,8 +71,15 @@ pub(crate) async fn answer<M: Shard>(
 
 fn topology<M: Shard>(map: &Map<M>, database: u16, offset: u16) -> Topology {
     let (mut primaries, mut hosts) = (BTreeMap::new(), BTreeMap::new());
-    for (_, shard) in map.shards(database) {
-        let servers = map.servers(shard);
+    let mut served = 0;
+    for (id, shard) in map.shards(database) {
+        let mut servers = map.servers(shard);
+        if map.is_served(id) {
+            served += shard.slots.len();
+        } else {
+            // This host may be the one that is cut off.
+            servers.sort_by_key(|(host, _)| (!map.hosts[host].is_up, *host == map.own));
+        }
         let Some((id, _)) = servers.first() else {
             continue;
         };
@@ -108,10 +118,18 @@ fn topology<M: Shard>(map: &Map<M>, database: u16, offset: u16) -> Topology {
     Topology {
         spare,
         own: map.own,
-        epoch: map.catalog.last_change,
+        epoch: epoch(&map.catalog),
+        served,
         primaries: primaries.into_values().collect(),
         hosts,
     }
+}
+
+/// Returns a number that rises when a change is ordered, and again when it ends, because hosts gain slots then.
+///
+/// A client that finds it unchanged after a scan takes all slots of that host for scanned.
+fn epoch(catalog: &Catalog) -> u64 {
+    2 * u64::from(catalog.last_change) - catalog.open_changes().count() as u64
 }
 
 /// Returns the id of a host in the form that clients expect.
@@ -208,17 +226,9 @@ impl Topology {
     }
 
     fn info(&self) -> String {
-        let count = |only_up: bool| {
-            let primaries = self
-                .primaries
-                .iter()
-                .filter(|it| !only_up || self.hosts[&it.id].1);
-            primaries
-                .flat_map(|it| &it.slots)
-                .map(|slots| slots.len())
-                .sum::<u16>()
-        };
-        let (assigned, ok, epoch) = (count(false), count(true), self.epoch);
+        let all = self.primaries.iter().flat_map(|it| &it.slots);
+        let assigned = all.map(|slots| slots.len()).sum::<u16>();
+        let (ok, epoch) = (self.served.min(assigned), self.epoch);
         let state = if ok == Slots::COUNT { "ok" } else { "fail" };
         let nodes = self.primaries.iter().flat_map(Primary::hosts).count() + self.spare.len();
         format!(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::answer::Answer;
-use super::table::{Access, COMMANDS, find};
+use super::table::{Access, COMMANDS, Keys, find};
 
 /// Largest number of words in `COMMAND` and `CONFIG`.
 pub(crate) const NAMES_MAX: usize = 256;
@@ -14,7 +14,7 @@ pub(crate) fn too_many_names() -> Answer {
     ))
 }
 
-/// `COMMAND [COUNT | LIST | DOCS | INFO [name…]]`
+/// `COMMAND [COUNT | LIST | DOCS | INFO [name…] | GETKEYS command …]`
 pub(crate) fn command(words: &[Bytes]) -> Answer {
     let infos =
         |names: &mut dyn Iterator<Item = &[u8]>| Answer::Array(names.map(command_info).collect());
@@ -22,6 +22,7 @@ pub(crate) fn command(words: &[Bytes]) -> Answer {
         return infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes()));
     };
     match &verb.to_ascii_lowercase()[..] {
+        b"getkeys" if words.len() > 1 => keys(&words[1], &words[2..]),
         _ if words.len() > NAMES_MAX => too_many_names(),
         b"count" => Answer::count(COMMANDS.len() as u64),
         b"list" => Answer::Array(
@@ -40,6 +41,20 @@ pub(crate) fn command(words: &[Bytes]) -> Answer {
         b"info" if words.len() == 1 => infos(&mut COMMANDS.iter().map(|spec| spec.name.as_bytes())),
         b"info" => infos(&mut words[1..].iter().map(|name| &name[..])),
         _ => Answer::err("unknown subcommand of 'command'"),
+    }
+}
+
+/// Returns the keys among the arguments of a command. Cluster clients know these errors by their words.
+fn keys(name: &[u8], arguments: &[Bytes]) -> Answer {
+    let Some(spec) = find(name) else {
+        return Answer::err("Invalid command specified");
+    };
+    if spec.keys == Keys::None {
+        Answer::err("The command has no key arguments")
+    } else if spec.arguments.contains(&arguments.len()) {
+        Answer::Array(spec.keys.of(arguments).cloned().map(Answer::Bulk).collect())
+    } else {
+        Answer::err("Invalid number of arguments specified for command")
     }
 }
 
@@ -69,6 +84,7 @@ fn command_info(name: &[u8]) -> Answer {
     let flag = match spec.access {
         Access::Read => Some("readonly"),
         Access::Write => Some("write"),
+        Access::Data if spec.keys == Keys::Counted => Some("movablekeys"),
         Access::Data | Access::Server => None,
     };
     Answer::Array(vec![

@@ -193,6 +193,11 @@ impl Read {
         }
     }
 
+    /// Returns `true` if it does no harm that several hosts answer with the same key.
+    pub(crate) const fn may_repeat_keys(&self) -> bool {
+        matches!(self.query, Query::Scan { .. } | Query::Random(_))
+    }
+
     pub(crate) const fn is_dbsize(&self) -> bool {
         matches!(self.query, Query::Dbsize)
     }

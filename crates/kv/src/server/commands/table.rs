@@ -51,6 +51,8 @@ pub(crate) enum Keys {
     FirstTwo,
     All,
     EverySecond,
+    /// As many as the second argument says, behind it.
+    Counted,
 }
 
 impl Keys {
@@ -58,7 +60,7 @@ impl Keys {
     /// The name has position 0.
     pub(crate) const fn positions(self) -> [i64; 3] {
         match self {
-            Self::None => [0, 0, 0],
+            Self::None | Self::Counted => [0, 0, 0],
             Self::First => [1, 1, 1],
             Self::Second => [2, 2, 1],
             Self::FirstTwo => [1, 2, 1],
@@ -72,6 +74,11 @@ impl Keys {
         let [first, last, step] = self
             .positions()
             .map(|at| usize::try_from(at).unwrap_or(MANY));
+        let count = || usize::try_from(integer(words.get(1)?).ok()?).ok();
+        let (first, last) = match (self == Self::Counted).then(count).flatten() {
+            Some(count) => (3, count.saturating_add(2)),
+            None => (first, last),
+        };
         let words = words.iter().take(last).skip(first.saturating_sub(1));
         words.step_by(step.max(1))
     }
@@ -147,13 +154,13 @@ pub(crate) static COMMANDS: [CommandSpec; 87] = [
         "transactions", "Forgets the queued commands."),
     spec("echo", 1..=1, Server, Keys::None, |a| ready(Answer::Bulk(a[0].clone())),
         "connection", "Returns its argument."),
-    spec("eval", 2..=MANY, Data, Keys::None, |a| script::eval(a, true),
+    spec("eval", 2..=MANY, Data, Keys::Counted, |a| script::eval(a, true),
         "scripting", "Runs a script in Lua."),
-    spec("eval_ro", 2..=MANY, Data, Keys::None, |a| script::eval(a, false),
+    spec("eval_ro", 2..=MANY, Data, Keys::Counted, |a| script::eval(a, false),
         "scripting", "Runs a script that only reads."),
-    spec("evalsha", 2..=MANY, Data, Keys::None, |a| script::evalsha(a, true),
+    spec("evalsha", 2..=MANY, Data, Keys::Counted, |a| script::evalsha(a, true),
         "scripting", "Runs a script that the member knows."),
-    spec("evalsha_ro", 2..=MANY, Data, Keys::None, |a| script::evalsha(a, false),
+    spec("evalsha_ro", 2..=MANY, Data, Keys::Counted, |a| script::evalsha(a, false),
         "scripting", "Runs a script that the member knows and that only reads."),
     spec("exec", 0..=0, Server, Keys::None, |_| alone(Alone::Exec),
         "transactions", "Carries out the queued commands as one."),

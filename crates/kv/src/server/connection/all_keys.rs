@@ -1,7 +1,7 @@
 //! `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` in a data set that speaks Redis Cluster.
 //!
-//! They cover the shards for which the map names this host first, because clients ask every such host. A client
-//! with an old map would miss shards without a sign, so it gets an error that makes it fetch the map again.
+//! Clients ask every host that their map names first for a shard. That map may be older than an election, which sends no
+//! client elsewhere. So a command covers all shards of this host, unless it has to count each key once.
 
 use std::sync::Arc;
 
@@ -20,25 +20,40 @@ use crate::store::{KvStore, NOT_SERVED, Slots};
 const OLD_MAP: &str = "CLUSTERDOWN other hosts lead shards that you may expect here: nothing was done. \
     Ask for CLUSTER SLOTS, and then each host that it names first";
 
+/// Shards that a command covers.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    /// Those for which the map names this host first.
+    Primary,
+    /// Those that this host serves.
+    Held,
+}
+
 impl<M: Member> Connection<M> {
     /// Answers a request about all keys.
     pub(super) async fn on_all_keys(&mut self, request: Request) -> Answer {
-        let own = self.own_slots();
+        let scope = match &request {
+            Request::Read(read, _) if !read.may_repeat_keys() => Scope::Primary,
+            _ => Scope::Held,
+        };
+        let own = self.own_slots(scope);
         let lists = matches!(&request, Request::Read(read, _) if !read.is_dbsize());
-        if self.has_lost_slots(&own) || (lists && own.is_empty()) {
+        if self.has_lost_slots(scope, &own) || (lists && own.is_empty()) {
             return Answer::Error(OLD_MAP.into());
         }
         match request {
-            Request::Read(read, terms) => self.read_all(&read, terms).await,
+            Request::Read(read, terms) => self.read_all(&read, terms, scope).await,
             Request::Write(write) => self.flush_all(&write).await,
             _ => unreachable!("only these are about all keys"),
         }
     }
 
-    /// Returns `true` if this host has led other slots than its `own` when the client connected, or last asked for all keys.
-    fn has_lost_slots(&mut self, own: &[Slots]) -> bool {
-        let map = &self.routing.map;
-        let Some(former) = self.routing.listed.replace(Arc::clone(&map.catalog)) else {
+    /// Returns `true` if this host has led other slots than its `own` when the client connected, or last asked for this `scope`.
+    ///
+    /// With its old map, it would miss these slots without a sign.
+    fn has_lost_slots(&mut self, scope: Scope, own: &[Slots]) -> bool {
+        let (map, listed) = (&self.routing.map, &mut self.routing.listed[scope as usize]);
+        let Some(former) = listed.replace(Arc::clone(&map.catalog)) else {
             return false;
         };
         let is_kept = |old: Slots| {
@@ -54,12 +69,17 @@ impl<M: Member> Connection<M> {
         })
     }
 
-    /// Returns the slots of each shard that clients expect here.
-    fn own_slots(&self) -> Vec<Slots> {
+    /// Returns the slots of each shard in a scope.
+    fn own_slots(&self, scope: Scope) -> Vec<Slots> {
         let map = &self.routing.map;
-        let own = map.shards(self.routing.database).filter(|(_, shard)| {
-            (map.servers(shard).first()).is_some_and(|(id, _)| *id == map.own)
-        });
+        let own = map
+            .shards(self.routing.database)
+            .filter(|(_, shard)| match scope {
+                Scope::Primary => {
+                    (map.servers(shard).first()).is_some_and(|(id, _)| *id == map.own)
+                }
+                Scope::Held => map.holds(shard),
+            });
         own.map(|(_, shard)| shard.slots).collect()
     }
 
@@ -79,13 +99,13 @@ impl<M: Member> Connection<M> {
         false
     }
 
-    async fn read_all(&mut self, read: &Read, terms: Terms) -> Answer {
+    async fn read_all(&mut self, read: &Read, terms: Terms, scope: Scope) -> Answer {
         if !terms.is_plain() {
             return Answer::err("a log index belongs to one shard: read all keys without a level");
         }
         'again: for _ in 0..HOPS_MAX {
             let mut answers = Vec::new();
-            for slots in self.own_slots() {
+            for slots in self.own_slots(scope) {
                 let reads = [read.clone()].into();
                 for answer in self.ask(slots.start(), &mut Asking { terms, reads }).await {
                     match answer {
@@ -103,10 +123,10 @@ impl<M: Member> Connection<M> {
     }
 
     async fn flush_all(&mut self, write: &Write) -> Answer {
-        let mut left = self.own_slots();
-        if left.is_empty() {
+        if self.own_slots(Scope::Primary).is_empty() {
             return Answer::Error("READONLY this host leads no shard of this database".into());
         }
+        let mut left = self.own_slots(Scope::Held);
         let (mut has_flushed, mut hops) = (false, 0);
         while let Some(slots) = left.pop() {
             let refusal = match self.flush_from(write, slots).await {

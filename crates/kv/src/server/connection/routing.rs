@@ -29,8 +29,8 @@ pub(super) struct Routing<M> {
     pub(super) router: Arc<Router<M>>,
     pub(super) map: Arc<Map<M>>,
     maps: watch::Receiver<Arc<Map<M>>>,
-    /// Catalog that the client is taken to know when it asks for all keys.
-    pub(super) listed: Option<Arc<Catalog>>,
+    /// Catalog that the client is taken to know when it asks for all keys, for each `Scope`.
+    pub(super) listed: [Option<Arc<Catalog>>; 2],
     pub(super) database: u16,
     pub(super) entrance: Entrance,
 }
@@ -43,7 +43,7 @@ impl<M: Shard> Routing<M> {
             map: router.map(),
             router,
             maps,
-            listed: None,
+            listed: [None, None],
             database: entrance.database,
             entrance,
         }
@@ -54,8 +54,8 @@ impl<M: Shard> Routing<M> {
     pub(super) fn refresh(&mut self) {
         if self.maps.has_changed().unwrap_or(false) {
             self.map = Arc::clone(&self.maps.borrow_and_update());
-            if self.listed.is_none() {
-                self.listed = self.map.stored_catalog().cloned();
+            for listed in self.listed.iter_mut().filter(|it| it.is_none()) {
+                *listed = self.map.stored_catalog().cloned();
             }
         }
     }

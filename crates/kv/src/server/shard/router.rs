@@ -197,6 +197,19 @@ impl<M: super::Shard> Map<M> {
         routes.any(|route| route.member.is_leaderless())
     }
 
+    /// Returns `true` if a shard serves, as far as this host can tell: by its copy, or else by its links to those of others.
+    pub(crate) fn is_served(&self, id: ShardId) -> bool {
+        let shard = &self.catalog.shards[&id];
+        let is_up = |id: &NodeId| self.hosts.get(id).is_some_and(|it| it.is_up);
+        if self.holds(shard) {
+            (self.routes.get(&id)).is_some_and(|it| !it.member.is_leaderless())
+        } else if shard.policy.protocol.is_consensus() {
+            2 * shard.hosts.iter().filter(|id| is_up(id)).count() > shard.hosts.len()
+        } else {
+            shard.leader.as_ref().is_some_and(is_up)
+        }
+    }
+
     /// Returns the number of data sets that have a port of their own.
     pub(crate) fn ports(&self) -> usize {
         let data_sets = self.catalog.data_sets.values();

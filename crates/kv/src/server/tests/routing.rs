@@ -66,3 +66,30 @@ async fn a_shard_without_a_leader_ends_its_transaction_and_breaks_its_watch() {
     assert_eq!((first.seen(), second.seen()), ("w".into(), String::new()));
     client.expect_end().await;
 }
+
+#[tokio::test]
+async fn a_client_finds_the_keys_of_a_command() {
+    let (_server, mut client) = serve(&Fake::new(0), &Fake::new(0)).await;
+    for (command, keys) in [
+        ("MSET a 1 b 2", "*2 $1 a $1 b"),
+        ("EVAL_RO script 2 a b argument", "*2 $1 a $1 b"),
+        ("EVALSHA hash 0 argument", "*0"),
+        ("EVAL script many a", "*0"),
+        ("PING", "-ERR The command has no key arguments"),
+        (
+            "GET",
+            "-ERR Invalid number of arguments specified for command",
+        ),
+    ] {
+        assert_eq!(
+            client.ask(&format!("COMMAND GETKEYS {command}")).await,
+            keys
+        );
+    }
+    assert!(
+        client
+            .ask("COMMAND INFO eval")
+            .await
+            .contains("+movablekeys")
+    );
+}
