@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Batch, Configuration, Instant, NodeId, Position, ReplicaMessage, Restored, SenderInfo,
-    Timestamp,
+    Batch, Configuration, Instant, NodeId, Position, Rejection, ReplicaMessage, Restored,
+    SenderInfo, Timestamp,
 };
 
 use crate::order::Order;
@@ -245,6 +245,30 @@ fn after_an_outage_no_read_is_answered_before_log_time_has_been_set_forward() {
     assert!(!bench.order(Order::Commit(former)).asked());
     assert!(!bench.after(5_000).asked(), "it waits without a limit");
     let forward = Batch::noop(Timestamp(HOUR + 5_000));
+    assert!(bench.order(Order::Commit(forward)).asked());
+    assert_eq!(bench.replica.machine().wakeup, None);
+}
+
+#[test]
+fn after_an_outage_a_rejected_no_op_holds_reads_back_unless_the_disk_is_full() {
+    let rejected = |why| {
+        let mut bench = Bench::new();
+        bench.clock.wall = Timestamp(HOUR);
+        let lead = ReplicaMessage::Log(Order::Lead(1));
+        bench
+            .order(Order::Last(1))
+            .hear(2, lead, |info| info.wall = Some(Timestamp(HOUR)));
+        assert!(!bench.read(1).asked());
+        let former = foreign(2, 1, &[b"wake"]).stamped(Timestamp(5_000));
+        bench.order(Order::Commit(former)).order(Order::Refuse(why));
+        bench
+    };
+    assert!(rejected(Rejection::NoRoom).asked());
+
+    let retry_after = Duration::from_millis(50);
+    let mut bench = rejected(Rejection::Overloaded { retry_after });
+    assert!(!bench.after(50).asked());
+    let forward = Batch::noop(Timestamp(HOUR + 50));
     assert!(bench.order(Order::Commit(forward)).asked());
     assert_eq!(bench.replica.machine().wakeup, None);
 }

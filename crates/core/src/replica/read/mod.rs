@@ -130,10 +130,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             return;
         }
-        if self.awaits_an_end(clock, out) && self.time.reads.postpone(from, question) {
-            return;
+        match self.awaits_an_end(clock, out) {
+            Ok(true) if self.time.reads.postpone(from, question) => {}
+            Ok(_) => self.take_question(clock, from, question, out),
+            Err(why) => {
+                let asker = self.asker(clock, from, question);
+                self.answer(clock.now, (asker, false), Err(why), out);
+            }
         }
-        self.take_question(clock, from, question, out);
     }
 
     /// Handles the questions that a new leader has held, once it knows what has expired.
@@ -172,6 +176,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .filter(|_| !takeover.questions.is_empty())
     }
 
+    fn asker(&mut self, clock: Clock, id: NodeId, question: Question) -> Asker {
+        Asker {
+            id,
+            round: question.round,
+            time: self.log_time(clock),
+            at_least: self.early_commits.highest(),
+        }
+    }
+
     fn take_question(
         &mut self,
         clock: Clock,
@@ -180,12 +193,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let now = clock.now;
-        let asker = Asker {
-            id: from,
-            round: question.round,
-            time: self.log_time(clock),
-            at_least: self.early_commits.highest(),
-        };
+        let asker = self.asker(clock, from, question);
         self.share_stored(from);
         let status = self.leading.status;
         // Since the read began, both members were still in this epoch. They are a quorum, so no
@@ -212,22 +220,28 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// Reads wait for at most [`ReplicaConfig::retry_interval`](crate::ReplicaConfig), so that they continue if nothing can
     /// be committed. Before the first commit of a new leader, they would be wrong by a whole outage, and have no such limit.
-    fn awaits_an_end(&mut self, clock: Clock, out: &mut Effects<L, S>) -> bool {
+    ///
+    /// # Errors
+    /// If the log rejects that first no-op for the moment. The member repeats its question.
+    fn awaits_an_end(&mut self, clock: Clock, out: &mut Effects<L, S>) -> Result<bool, Rejection> {
         if !self.leads() {
-            return false;
+            return Ok(false);
         }
         let time = self.log_time(clock);
         let end = self.state.machine.wakeup().filter(|end| *end <= time);
         if end.is_none_or(|end| self.time.reads.shows(end)) {
-            return false;
+            return Ok(false);
         }
-        if self.time.reads.advancing_since().is_none() {
-            // If the no-op is rejected, reads do not wait for it.
-            self.propose(clock, Batch::noop(time), out);
+        // Other rejections do not stop reads: a full disk may stay full, and has to serve them.
+        if self.time.reads.advancing_since().is_none()
+            && let Some(why @ (Rejection::Overloaded { .. } | Rejection::NotLeader { .. })) =
+                self.propose(clock, Batch::noop(time), out)
+            && self.time.reads.is_behind_jump()
+        {
+            return Err(why);
         }
-        self.time
-            .reads
-            .is_advancing(clock.now, self.config.retry_interval)
+        let timeout = self.config.retry_interval;
+        Ok(self.time.reads.is_advancing(clock.now, timeout))
     }
 
     /// Handles the questions that waited for an expiry.
