@@ -19,7 +19,7 @@ type Configure<C> = fn(NodeId, &[NodeId]) -> C;
 
 pub(crate) struct Member {
     pub(crate) node: Node<KvStore>,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     _close: watch::Sender<bool>,
 }
 
@@ -36,16 +36,24 @@ impl Member {
         let mut config = NodeConfig::in_memory(ClusterId(1), id);
         config.replica.request_timeout = Duration::from_millis(1500);
         let node = Node::start::<L>(config, configure(id, voters), KvStore::new).await;
-        Self::serve(node.unwrap(), protocol).await
+        Self::serve(node.unwrap(), protocol, true).await
     }
 
-    pub(crate) async fn serve(node: Node<KvStore>, protocol: &str) -> Self {
+    /// Starts a member that is a cluster by itself, with the default settings.
+    pub(crate) async fn alone() -> Self {
+        let id = NodeId(1);
+        let config = NodeConfig::in_memory(ClusterId(1), id);
+        let node = Node::start::<Raft>(config, RaftConfig::new(id, &[id]), KvStore::new);
+        Self::serve(node.await.unwrap(), "raft", false).await
+    }
+
+    pub(crate) async fn serve(node: Node<KvStore>, protocol: &str, allow_faults: bool) -> Self {
         let server = ServerConfig {
             policy: format!("{protocol}/push/quorum/linearizable/memory")
                 .parse()
                 .unwrap(),
             limits: Limits::default(),
-            allow_faults: true,
+            allow_faults,
         };
         let server = Server::bind("127.0.0.1:0", server).await.unwrap();
         let address = server.local_addr().unwrap();
@@ -89,8 +97,13 @@ where
     for id in voters {
         members.push(Member::start::<L>((id, protocol), &voters, configure).await);
     }
+    connect(members).await
+}
+
+/// Tells members, whose ids count from 1, each other's addresses, and waits for a leader.
+pub(crate) async fn connect(members: Vec<Member>) -> Vec<Member> {
     for member in &members {
-        for (id, other) in voters.into_iter().zip(&members) {
+        for (id, other) in (1..).map(NodeId).zip(&members) {
             member.node.set_peer(id, other.node.address());
         }
     }

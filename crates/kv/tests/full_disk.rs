@@ -9,7 +9,7 @@ use quorate_kv::{Command, KvStore};
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 
-use crate::cluster::{Member, until};
+use crate::cluster::{Member, connect, until};
 
 const NO_ROOM: &str = "-ERR no room on disk";
 
@@ -31,20 +31,9 @@ async fn cluster(disks: &[MemDisk], tune: fn(&mut NodeConfig)) -> Vec<Member> {
             ..RaftConfig::new(*id, &voters)
         };
         let node = Node::start_on::<_, Raft>(disk.clone(), config, raft, KvStore::new);
-        members.push(Member::serve(node.await.unwrap(), "raft").await);
+        members.push(Member::serve(node.await.unwrap(), "raft", true).await);
     }
-    for member in &members {
-        for (id, other) in voters.iter().zip(&members) {
-            member.node.set_peer(*id, other.node.address());
-        }
-    }
-    until(|| {
-        members
-            .iter()
-            .all(|it| it.node.leadership().borrow().leader.is_some())
-    })
-    .await;
-    members
+    connect(members).await
 }
 
 fn disk(bytes: u64) -> MemDisk {

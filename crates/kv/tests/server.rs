@@ -5,12 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_core::{ClusterId, NodeId};
-use quorate_kv::KvStore;
-use quorate_kv::server::{Limits, Server, ServerConfig};
-use quorate_node::{Node, NodeConfig};
-use quorate_raft::{Raft, RaftConfig};
-use tokio::sync::watch;
+use crate::cluster::Member;
 
 /// Plays a conversation with a new server, byte for byte.
 fn conversation(script: &str) {
@@ -19,25 +14,8 @@ fn conversation(script: &str) {
         .enable_all()
         .build();
     let runtime = runtime.unwrap();
-    let (node, address, _close) = runtime.block_on(async {
-        let id = NodeId(1);
-        let config = NodeConfig::in_memory(ClusterId(1), id);
-        let raft = RaftConfig::new(id, &[id]);
-        let node = Node::start::<Raft>(config, raft, KvStore::new)
-            .await
-            .unwrap();
-        let server = ServerConfig {
-            policy: "raft/push/quorum/linearizable/memory".parse().unwrap(),
-            limits: Limits::default(),
-            allow_faults: false,
-        };
-        let server = Server::bind("127.0.0.1:0", server).await.unwrap();
-        let address = server.local_addr().unwrap();
-        let (close, closing) = watch::channel(false);
-        tokio::spawn(server.serve(node.clone(), closing));
-        (node, address, close)
-    });
-    let mut client = TcpStream::connect(address).unwrap();
+    let member = runtime.block_on(Member::alone());
+    let mut client = TcpStream::connect(member.address).unwrap();
     client
         .set_read_timeout(Some(Duration::from_secs(10)))
         .unwrap();
@@ -53,7 +31,7 @@ fn conversation(script: &str) {
             None => expect(&mut client, &expected.replace("\\r\\n", "\r\n"), request),
         }
     }
-    runtime.block_on(node.stop());
+    runtime.block_on(member.node.stop());
 }
 
 fn expect(client: &mut TcpStream, expected: &str, request: &str) {

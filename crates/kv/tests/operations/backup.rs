@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-use crate::process::{Member, field, peers, run, start_three, succeed};
+use crate::cluster::Cluster;
+use crate::process::{Member, field, run, start_three, succeed};
 
 const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];
 
@@ -298,12 +299,12 @@ fn recover_prints_the_log_time_of_a_log_that_ends_without_one() {
 
 #[test]
 fn a_restored_cluster_tells_its_number_to_a_member_that_lost_its_disk() {
-    let dir = tempfile::tempdir().unwrap();
-    let (old, file) = (dir.path().join("old"), dir.path().join("file"));
+    let cluster = Cluster::new();
+    let [old, file] = ["old", "file"].map(|name| cluster.dir.path().join(name));
     let member = Member::start(1, &old, &ANY);
     member.until("SET a 1\n", "+OK\r\n");
     succeed(&["backup", &member.client, text(&file)]);
-    let data = |id: u64| dir.path().join(id.to_string());
+    let data = |id| cluster.data(id);
     let restore = |id: u64| {
         succeed(&[
             "restore",
@@ -314,17 +315,7 @@ fn a_restored_cluster_tells_its_number_to_a_member_that_lost_its_disk() {
             text(&data(id)),
         ])
     };
-    let (list, addresses) = peers();
-    let start = |id: u64| {
-        let more = [
-            "--peers",
-            &list,
-            "--peer-addr",
-            &addresses[id as usize - 1],
-            "--repair",
-        ];
-        Member::start(id, &data(id), &more)
-    };
+    let start = |id| cluster.start_founder(id, &["--repair"]);
     // A restored majority founds, also with --repair. The third member has nothing.
     let number = field(&[1, 2].map(restore)[0], "cluster").to_owned();
     let members = [1, 2, 3].map(start);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
+use crate::cluster::Cluster;
 use crate::metrics::get;
 use crate::process::{Member, field, peers, run, succeed, until};
 use crate::status::status;
@@ -224,20 +225,9 @@ fn remove_shard(dir: &Path, shard: u32) {
 }
 
 /// Three hosts. Database 1 is shard 1.
-struct Hosts {
-    members: [Option<Member>; 3],
-    dir: tempfile::TempDir,
-    peers: (String, Vec<String>),
-}
-
-impl Hosts {
-    fn new(policy: &str) -> Self {
-        let mut this = Self {
-            members: [None, None, None],
-            dir: tempfile::tempdir().unwrap(),
-            peers: peers(),
-        };
-        (1..=3).for_each(|id| this.start(id, &[]));
+impl Cluster {
+    fn with_data_set(policy: &str) -> Self {
+        let this = Self::start(&[]);
         let create = format!("QUORATE DATABASE 1 CREATE {policy} CLUSTER HOSTS 1 2 3\n");
         until(|| {
             let said = this.host(1).ask(&create);
@@ -248,27 +238,8 @@ impl Hosts {
         this
     }
 
-    fn dir(&self, id: usize) -> PathBuf {
-        self.dir.path().join(id.to_string())
-    }
-
-    fn host(&self, id: usize) -> &Member {
-        self.members[id - 1].as_ref().unwrap()
-    }
-
-    fn start(&mut self, id: usize, more: &[&str]) {
-        let own = [
-            "--peers",
-            &self.peers.0,
-            "--peer-addr",
-            &self.peers.1[id - 1],
-        ];
-        let member = Member::start(id as u64, &self.dir(id), &[&own, more].concat());
-        self.members[id - 1] = Some(member);
-    }
-
-    fn kill(&mut self, id: usize) {
-        self.members[id - 1] = None;
+    fn host(&self, id: u64) -> &Member {
+        &self.running[&id]
     }
 
     /// Waits until the status through host 2 has this exit code and this text.
@@ -283,12 +254,12 @@ impl Hosts {
 
 #[test]
 fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
-    let mut hosts = Hosts::new("primary-backup/push/all");
+    let mut hosts = Cluster::with_data_set("primary-backup/push/all");
     let waited = hosts.host(1).ask("WAIT 0 0\nSELECT 1\nWAIT 0 0\n");
     assert_eq!(waited, ":1\r\n+OK\r\n:2\r\n");
 
     hosts.kill(3);
-    for file in shard_files(&hosts.dir(3), 1) {
+    for file in shard_files(&hosts.data(3), 1) {
         fs::write(file, [7; 100]).unwrap();
     }
     hosts.shows(1, "host 3 down");
@@ -297,11 +268,11 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
         .until("QUORATE SHARD 1 SPLIT\n", "*1\r\n:1\r\n");
     hosts.host(2).until("QUORATE CANCEL 1\n", OK);
     hosts.shows(1, "undone an operator has cancelled it");
-    hosts.start(3, &[]);
+    hosts.run_founder(3, &[]);
     hosts.shows(1, "stopped on 3 journal is corrupt");
     hosts.shows(1, "(--repair)");
     hosts.kill(3);
-    hosts.start(3, &["--repair"]);
+    hosts.run_founder(3, &["--repair"]);
     hosts.shows(0, "101 ok");
 
     hosts.kill(1);
@@ -313,11 +284,11 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
 
 #[test]
 fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
-    let mut hosts = Hosts::new("raft");
+    let mut hosts = Cluster::with_data_set("raft");
     let file = path(hosts.dir.path(), "file");
     hosts.kill(3);
-    fs::remove_dir_all(hosts.dir(3)).unwrap();
-    hosts.start(3, &["--repair"]);
+    fs::remove_dir_all(hosts.data(3)).unwrap();
+    hosts.run_founder(3, &["--repair"]);
     hosts.shows(0, "101 ok");
     hosts.kill(1);
     // Only with the vote of the repaired host is there a quorum.
@@ -337,13 +308,13 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
 
     hosts.kill(3);
     for id in [1, 3] {
-        remove_shard(&hosts.dir(id), 1);
-        hosts.start(id, &["--repair"]);
+        remove_shard(&hosts.data(id), 1);
+        hosts.run_founder(id, &["--repair"]);
     }
     hosts.shows(1, "restore --replace-shard 1");
     for id in 1..=3 {
         hosts.kill(id);
-        let (own, dir) = (id.to_string(), hosts.dir(id));
+        let (own, dir) = (id.to_string(), hosts.data(id));
         let settings = ["--id", &own, "--data", dir.to_str().unwrap()];
         let partly = [&["restore", &part, "--replace-shard", "1"][..], &settings].concat();
         assert!(fail(78, &partly).contains("only 0-8191"));
@@ -351,7 +322,7 @@ fn a_wiped_host_gets_its_shard_back_and_a_lost_shard_is_replaced() {
         assert!(fail(78, &wrong).contains("holds database 0"));
         let restore = ["restore", &file, "--replace-shard", "1", "--skip", "1000"];
         succeed(&[&restore[..], &settings].concat());
-        hosts.start(id, &["--repair"]);
+        hosts.run_founder(id, &["--repair"]);
     }
     hosts.shows(0, "102 ok");
     assert!(number(hosts.host(2), "SELECT 1\nSET b 2\nQUORATE INDEX\n") > fence + 900);

@@ -31,7 +31,7 @@ fn a_closed_pipe_stops_no_command_and_no_member() {
     let paths = ["old", "file", "new"].map(|name| dir.path().join(name));
     let [old, file, new] = [0, 1, 2].map(|at| paths[at].to_str().unwrap());
     let more = ["--peer-addr", "127.0.0.1:0"];
-    let member = Member::start_with(NEW, 1, old.as_ref(), &more, closed());
+    let member = Member::start_with(1, old.as_ref(), &more, closed());
     member.until("SET a 1\n", "+OK\r\n");
     let run = |words: &[&str], output: Stdio| {
         let (input, mut password) = pipe().unwrap();

@@ -1,14 +1,14 @@
 //! Members with different limits.
 
-use crate::process::{Member, peers, set, until};
+use crate::cluster::Cluster;
+use crate::process::{set, until};
 
 #[test]
 fn a_member_with_small_limits_stores_and_passes_on_a_large_value() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let start = |id: usize, limits: &str| {
-        let own = ["--peers", &list, "--peer-addr", &addresses[id - 1]];
-        let more: Vec<_> = own.into_iter().chain(limits.split_whitespace()).collect();
-        Member::start(id as u64, &dir.path().join(id.to_string()), &more)
+    let cluster = Cluster::new();
+    let start = |id, more: &str| {
+        let more: Vec<_> = more.split_whitespace().collect();
+        cluster.start_founder(id, &more)
     };
     // Its queues to and from others have 4 MiB.
     let small = "--budget-bytes 67108864 --segment-bytes 1048576 --max-request-bytes 262144";

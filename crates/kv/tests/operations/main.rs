@@ -6,6 +6,7 @@
 mod authority;
 mod backup;
 mod binary;
+mod cluster;
 mod data_sets;
 mod help;
 mod limits;

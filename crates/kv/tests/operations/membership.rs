@@ -1,143 +1,15 @@
 //! Members of real processes that come, go, are wiped and hand leadership over, as an operator does it.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
-
-use crate::ports::reserved_address;
-use crate::process::{LONG, Member, NEW, member, peers, refused, wait_for};
-
-/// Processes of one cluster; killed when the test ends.
-struct Cluster {
-    dir: TempDir,
-    addresses: BTreeMap<u64, String>,
-    running: BTreeMap<u64, Member>,
-}
-
-impl Cluster {
-    /// Returns a cluster in which no member runs yet.
-    fn new() -> Self {
-        Self {
-            dir: tempfile::tempdir().unwrap(),
-            addresses: (1..=6).map(|id| (id, reserved_address())).collect(),
-            running: BTreeMap::new(),
-        }
-    }
-
-    /// Starts three founders with more options.
-    fn start(more: &[&str]) -> Self {
-        let mut this = Self::new();
-        let founders = this.peers(&[1, 2, 3]);
-        for id in 1..=3 {
-            this.run(id, &[&["--peers", &founders], more].concat());
-        }
-        this
-    }
-
-    fn peer(&self, id: u64) -> String {
-        self.addresses[&id].clone()
-    }
-
-    fn peers(&self, ids: &[u64]) -> String {
-        let peers: Vec<_> = ids
-            .iter()
-            .map(|id| format!("{id}={}", self.peer(*id)))
-            .collect();
-        peers.join(",")
-    }
-
-    fn data(&self, id: u64) -> PathBuf {
-        self.dir.path().join(id.to_string())
-    }
-
-    fn command(&self, id: u64, more: &[&str]) -> Command {
-        let mut command = member(NEW, id, &self.data(id), more);
-        command.args(["--peer-addr", &self.peer(id), "--log", "warn"]);
-        command
-    }
-
-    /// Starts a member that is to refuse these options with exit code 78; returns what it says.
-    fn refused(&self, id: u64, more: &[&str]) -> String {
-        let (code, said) = refused(&mut self.command(id, more));
-        assert_eq!(code, 78, "{said}");
-        said
-    }
-
-    fn run(&mut self, id: u64, more: &[&str]) {
-        let member = Member::ready(self.command(id, more).stderr(Stdio::null()));
-        self.running.insert(id, member);
-    }
-
-    fn kill(&mut self, id: u64) {
-        drop(self.running.remove(&id).unwrap());
-    }
-
-    /// Returns the answer of member `id` to one inline request.
-    fn ask(&self, id: u64, request: &str) -> String {
-        self.running[&id].ask(&format!("{request}\n"))
-    }
-
-    fn field(&self, id: u64, name: &str) -> String {
-        self.running[&id].status(name)
-    }
-
-    fn until(&self, what: &str, mut fact: impl FnMut(&Self) -> bool) {
-        wait_for(what, || fact(self));
-    }
-
-    fn leader(&self) -> u64 {
-        let mut leader = None;
-        self.until("a leader", |this| {
-            let mut ids = this.running.keys();
-            leader = ids.find(|id| this.field(**id, "role") == "leader").copied();
-            leader.is_some()
-        });
-        leader.unwrap()
-    }
-
-    /// Gives an order to whoever leads until it is carried out.
-    fn order(&self, order: &str) -> String {
-        let mut answer = String::new();
-        self.until(order, |this| {
-            answer = this.ask(this.leader(), order);
-            !answer.starts_with('-')
-        });
-        answer
-    }
-
-    fn increment(&self) -> u64 {
-        let mut count = None;
-        self.until("a write", |this| {
-            let answer = this.ask(this.leader(), "INCR n");
-            count = answer
-                .trim()
-                .strip_prefix(':')
-                .and_then(|count| count.parse().ok());
-            count.is_some()
-        });
-        count.unwrap()
-    }
-
-    /// All that run have applied the same, and their states are equal.
-    fn agree(&self) {
-        self.until("equal states", |this| {
-            let states = this
-                .running
-                .keys()
-                .map(|id| (this.field(*id, "applied"), this.field(*id, "digest")));
-            let states: Vec<_> = states.collect();
-            states.iter().all(|state| *state == states[0])
-        });
-    }
-}
+use crate::cluster::Cluster;
+use crate::process::{LONG, Member, NEW, refused, wait_for};
 
 #[test]
 fn a_member_starts_again_only_with_its_founders() {
@@ -386,22 +258,21 @@ fn the_log_names_the_commands_of_the_server() {
     assert!(said.unwrap().contains("QUORATE FOUND goes on"));
 }
 
-/// Starts one of three founders with a `flag`. Its log goes to a file in `dir`.
-fn start_logged(dir: &Path, id: usize, (list, addresses): (&str, &[String]), flag: &str) -> Member {
-    let more = ["--peers", list, "--peer-addr", &addresses[id - 1], flag];
-    let log = std::fs::File::create(dir.join(format!("{id}.log"))).unwrap();
-    Member::start_with(NEW, id as u64, &dir.join(id.to_string()), &more, log.into())
+/// Starts one of three founders with a `flag`. Its log goes to a file.
+fn start_logged(cluster: &Cluster, id: u64, flag: &str) -> Member {
+    let log = std::fs::File::create(cluster.data(id).with_extension("log")).unwrap();
+    Member::ready(cluster.founder(NEW, id, &[flag]).stderr(log))
 }
 
-fn log_of(dir: &Path, id: usize) -> String {
-    std::fs::read_to_string(dir.join(format!("{id}.log"))).unwrap()
+fn log_of(cluster: &Cluster, id: u64) -> String {
+    std::fs::read_to_string(cluster.data(id).with_extension("log")).unwrap()
 }
 
 #[test]
 fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let data = |name: &str| dir.path().join(name);
-    let start = |id| start_logged(dir.path(), id, (&list, &addresses), "--repair");
+    let cluster = Cluster::new();
+    let data = |name: &str| cluster.dir.path().join(name);
+    let start = |id| start_logged(&cluster, id, "--repair");
     let (others, third) = ([start(1), start(2)], start(3));
     third.until("SET a 1\n", "+OK\r\n");
     third.stop();
@@ -429,7 +300,7 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
         other.signal("-CONT");
     }
     third.until("GET a\n", "$1\r\n2\r\n");
-    let said = log_of(dir.path(), 3);
+    let said = log_of(&cluster, 3);
     assert!(said.contains("repairing this member"), "{said}");
 
     let mut subscriber = TcpStream::connect(&third.client).unwrap();
@@ -445,8 +316,8 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
 
 #[test]
 fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let start = |id| start_logged(dir.path(), id, (&list, &addresses), "--allow-faults");
+    let cluster = Cluster::new();
+    let start = |id| start_logged(&cluster, id, "--allow-faults");
     let members = [1, 2, 3].map(start);
     let (first, third) = (&members[0], &members[2]);
     third.until("SET k v\n", "+OK\r\n");
@@ -457,7 +328,7 @@ fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
     assert_eq!(third.ask("QUORATE FAULT state\n"), "+OK\r\n");
     wait_for("a state that agrees again", || {
         first.ask("INCR n\n");
-        log_of(dir.path(), 3).contains("agrees with that")
+        log_of(&cluster, 3).contains("agrees with that")
     });
     third.until(transaction, answers);
 }

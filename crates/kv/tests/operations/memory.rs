@@ -1,18 +1,18 @@
 //! The limit for memory.
 
+use crate::cluster::Cluster;
 use crate::metrics::get;
-use crate::process::{Member, peers, until};
+use crate::ports::reserved_address;
+use crate::process::{Member, until};
 
 const OK: &str = "+OK\r\n";
 
 #[test]
 fn a_full_follower_stops_writes_to_all_logs_until_keys_are_deleted() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let metrics = peers().1.remove(0);
-    let start = |id: usize, more: &str| {
-        let own = ["--peers", &list, "--peer-addr", &addresses[id - 1]];
-        let more: Vec<_> = own.into_iter().chain(more.split_whitespace()).collect();
-        Member::start(id as u64, &dir.path().join(id.to_string()), &more)
+    let (cluster, metrics) = (Cluster::new(), reserved_address());
+    let start = |id, more: &str| {
+        let more: Vec<_> = more.split_whitespace().collect();
+        cluster.start_founder(id, &more)
     };
     let limits = format!(
         "--max-memory 201326592 --budget-bytes 67108864 --max-request-bytes 2097152 --metrics-addr {metrics}"

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use crate::authority::Authority;
+use crate::cluster::Cluster;
 use crate::process::{Member, peers, until};
 
 /// Returns status code and body of an HTTP answer.
@@ -30,19 +31,8 @@ fn until_ready(address: &str, code: u16) {
 
 #[test]
 fn a_member_is_ready_while_it_hears_a_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let ((list, addresses), (_, metrics)) = (peers(), peers());
-    let start = |id: usize| {
-        let more = [
-            "--peers",
-            &list,
-            "--peer-addr",
-            &addresses[id - 1],
-            "--metrics-addr",
-            &metrics[id - 1],
-        ];
-        Member::start(id as u64, &dir.path().join(id.to_string()), &more)
-    };
+    let (cluster, metrics) = (Cluster::new(), peers().1);
+    let start = |id| cluster.start_founder(id, &["--metrics-addr", &metrics[id as usize - 1]]);
     let one = start(1);
     assert_eq!(get(&metrics[0], "/livez").0, 200);
     assert_eq!(get(&metrics[0], "/readyz").0, 503, "it is alone");

@@ -81,23 +81,12 @@ pub(crate) struct Member {
 impl Member {
     /// Starts a member and waits until it is ready.
     pub(crate) fn start(id: u64, dir: &Path, more: &[&str]) -> Self {
-        Self::start_as(NEW, id, dir, more)
-    }
-
-    /// Starts a member of another version.
-    pub(crate) fn start_as(program: &str, id: u64, dir: &Path, more: &[&str]) -> Self {
-        Self::start_with(program, id, dir, more, Stdio::inherit())
+        Self::start_with(id, dir, more, Stdio::inherit())
     }
 
     /// Starts a member that writes its log to `log`.
-    pub(crate) fn start_with(
-        program: &str,
-        id: u64,
-        dir: &Path,
-        more: &[&str],
-        log: Stdio,
-    ) -> Self {
-        Self::ready(member(program, id, dir, more).stderr(log))
+    pub(crate) fn start_with(id: u64, dir: &Path, more: &[&str], log: Stdio) -> Self {
+        Self::ready(member(NEW, id, dir, more).stderr(log))
     }
 
     /// Starts member 1 alone, after these commands of the shell.

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use crate::cluster::Cluster;
 use crate::metrics::get;
 use crate::process::{Member, peers, set, start_three, until};
 
@@ -26,9 +27,8 @@ fn await_change(member: &Member, order: &str) {
 
 #[test]
 fn no_command_runs_behind_a_select_that_could_not_be_decided() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let more = ["--peers", &list, "--peer-addr", &addresses[0]];
-    let alone = Member::start(1, dir.path(), &more);
+    let cluster = Cluster::new();
+    let alone = cluster.start_founder(1, &[]);
     let mut client = TcpStream::connect(&alone.client).unwrap();
     client.write_all(b"SELECT 1\nPING\nQUIT\n").unwrap();
     let lines: Vec<_> = BufReader::new(client).lines().map(Result::unwrap).collect();
@@ -86,17 +86,10 @@ fn sessions_and_subscribers_are_sent_to_the_hosts_of_their_shard() {
 
 #[test]
 fn a_wiped_host_is_ready_only_once_its_shard_is_back() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let metrics = peers().1;
-    let start = |id: usize| {
-        let own = [
-            "--peer-addr",
-            &addresses[id - 1],
-            "--metrics-addr",
-            &metrics[id - 1],
-        ];
-        let more = [&own[..], &["--peers", &list, "--repair"]].concat();
-        Member::start(id as u64, &dir.path().join(id.to_string()), &more)
+    let (cluster, metrics) = (Cluster::new(), peers().1);
+    let start = |id| {
+        let more = ["--metrics-addr", &metrics[id as usize - 1], "--repair"];
+        cluster.start_founder(id, &more)
     };
     let readiness = |id: usize| get(&metrics[id - 1], "/readyz");
     let (one, _two, three) = (start(1), start(2), start(3));
@@ -111,7 +104,7 @@ fn a_wiped_host_is_ready_only_once_its_shard_is_back() {
 
     // Shard 2 has no quorum without host 3, so it never readmits it.
     drop(three);
-    std::fs::remove_dir_all(dir.path().join("3")).unwrap();
+    std::fs::remove_dir_all(cluster.data(3)).unwrap();
     let _three = start(3);
     until(|| {
         let (code, why) = readiness(3);

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use quorate_kv::store::slot_of;
 use redis::{Connection, FromRedisValue};
 
+use crate::cluster::Cluster;
 use crate::ports::reserved_address;
-use crate::process::{Member, peers, set, start_three, succeed, until};
+use crate::process::{Member, set, start_three, succeed, until};
 
 type Row = BTreeMap<String, String>;
 
@@ -296,18 +297,8 @@ fn commands_about_all_keys_and_sessions_are_right_after_a_split() {
 
 #[test]
 fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let start = |id: u64, more: &[&str]| {
-        Member::start(
-            id,
-            &dir.path().join(id.to_string()),
-            &[more, &QUIET].concat(),
-        )
-    };
-    let founders = (1..).zip(&addresses);
-    let hosts: Vec<_> = founders
-        .map(|(id, address)| start(id, &["--peers", &list, "--peer-addr", address]))
-        .collect();
+    let cluster = Cluster::new();
+    let hosts = [1, 2, 3].map(|id| cluster.start_founder(id, &QUIET));
     hosts[0].until("SET zero 0\n", "+OK\r\n");
     hosts[0].until("QUORATE DATABASE 1 CREATE paxos HOSTS 3\n", "+OK\r\n");
     hosts[2].until("SELECT 1\nSET a 1\n", "+OK\r\n+OK\r\n");
@@ -324,7 +315,7 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     change(&hosts[0], "DRAIN 3");
     assert_eq!(hosts[0].ask("SELECT 1\nGET a\n"), "+OK\r\n$1\r\n1\r\n");
     hosts[2].until("SELECT 1\nGET a\n", &moved(&hosts[0]));
-    until(|| !dir.path().join("3/logs/shard-1.head").exists());
+    until(|| !cluster.data(3).join("logs/shard-1.head").exists());
     until(|| hosts[0].ask("QUORATE REMOVE 3\n").contains("configured"));
     hosts[1].until("GET zero\n", "$1\r\n0\r\n");
 
@@ -393,22 +384,9 @@ fn cluster_info_fails_on_each_host_while_a_shard_has_no_quorum() {
 
 #[test]
 fn an_older_copy_of_a_former_sole_host_never_serves() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let data = |name: &str| dir.path().join(name);
-    let start = |id: usize| {
-        let own = [
-            "--peers",
-            &list,
-            "--peer-addr",
-            &addresses[id - 1],
-            "--repair",
-        ];
-        Member::start(
-            id as u64,
-            &data(&id.to_string()),
-            &[&QUIET[..], &own].concat(),
-        )
-    };
+    let cluster = Cluster::new();
+    let data = |name: &str| cluster.dir.path().join(name);
+    let start = |id| cluster.start_founder(id, &[&["--repair"], &QUIET[..]].concat());
     let (first, _second, third) = (start(1), start(2), start(3));
     first.until("QUORATE DATABASE 1 CREATE raft HOSTS 3\n", "+OK\r\n");
     third.until("SELECT 1\nSET key old\n", "+OK\r\n+OK\r\n");
@@ -502,29 +480,16 @@ fn a_single_host_that_repairs_can_split() {
 
 #[test]
 fn a_restored_cluster_with_shards_repairs_a_lost_disk() {
-    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new();
+    let dir = &cluster.dir;
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let former = alone(&dir.path().join("former"), &[]);
     former.until("SET old 1\n", "+OK\r\n");
     succeed(&["backup", &former.client, &path("file")]);
-    let (list, addresses) = peers();
     for id in ["1", "2", "3"] {
         succeed(&["restore", &path("file"), "--id", id, "--data", &path(id)]);
     }
-    let start = |id: usize| {
-        let own = [
-            "--peers",
-            &list,
-            "--peer-addr",
-            &addresses[id - 1],
-            "--repair",
-        ];
-        Member::start(
-            id as u64,
-            &dir.path().join(id.to_string()),
-            &[&own[..], &QUIET].concat(),
-        )
-    };
+    let start = |id| cluster.start_founder(id, &[&["--repair"], &QUIET[..]].concat());
     let (first, _second, mut third) = (start(1), start(2), start(3));
     first.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
     third.until("SELECT 1\nSET a 1\n", "+OK\r\n+OK\r\n");
@@ -563,9 +528,8 @@ fn a_copy_that_would_not_fit_into_memory_is_undone_before_it_fills_it() {
 
 #[test]
 fn a_list_waits_for_the_catalog_after_a_start_but_answers_without_a_quorum() {
-    let (dir, (list, addresses)) = (tempfile::tempdir().unwrap(), peers());
-    let own = ["--peers", &list, "--peer-addr", &addresses[0]];
-    let member = Member::start(1, dir.path(), &[&QUIET[..], &own].concat());
+    let cluster = Cluster::new();
+    let member = cluster.start_founder(1, &QUIET);
     let asked = std::time::Instant::now();
     assert_eq!(rows(&member, "SHARDS").len(), 1);
     assert!(asked.elapsed() >= std::time::Duration::from_secs(1));

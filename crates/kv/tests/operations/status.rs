@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use crate::process::{Member, NEW, peers, run, set, start_three, until};
+use crate::process::{Member, peers, run, set, start_three, until};
 
 /// Returns the exit code of the command, and the lines of its table with single spaces.
 pub(crate) fn status(addresses: &[&str]) -> (i32, Vec<String>) {
@@ -75,7 +75,6 @@ fn a_member_whose_snapshot_arrives_too_slowly_names_the_setting() {
     let (voters, log) = (format!("1={}", addresses[0]), dir.path().join("log"));
     let joins = ["--peer-addr", &addresses[1], "--join", &voters];
     let second = Member::start_with(
-        NEW,
         2,
         &dir.path().join("2"),
         &joins,

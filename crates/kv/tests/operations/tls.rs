@@ -11,7 +11,8 @@ use rcgen::date_time_ymd;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::authority::Authority;
-use crate::process::{Member, field, peers, run, succeed, until};
+use crate::cluster::Cluster;
+use crate::process::{field, run, succeed, until};
 
 /// Returns the answers to these inline requests as text, or what ended the connection.
 fn ask(address: &str, config: &Arc<ClientConfig>, requests: &str) -> std::io::Result<String> {
@@ -43,7 +44,7 @@ fn flags<'a>(names: [&'a str; 3], files: &'a TlsFiles, ca: &'a Path) -> [&'a str
 
 #[test]
 fn a_cluster_with_certificates_serves_clients_that_have_one() {
-    let (authority, (list, addresses)) = (Authority::new(), peers());
+    let (authority, cluster) = (Authority::new(), Cluster::new());
     let (files, ca) = (authority.sign("all", |_| ()), authority.path());
     let clients = ["--tls-cert", "--tls-key", "--tls-ca"];
     let own = flags(clients, &files, &ca);
@@ -52,12 +53,7 @@ fn a_cluster_with_certificates_serves_clients_that_have_one() {
         &files,
         &ca,
     );
-    let start = |id: usize| {
-        let more = ["--peers", &list, "--peer-addr", &addresses[id - 1]];
-        let dir = authority.dir.path().join(id.to_string());
-        Member::start(id as u64, &dir, &[&more[..], &own, &peer].concat())
-    };
-    let members = [start(1), start(2), start(3)];
+    let members = [1, 2, 3].map(|id| cluster.start_founder(id, &[own, peer].concat()));
     let client = client_config(&ca, Some(&files)).unwrap();
     let begun = Instant::now();
     while ask(&members[0].client, &client, "SET a 1\n").unwrap() != "+OK\r\n+OK\r\n" {

@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::process::{Member, NEW, peers};
+use crate::cluster::Cluster;
+use crate::process::{Member, NEW};
 
 /// Commits of the versions 0.1.0, 0.1.1 and 0.1.2.
 const FIRST_VERSION: &str = "3f5634f";
@@ -170,17 +171,9 @@ fn agree_on_a_history(members: &[Member]) {
 fn update_from(commit: &str) {
     let old = build(commit);
     let (old, new) = (old.to_str().unwrap(), NEW);
-    let dir = tempfile::tempdir().unwrap();
-    let (list, addresses) = peers();
-    let start = |program, index: usize| {
-        let more = ["--peers", &list, "--peer-addr", &addresses[index]];
-        Member::start_as(
-            program,
-            index as u64 + 1,
-            &dir.path().join(index.to_string()),
-            &more,
-        )
-    };
+    let cluster = Cluster::new();
+    let start =
+        |program, at: usize| Member::ready(&mut cluster.founder(program, at as u64 + 1, &[]));
     let mut members: Vec<_> = (0..3).map(|index| start(old, index)).collect();
     members[0].until("SET a 1\n", "+OK\r\n");
     let load = Load::begin(&members);

@@ -65,13 +65,7 @@ fn users_have_the_rights_that_the_file_gives() {
     // A file without users leaves the former ones.
     drop(member);
     let log = dir.path().join("log");
-    let member = Member::start_with(
-        NEW,
-        1,
-        &data,
-        &more,
-        std::fs::File::create(&log).unwrap().into(),
-    );
+    let member = Member::start_with(1, &data, &more, std::fs::File::create(&log).unwrap().into());
     std::fs::write(&file, "# nobody\n").unwrap();
     member.signal("-HUP");
     until(|| std::fs::read_to_string(&log).unwrap().contains("SIGHUP"));
