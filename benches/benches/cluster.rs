@@ -32,5 +32,5 @@ fn main() {
             suite.compare(&group, &parameter, clusters.workloads(clients));
         }
     }
-    suite.finish();
+    print!("{}", suite.finish().winners());
 }

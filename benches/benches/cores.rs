@@ -30,5 +30,5 @@ fn main() {
         );
         suite.compare(group, &parameter, cores(shape, &[None]));
     }
-    suite.finish();
+    print!("{}", suite.finish().winners());
 }

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::sleep;
@@ -12,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorate_benches::cluster::Tally;
 use quorate_benches::journal::directory;
+use quorate_benches::raw::{disk, memory};
 use quorate_core::{ClusterId, NodeId};
 use quorate_node::{Host, HostConfig, LogConfig, Node};
 use quorate_paxos::{Paxos, PaxosConfig};
@@ -86,31 +86,13 @@ impl Process {
     }
 
     fn describe(&self, dir: &Path, share: f64) -> String {
-        let status =
-            fs::read_to_string(format!("/proc/{}/status", self.0.id())).expect("this is Linux");
-        let resident = status.lines().find_map(|line| {
-            line.strip_prefix("VmRSS:")?
-                .split_whitespace()
-                .next()?
-                .parse::<f64>()
-                .ok()
-        });
-        let files = fs::read_dir(dir.join("logs"))
-            .expect("the host has made it")
-            .flatten();
-        let blocks: u64 = files
-            .filter_map(|file| Some(file.metadata().ok()?.blocks()))
-            .sum();
         let targets = self
             .entries("fd")
             .filter_map(|entry| fs::read_link(entry.path()).ok());
         let sockets = targets
             .filter(|to| to.to_string_lossy().starts_with("socket:"))
             .count();
-        let (memory, disk) = (
-            resident.unwrap_or(f64::NAN) / 1024.0,
-            blocks as f64 / 2048.0,
-        );
+        let (memory, disk) = (memory(self.0.id()), disk(&dir.join("logs")));
         let (percent, threads) = (share * 100.0, self.entries("task").count());
         format!(
             "{percent:.1} % of a core, {memory:.0} MiB of memory, {disk:.0} MiB of disk, {threads} threads, {sockets} sockets"

@@ -48,12 +48,10 @@ fn main() {
             .collect();
         for &clients in clients {
             let (commits, runtime) = (clients as u64, &runtime);
-            let workload = |name: String, logs: Logs| Workload {
-                name,
-                commits,
-                run: Box::new(move |iterations| {
+            let workload = |name: String, logs: Logs| {
+                Workload::new(name, commits, move |iterations| {
                     runtime.block_on(closed_count(&logs, clients, PAYLOAD, iterations * commits))
-                }),
+                })
             };
             let workloads = running.iter().flat_map(|(kind, count, logs, _)| {
                 let name = format!("{count} on {kind}");

@@ -4,7 +4,6 @@
 //! All data is in the page cache, so this measures the processor, not the disk.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use quorate_benches::cores::Contender;
-use quorate_benches::journal::{Writer, directory, open};
+use quorate_benches::journal::{directory, fill, recover};
 use quorate_core::{
     BatchBuilder, ClusterId, CommandId, Epoch, Input, Instant, Mark, NodeId, Outbox, Output,
     PersistedState, Position, Ticket,
@@ -23,21 +22,13 @@ use quorate_raft::Raft;
 
 const RECORD: usize = 64 << 10;
 
-fn fill(dir: &Path, bytes: u64) {
-    let mut writer = Writer::open(dir, RECORD);
-    for _ in 0..bytes / (RECORD as u64 * 16) {
-        let entries = writer.entries(16);
-        writer.write(&entries);
-    }
-}
-
 fn journals(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("recovery of a journal");
     group.sampling_mode(SamplingMode::Flat);
     for mebibytes in [16u64, 128] {
         let (bytes, dir) = (mebibytes << 20, directory());
         let (journal, plain) = (dir.path().join("journal"), dir.path().join("plain"));
-        fill(&journal, bytes);
+        fill(&journal, mebibytes, RECORD);
         fs::write(&plain, vec![7; bytes as usize]).expect("the disk writes");
         group.throughput(Throughput::Bytes(bytes));
         let parameter = format!("{mebibytes} MiB");
@@ -45,11 +36,7 @@ fn journals(criterion: &mut Criterion) {
             bencher.iter(|| fs::read(&plain).expect("it is there").len());
         });
         group.bench_function(BenchmarkId::new("journal", &parameter), |bencher| {
-            bencher.iter(|| {
-                let (_journal, records) = open(&journal);
-                let read = records.map(|record| record.expect("it is sound"));
-                read.map(|(_, payload)| payload.len()).sum::<usize>()
-            });
+            bencher.iter(|| recover(&journal));
         });
     }
 }

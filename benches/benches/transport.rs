@@ -1,95 +1,41 @@
 //! Transport, compared with plain TCP over loopback: one-way streams and round trips.
 //!
-//! Each end has its own thread and runtime, as two members have. It first prints the ratio of both, from alternating rounds,
-//! and then criterion's results.
+//! Each end has its own thread and runtime, as two members have.
+
+mod suite;
 
 use std::time::Duration;
 
-use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use quorate_benches::comparison::Unit;
 use quorate_benches::pair::Pair;
 use quorate_benches::raw::RawTcp;
-use quorate_load::rounds::{Ratio, alternate, median};
+use quorate_benches::workloads::Workload;
+
+use self::suite::Suite;
 
 const SIZES: [usize; 2] = [64, 4096];
-/// Frames of a stream in an alternating round.
-const FRAMES: u64 = 50_000;
-/// Round trips in an alternating round.
-const ASKED: u64 = 1_000;
 
-/// Subject of the measurement.
-enum Kind {
-    Tcp(RawTcp),
-    Transport(Pair),
-}
-
-impl Kind {
-    const fn name(&self) -> &'static str {
-        match self {
-            Self::Tcp(_) => "tcp",
-            Self::Transport(_) => "transport",
-        }
-    }
-
-    fn both(size: usize, echo: bool) -> [Self; 2] {
-        let tcp = if echo {
-            RawTcp::ping_pong(size)
-        } else {
-            RawTcp::stream(size)
-        };
-        let tcp = tcp.expect("loopback works");
-        [Self::Tcp(tcp), Self::Transport(Pair::new(size, echo))]
-    }
-
-    fn pour(&mut self, frames: u64) -> Duration {
-        match self {
-            Self::Tcp(tcp) => tcp.pour(frames).expect("loopback works"),
-            Self::Transport(pair) => pair.pour(frames),
-        }
-    }
-
-    fn ask(&mut self, rounds: u64) -> Duration {
-        match self {
-            Self::Tcp(tcp) => tcp.ask(rounds).expect("loopback works"),
-            Self::Transport(pair) => pair.ask(rounds),
-        }
-    }
-}
-
-fn measure(
-    criterion: &mut Criterion,
-    what: &str,
-    echo: bool,
-    units: u64,
-    work: fn(&mut Kind, u64) -> Duration,
-) {
+fn main() {
+    let mut suite = Suite::new(Duration::from_secs(1));
+    // The end of a stream is noticed up to a millisecond late.
+    (suite.unit, suite.turn) = (Unit::Rate("frames/s"), Duration::from_millis(50));
     for size in SIZES {
-        let mut kinds = Kind::both(size, echo);
-        let rates = alternate(30, &mut kinds, |kind| {
-            units as f64 / work(kind, units).as_secs_f64()
-        });
-        let [tcp, own] = [median(&rates[0]), median(&rates[1])];
-        let ratio = Ratio::of(&rates[1], &rates[0]).describe_rates();
-        println!("transport / tcp, {what} {size} B: {own:.0} / {tcp:.0} a second, {ratio}");
-        let mut group = criterion.benchmark_group(format!("transport {what}"));
-        group.throughput(Throughput::Elements(1));
-        for kind in &mut kinds {
-            let id = BenchmarkId::new(kind.name(), format!("{size} B"));
-            group.bench_function(id, |bencher| bencher.iter_custom(|count| work(kind, count)));
-        }
+        let mut tcp = RawTcp::stream(size).expect("loopback works");
+        let mut pair = Pair::new(size, false);
+        let both = vec![
+            Workload::new("tcp", 1, |count| tcp.pour(count).expect("loopback works")),
+            Workload::new("transport", 1, |count| pair.pour(count)),
+        ];
+        suite.compare("transport stream", &format!("{size} B"), both);
     }
+    for size in SIZES {
+        let mut tcp = RawTcp::ping_pong(size).expect("loopback works");
+        let mut pair = Pair::new(size, true);
+        let both = vec![
+            Workload::new("tcp", 1, |count| tcp.ask(count).expect("loopback works")),
+            Workload::new("transport", 1, |count| pair.ask(count)),
+        ];
+        suite.compare("transport round trip", &format!("{size} B"), both);
+    }
+    suite.finish();
 }
-
-fn links(criterion: &mut Criterion) {
-    measure(criterion, "stream", false, FRAMES, Kind::pour);
-    measure(criterion, "round trip", true, ASKED, Kind::ask);
-}
-
-criterion_group! {
-    name = benches;
-    config = Criterion::default()
-        .sample_size(10)
-        .warm_up_time(Duration::from_millis(300))
-        .measurement_time(Duration::from_secs(1));
-    targets = links
-}
-criterion_main!(benches);

@@ -1,8 +1,8 @@
 //! Measures the latency of a durable commit for one client.
 //!
 //! It is compared with the lower limit of any cluster: one `fdatasync` of an allocated file and one round trip over
-//! loopback. A second table compares the slowest commits of many clients with the slowest syncs of another file meanwhile, and a third
-//! one shows the effect of syncing small writes on the member's own thread. Rounds alternate.
+//! loopback. A second table compares the slowest commits of many clients with the slowest syncs of another file meanwhile, and further
+//! ones show the effect of syncing small writes on the member's own thread. Rounds alternate.
 //!
 //! Three members on one disk sync at the same time and slow each other down. An extra row shows the same for three plain
 //! files.
@@ -19,9 +19,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_benches::cluster::Apart;
+use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::journal::directory;
 use quorate_benches::raw::{RawFile, RawTcp};
-use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
+use quorate_load::rounds::{Ratio, alternate, median};
 use quorate_load::table::Table;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
@@ -95,9 +96,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         table.row([*name, &half, &most, &worst, &ratio]);
     }
     println!("{table}");
-    slowest(rounds, &raft, raw.path())?;
-    rates(rounds, &raft, &threaded);
-    println!("{LEGEND}");
+    let mut table = Comparison::default();
+    let rows = slowest(rounds, &raft, raw.path())?;
+    table.push(format!("{MANY} clients"), Unit::Time("p99, µs"), rows);
+    for clients in [1, 16, 64, 256] {
+        let rows = rates(rounds, clients, [&threaded, &raft]);
+        table.push(format!("{clients} clients"), Unit::Rate("commits/s"), rows);
+    }
+    print!("{table}");
     for cluster in [raft, paxos, threaded] {
         cluster.stop();
     }
@@ -105,7 +111,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Compares the slowest commits of many clients with the slowest syncs of another file at the same time.
-fn slowest(rounds: usize, raft: &Apart, dir: &Path) -> Result<(), Box<dyn Error>> {
+fn slowest(rounds: usize, raft: &Apart, dir: &Path) -> Result<Vec<Row>, Box<dyn Error>> {
     let file = RawFile::create(&dir.join("beside"), 64 << 20)?;
     let round = |file: &mut RawFile| {
         let done = AtomicBool::new(false);
@@ -126,45 +132,17 @@ fn slowest(rounds: usize, raft: &Apart, dir: &Path) -> Result<(), Box<dyn Error>
     };
     let both = alternate(SLOWEST_ROUNDS, &mut [file], round).concat();
     let (commits, syncs): (Vec<_>, Vec<_>) = both.into_iter().unzip();
-    let mut table = Table::new([
-        "clients",
-        "p99 of a commit, µs",
-        "p99 of an fdatasync meanwhile, µs",
-        "ratio",
-    ]);
-    table.row(row(MANY, &commits, &syncs, "longer", "shorter"));
-    println!("{table}");
-    Ok(())
+    let syncs = Row::new("an fdatasync meanwhile", syncs);
+    Ok(vec![syncs, Row::new("a commit", commits)])
 }
 
-/// Compares the throughput of many clients with and without inline syncs.
-fn rates(rounds: usize, here: &Apart, threaded: &Apart) {
-    let mut table = Table::new([
-        "clients",
-        "raft, commits/s",
-        "raft, sync by another thread",
-        "ratio",
-    ]);
-    for clients in [1, 16, 64, 256] {
-        let rates = alternate(rounds, &mut [here, threaded], |cluster| {
-            cluster.rate(clients, PAYLOAD, ROUND)
-        });
-        table.row(row(clients, &rates[0], &rates[1], "faster", "slower"));
-    }
-    println!("{table}");
-}
-
-/// Returns the cells that compare the rounds of two figures, given the words for a difference.
-fn row(
-    clients: usize,
-    own: &[f64],
-    other: &[f64],
-    higher: &'static str,
-    lower: &'static str,
-) -> [String; 4] {
-    let ratio = Ratio::of(own, other).describe(higher, lower);
-    let [own, other] = [own, other].map(|rounds| format!("{:.0}", median(rounds)));
-    [clients.to_string(), own, other, ratio]
+/// Compares the throughput of clients without and with inline syncs.
+fn rates(rounds: usize, clients: usize, mut both: [&Apart; 2]) -> Vec<Row> {
+    let rates = alternate(rounds, &mut both, |it| it.rate(clients, PAYLOAD, ROUND));
+    let rows = ["raft, sync by another thread", "raft"]
+        .into_iter()
+        .zip(rates);
+    rows.map(|(name, rounds)| Row::new(name, rounds)).collect()
 }
 
 /// Writes and syncs a value. Returns the time that this took.

@@ -12,14 +12,12 @@ use std::io::Read;
 use std::path::Path;
 use std::time::Instant;
 
-use quorate_benches::journal::{Writer, directory, open};
+use quorate_benches::journal::{directory, fill, recover};
 use quorate_load::rounds::{Ratio, alternate, median};
 use rustix::fs::{Advice, fadvise};
 
 /// Size of a read from the plain file.
 const PIECE: usize = 1 << 20;
-/// Bytes of records between two syncs while the journal is created.
-const BATCH: u64 = 1 << 20;
 const ROUNDS: usize = 5;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -28,12 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (mebibytes, record) = (number(1024)?, number(4096)?);
     let dir = directory();
     let (journal, plain) = (dir.path().join("journal"), dir.path().join("plain"));
-    let mut writer = Writer::open(&journal, record as usize);
-    for _ in 0..mebibytes {
-        let entries = writer.entries(BATCH / record);
-        writer.write(&entries);
-    }
-    drop(writer);
+    fill(&journal, mebibytes, record as usize);
     fs::write(&plain, vec![7; PIECE])?;
     let bytes = length_of(&journal)?;
     let file = File::options().append(true).open(&plain)?;
@@ -58,13 +51,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         "{mebibytes} MiB in records of {record} B: journal {own:.0} MiB/s, file {raw:.0} MiB/s, ratio {ratio}"
     );
     Ok(())
-}
-
-/// Reads all records and returns their size in bytes.
-fn recover(journal: &Path) -> u64 {
-    let (_journal, records) = open(journal);
-    let read = records.map(|record| record.expect("it is sound"));
-    read.map(|(_, payload)| payload.len() as u64).sum()
 }
 
 /// Reads the plain file and returns its size in bytes.

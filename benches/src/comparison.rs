@@ -1,8 +1,9 @@
-//! A table of contenders in several settings, which ends with the winners.
+//! Tables of contenders in several settings, and their winners.
 
 use std::fmt;
 
 use quorate_load::rounds::{LEGEND, Ratio, Verdict, median};
+use quorate_load::table::Columns;
 
 /// Results of several contenders in several settings.
 #[derive(Debug, Default)]
@@ -18,33 +19,37 @@ struct Setting {
 
 /// Meaning of the figures of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Unit {
-    /// Commits a second.
-    Rate,
-    /// Milliseconds without service.
-    Outage,
+    /// A rate with this name. More is faster.
+    Rate(&'static str),
+    /// A time with this name. Less is faster.
+    Time(&'static str),
 }
 
 /// Results of one contender in one setting.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Row {
     /// Name, which is `protocol/mode` for a policy.
     pub name: String,
     /// Figure of each round.
     pub rounds: Vec<f64>,
-    /// Cost of a commit, if it was counted.
-    pub counts: Option<Counts>,
+    /// Messages between members, their bytes, and syncs of all members for one commit, if they
+    /// were counted.
+    pub counts: Option<[f64; 3]>,
 }
 
-/// Work of all members together for one commit.
-#[derive(Clone, Copy, Debug)]
-pub struct Counts {
-    /// Messages between members.
-    pub messages: f64,
-    /// Bytes of these messages.
-    pub bytes: f64,
-    /// Syncs of journals.
-    pub syncs: f64,
+impl Row {
+    /// Returns a row without counts.
+    pub fn new(name: impl Into<String>, rounds: Vec<f64>) -> Self {
+        let (name, counts) = (name.into(), None);
+        Self {
+            name,
+            rounds,
+            counts,
+        }
+    }
 }
 
 /// Part of a contender's name, which can win by itself.
@@ -80,41 +85,32 @@ impl Part {
 
 impl Comparison {
     /// Adds a setting, unless it has no rows. The first row is the baseline.
-    pub fn add(&mut self, name: String, unit: Unit, rows: Vec<Row>) {
+    pub fn push(&mut self, name: String, unit: Unit, rows: Vec<Row>) {
         if !rows.is_empty() {
             self.0.push(Setting { name, unit, rows });
         }
     }
 
-    /// Writes who has won where, and who has not won at all.
-    fn answer(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns lines that say who has won where and by how much, and who has not won at all.
+    pub fn winners(&self) -> String {
         let contested = || self.0.iter().filter(|setting| setting.rows.len() > 1);
         if contested().next().is_none() {
-            return Ok(());
-        }
-        writeln!(
-            f,
-            "\nWinners, and the speed of the best as a multiple of the next and the last"
-        )?;
-        for setting in contested() {
-            setting.answer(f)?;
+            return String::new();
         }
         let mut never = Vec::new();
         for part in Part::ALL {
             let all = part.firsts(contested().flat_map(|setting| &setting.rows));
             let wins = |name: &&str| contested().any(|one| one.winners(part).contains(name));
-            if all.len() > 1 {
-                never.extend(
-                    all.iter()
-                        .map(|row| part.of(row))
-                        .filter(|name| !wins(name)),
-                );
-            }
+            let names = all.iter().map(|row| part.of(row));
+            never.extend(names.filter(|name| all.len() > 1 && !wins(name)));
         }
-        if never.is_empty() {
-            return writeln!(f, "Each wins somewhere.");
-        }
-        writeln!(f, "Without a win: {}.", never.join(", "))
+        let last = if never.is_empty() {
+            "Each protocol and each mode wins somewhere, alone or with others.".to_owned()
+        } else {
+            format!("Wins none: {}.", never.join(", "))
+        };
+        let answers: Vec<_> = contested().map(Setting::answer).collect();
+        format!("\nWinners\n{}\n{last}\n", answers.join("\n"))
     }
 }
 
@@ -122,8 +118,8 @@ impl Setting {
     /// Returns the speed of `row` as a multiple of that of `other`.
     fn speed(&self, row: &Row, other: &Row) -> Ratio {
         match self.unit {
-            Unit::Rate => Ratio::of(&row.rounds, &other.rounds),
-            Unit::Outage => Ratio::of(&other.rounds, &row.rounds),
+            Unit::Rate(_) => Ratio::of(&row.rounds, &other.rounds),
+            Unit::Time(_) => Ratio::of(&other.rounds, &row.rounds),
         }
     }
 
@@ -155,21 +151,22 @@ impl Setting {
             .collect()
     }
 
-    fn answer(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranking = self.ranking();
+    /// Returns the winners, and the lead of the best row over the first and the last loser.
+    fn answer(&self) -> String {
+        let (name, ranking) = (&self.name, self.ranking());
         let losers = Part::ALL.map(|part| self.losers(part)).concat();
         let is_loser = |row: &&&Row| losers.iter().any(|loser| loser.name == row.name);
         let mut beaten = ranking.iter().filter(is_loser);
         let Some(next) = beaten.next() else {
-            return writeln!(f, "{}: no winner", self.name);
+            return format!("{name}: no winner");
         };
         let winners = Part::ALL.map(|part| self.winners(part).join(" or "));
         let winners: Vec<_> = winners.into_iter().filter(|one| !one.is_empty()).collect();
-        writeln!(f, "{}: {}", self.name, winners.join(", with "))?;
-        let margin = |row: &Row| format!("{} times {}", self.speed(ranking[0], row), row.name);
-        let last = beaten.next_back().map(|last| format!(", {}", margin(last)));
-        let (best, last) = (&ranking[0].name, last.unwrap_or_default());
-        writeln!(f, "  {best}: {}{last}", margin(next))
+        let (winners, best) = (winners.join(", with "), ranking[0]);
+        let lead = |row: &Row| format!("{} times as fast as {}", self.speed(best, row), row.name);
+        let last = beaten.next_back().map(|last| format!(", {}", lead(last)));
+        let (next, last) = (lead(next), last.unwrap_or_default());
+        format!("{name}: {winners}\n  {} is {next}{last}", best.name)
     }
 }
 
@@ -177,35 +174,28 @@ impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (baseline, name) = (&self.rows[0], &self.name);
         let (unit, higher, lower) = match self.unit {
-            Unit::Rate => ("commits/s", "faster", "slower"),
-            Unit::Outage => ("outage, ms", "slower", "faster"),
+            Unit::Rate(unit) => (unit, "faster", "slower"),
+            Unit::Time(unit) => (unit, "slower", "faster"),
         };
-        writeln!(f, "{name} ({} rounds)", baseline.rounds.len())?;
-        write!(f, "{unit:>34}  {:<22}{:<16}", "ratio", "verdict")?;
+        let ratio = |row: &&Row| {
+            if row.name == baseline.name {
+                return "baseline".to_owned();
+            }
+            Ratio::of(&row.rounds, &baseline.rounds).describe(higher, lower)
+        };
+        let mut columns = Columns::<&Row>::new()
+            .add("", |row| row.name.clone())
+            .add(unit, |row| format!("{:.0}", median(&row.rounds)))
+            .add("ratio", ratio);
         if baseline.counts.is_some() {
-            write!(f, "{:>10}{:>8}{:>7}", "messages", "bytes", "syncs")?;
+            let count = |at: usize, digits: usize| {
+                move |row: &&Row| format!("{:.digits$}", row.counts.unwrap_or_default()[at])
+            };
+            columns = columns.add("messages", count(0, 2));
+            columns = columns.add("bytes", count(1, 0)).add("syncs", count(2, 2));
         }
-        for (index, row) in self.rows.iter().enumerate() {
-            write!(f, "\n  {:<22}{:>10.0}  ", row.name, median(&row.rounds))?;
-            let ratio = Ratio::of(&row.rounds, &baseline.rounds);
-            match index {
-                0 => write!(f, "{:<22}{:<16}", 1, "baseline")?,
-                _ => write!(
-                    f,
-                    "{ratio:<21} {:<16}",
-                    ratio.verdict().words(higher, lower)
-                )?,
-            }
-            if let Some(Counts {
-                messages,
-                bytes,
-                syncs,
-            }) = row.counts
-            {
-                write!(f, "{messages:>10.2}{bytes:>8.0}{syncs:>7.2}")?;
-            }
-        }
-        writeln!(f, "\n")
+        let (rounds, table) = (baseline.rounds.len(), columns.table(&self.rows));
+        writeln!(f, "{name} ({rounds} rounds)\n{table}\n")
     }
 }
 
@@ -224,7 +214,7 @@ impl fmt::Display for Comparison {
                 "Messages, their bytes, and syncs are those of all members for one commit."
             )?;
         }
-        self.answer(f)
+        Ok(())
     }
 }
 
@@ -234,13 +224,11 @@ mod tests {
 
     const POLICIES: [&str; 4] = ["raft/push", "raft/pull", "paxos/push", "paxos/pull"];
 
+    const RATE: Unit = Unit::Rate("commits/s");
+
     /// Returns a row for each policy, on a host that doubles its speed in each round.
     fn rows(figures: [[f64; 3]; 4]) -> Vec<Row> {
-        let row = |(name, [a, b, c]): (&str, [f64; 3])| Row {
-            name: name.to_owned(),
-            rounds: vec![a / 2.0, b, c * 2.0],
-            counts: None,
-        };
+        let row = |(name, [a, b, c]): (&str, [f64; 3])| Row::new(name, vec![a / 2.0, b, c * 2.0]);
         POLICIES.into_iter().zip(figures).map(row).collect()
     }
 
@@ -248,25 +236,28 @@ mod tests {
         rows(figures.map(|figure| [figure; 3]))
     }
 
+    /// Returns the lines of tables and winners, without frames and alignment.
     fn lines(comparison: &Comparison) -> Vec<String> {
+        let text = format!("{comparison}{}", comparison.winners()).replace('│', " ");
+        let lines = text.lines().filter(|line| !line.starts_with(['┌', '╞']));
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-        comparison.to_string().lines().map(words).collect()
+        lines.map(words).collect()
     }
 
     #[test]
     fn each_row_has_an_interval_and_a_verdict() {
         let mut comparison = Comparison::default();
-        comparison.add("nothing measured".to_owned(), Unit::Rate, Vec::new());
-        assert_eq!(comparison.to_string(), "");
+        comparison.push("nothing measured".to_owned(), RATE, Vec::new());
+        assert!(lines(&comparison).is_empty());
         let figures = [[100.0; 3], [50.0; 3], [102.0; 3], [90.0, 150.0, 180.0]];
-        comparison.add("16 B".to_owned(), Unit::Rate, rows(figures));
+        comparison.push("16 B".to_owned(), RATE, rows(figures));
         let expected = [
             "16 B (3 rounds)",
-            "commits/s ratio verdict",
-            "raft/push 100 1 baseline",
-            "raft/pull 50 0.50 (0.50 to 0.50) slower",
-            "paxos/push 102 1.02 (1.02 to 1.02) equal within 5 %",
-            "paxos/pull 150 1.34 (0.55 to 3.28) unclear",
+            "commits/s ratio",
+            "raft/push 100 baseline",
+            "raft/pull 50 0.50 (0.50 to 0.50), slower",
+            "paxos/push 102 1.02 (1.02 to 1.02), equal within 5 %",
+            "paxos/pull 150 1.34 (0.55 to 3.28), unclear",
         ];
         assert_eq!(lines(&comparison)[..6], expected);
         assert!(lines(&comparison).contains(&"16 B: no winner".to_owned()));
@@ -275,35 +266,25 @@ mod tests {
     #[test]
     fn answer_names_winners_and_those_without_a_win() {
         let mut comparison = Comparison::default();
-        comparison.add(
-            "tie".to_owned(),
-            Unit::Rate,
-            steady([100.0, 99.0, 101.0, 98.0]),
-        );
-        comparison.add(
-            "loss".to_owned(),
-            Unit::Rate,
-            steady([50.0, 50.0, 100.0, 80.0]),
-        );
+        comparison.push("tie".to_owned(), RATE, steady([100.0, 99.0, 101.0, 98.0]));
+        comparison.push("loss".to_owned(), RATE, steady([50.0, 50.0, 100.0, 80.0]));
         let expected = [
             "tie: no winner",
             "loss: paxos, with push",
-            "paxos/push: 1.25 (1.25 to 1.25) times paxos/pull, 2.00 (2.00 to 2.00) times raft/push",
-            "Without a win: raft, pull.",
+            "paxos/push is 1.25 (1.25 to 1.25) times as fast as paxos/pull, \
+             2.00 (2.00 to 2.00) times as fast as raft/push",
+            "Wins none: raft, pull.",
         ];
         assert!(lines(&comparison).ends_with(&expected.map(str::to_owned)));
 
-        comparison.add(
-            "crash".to_owned(),
-            Unit::Outage,
-            steady([30.0, 30.0, 90.0, 90.0]),
-        );
+        let outages = steady([30.0, 30.0, 90.0, 90.0]);
+        comparison.push("crash".to_owned(), Unit::Time("outage"), outages);
         let lines = lines(&comparison);
-        assert!(lines.contains(&"paxos/push 90 3.00 (3.00 to 3.00) slower".to_owned()));
+        assert!(lines.contains(&"paxos/push 90 3.00 (3.00 to 3.00), slower".to_owned()));
         let expected = [
             "crash: raft",
-            "raft/push: 3.00 (3.00 to 3.00) times paxos/push",
-            "Without a win: pull.",
+            "raft/push is 3.00 (3.00 to 3.00) times as fast as paxos/push",
+            "Wins none: pull.",
         ];
         assert!(lines.ends_with(&expected.map(str::to_owned)));
     }

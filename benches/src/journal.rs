@@ -78,6 +78,22 @@ impl Writer {
     }
 }
 
+/// Creates a journal with so many `mebibytes` in records of `record` bytes, and syncs after each
+/// mebibyte. Panics if the disk fails.
+pub fn fill(dir: &Path, mebibytes: u64, record: usize) {
+    let mut writer = Writer::open(dir, record);
+    for _ in 0..mebibytes {
+        writer.write(&writer.entries((1 << 20) / record as u64));
+    }
+}
+
+/// Reads all records, as a restart does, and returns their size in bytes. Panics if that fails.
+pub fn recover(dir: &Path) -> u64 {
+    let (_journal, records) = open(dir);
+    let read = records.map(|record| record.expect("it is sound"));
+    read.map(|(_, payload)| payload.len() as u64).sum()
+}
+
 /// Opens the journal in `dir` and returns its records.
 ///
 /// # Panics

@@ -14,6 +14,7 @@
 pub mod cluster;
 pub mod comparison;
 pub mod cores;
+mod deprecated;
 pub mod journal;
 pub mod pair;
 pub mod rounds;

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+#[allow(deprecated, reason = "older programs use them")]
+pub use crate::deprecated::{Rate, alternate};
+
 /// Returns the processor time that this thread has used. It does not depend on other load on the host.
 pub fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);

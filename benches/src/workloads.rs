@@ -27,14 +27,26 @@ pub const MODES: [Mode; 3] = [
     Some(ReplicationMode::Mixed),
 ];
 
-/// One protocol in one mode.
+/// One contender, such as a protocol in one mode.
 pub struct Workload<'a> {
-    /// Protocol and mode, as in a policy string.
+    /// Name, which is `protocol/mode` for a policy.
     pub name: String,
     /// Commits in one iteration.
     pub commits: u64,
     /// Runs this many iterations, and returns their time.
     pub run: Box<dyn FnMut(u64) -> Duration + 'a>,
+}
+
+impl<'a> Workload<'a> {
+    /// Creates a workload from its fields.
+    pub fn new(
+        name: impl Into<String>,
+        commits: u64,
+        run: impl FnMut(u64) -> Duration + 'a,
+    ) -> Self {
+        let (name, run) = (name.into(), Box::new(run));
+        Self { name, commits, run }
+    }
 }
 
 fn name<L: Contender>(mode: Mode) -> String {
@@ -61,11 +73,7 @@ fn core<L: Contender + 'static>(shape: Shape, mode: Mode) -> Workload<'static> {
         }
         thread_time().saturating_sub(begun)
     };
-    Workload {
-        name: name::<L>(mode),
-        commits: shape.commands(),
-        run: Box::new(run),
-    }
+    Workload::new(name::<L>(mode), shape.commands(), run)
 }
 
 /// Clusters of three members, all in this process. A drop stops them.
@@ -112,23 +120,30 @@ impl Clusters {
         self
     }
 
-    /// Adds a cluster of the protocol `L` for each of [`MODES`].
-    pub fn in_each_mode<L>(mut self) -> Self
+    /// Adds a cluster of the protocol `L` in this replication mode.
+    pub fn linked<L>(mut self, mode: ReplicationMode) -> Self
     where
         L: Contender + 'static,
         Linked<L>: Send,
     {
-        for mode in MODES.into_iter().flatten() {
-            let start: Start = Box::new(move |this, dir| {
-                let nodes = Nodes::linked::<L>(3, this.durability, this.links, dir, mode);
-                this.runtime.block_on(nodes)
-            });
-            self.planned.push((name::<L>(Some(mode)), start));
-        }
+        let start: Start = Box::new(move |this, dir| {
+            let nodes = Nodes::linked::<L>(3, this.durability, this.links, dir, mode);
+            this.runtime.block_on(nodes)
+        });
+        self.planned.push((name::<L>(Some(mode)), start));
         self
     }
 
-    fn start(&self) -> Vec<(Nodes, TempDir)> {
+    /// Adds a cluster of the protocol `L` for each of [`MODES`].
+    pub fn in_each_mode<L>(self) -> Self
+    where
+        L: Contender + 'static,
+        Linked<L>: Send,
+    {
+        MODES.into_iter().flatten().fold(self, Self::linked::<L>)
+    }
+
+    fn start_all(&self) -> Vec<(Nodes, TempDir)> {
         let start = |(_, start): &(_, Start)| {
             let dir = directory();
             (start(self, &dir), dir)
@@ -149,14 +164,12 @@ impl Clusters {
     pub fn workloads(&self, clients: usize) -> Vec<Workload<'_>> {
         let commits = clients as u64;
         let planned = self.planned.iter().enumerate();
-        let workloads = planned.map(|(index, (name, _))| Workload {
-            name: name.clone(),
-            commits,
-            run: Box::new(move |iterations| {
-                let (nodes, _) = &self.running.get_or_init(|| self.start())[index];
+        let workloads = planned.map(|(index, (name, _))| {
+            Workload::new(name, commits, move |iterations| {
+                let (nodes, _) = &self.running.get_or_init(|| self.start_all())[index];
                 let load = closed_count(nodes, clients, Self::PAYLOAD, iterations * commits);
                 self.runtime.block_on(load)
-            }),
+            })
         });
         workloads.collect()
     }

@@ -42,8 +42,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         "quorate-node" => (RUNTIME, LOGS),
         // The simulated disk lies below the real journal, and all protocols can be run.
         "quorate-sim" => (SIMULATED, &[]),
-        // Its program places shards with the planner of the server.
-        "quorate-netsim" => (SIMULATED, &["quorate-kv"]),
+        // Its program places shards with the planner of the server, and prints the usual tables.
+        "quorate-netsim" => (SIMULATED, &["quorate-kv", "quorate-load"]),
         // It is apart from the simulator, which the tests of the server use.
         "quorate-shard-sim" => (&["quorate-core", "quorate-kv", "quorate-sim"], &[]),
         // It meets members only as their clients and operators do.

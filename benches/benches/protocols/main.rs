@@ -37,5 +37,5 @@ fn main() {
         suite.compare(group, "64 clients", clusters.workloads(64));
     }
     simulated::compare(&mut suite);
-    suite.finish();
+    print!("{}", suite.finish().winners());
 }

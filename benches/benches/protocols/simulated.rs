@@ -7,12 +7,15 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Bencher, SamplingMode, Throughput};
-use quorate_benches::comparison::{Counts, Row, Unit};
+use quorate_benches::comparison::{Row, Unit};
 use quorate_core::Policy;
 use quorate_load::rounds::median;
-use quorate_netsim::{Condition, Figures, OUTAGE_MAX, measure, safe_policies};
+use quorate_netsim::{Condition, Figures, measure_all, safe_policies, short_name};
 
 use crate::suite::Suite;
+
+const RATE: Unit = Unit::Rate("commits/s");
+const OUTAGE: Unit = Unit::Time("outage, ms");
 
 /// Measures the policies that criterion's filter selects, and adds them to the table.
 pub(crate) fn compare(suite: &mut Suite) {
@@ -23,10 +26,10 @@ pub(crate) fn compare(suite: &mut Suite) {
     };
     // Losses and elections depend more on chance, so they get more seeds.
     for (name, condition, unit, seeds) in [
-        ("full link", named("narrow5"), Unit::Rate, 10),
-        ("lost messages", named("far-lossy"), Unit::Rate, 15),
-        ("far follower", named("far-follower"), Unit::Rate, 10),
-        ("leader failure", one_client, Unit::Outage, 20),
+        ("full link", named("narrow5"), RATE, 10),
+        ("lost messages", named("far-lossy"), RATE, 15),
+        ("far follower", named("far-follower"), RATE, 10),
+        ("leader failure", one_client, OUTAGE, 20),
     ] {
         let name = format!("simulated {name}");
         let mut group = suite.criterion.benchmark_group(&name);
@@ -36,13 +39,13 @@ pub(crate) fn compare(suite: &mut Suite) {
             .nresamples(5000)
             .warm_up_time(Duration::from_millis(1))
             .measurement_time(Duration::from_millis(10));
-        if unit == Unit::Rate {
+        if unit == RATE {
             group.throughput(Throughput::Elements(1));
         }
         let mut rows = Vec::new();
         for policy in safe_policies() {
             let (mut row, mut calls) = (None, 0..);
-            group.bench_function(name_of(policy), |bencher| {
+            group.bench_function(short_name(policy), |bencher| {
                 let row = row.get_or_insert_with(|| simulate(policy, &condition, unit, seeds));
                 let seed = calls.next().expect("it is endless") % seeds;
                 report(bencher, unit, row.rounds[seed], seed);
@@ -50,43 +53,28 @@ pub(crate) fn compare(suite: &mut Suite) {
             rows.extend(row);
         }
         group.finish();
-        suite.table.add(name, unit, rows);
+        suite.table.push(name, unit, rows);
     }
-}
-
-fn name_of(policy: Policy) -> String {
-    format!("{}/{}", policy.protocol, policy.strategy)
 }
 
 fn simulate(policy: Policy, condition: &Condition, unit: Unit, seeds: usize) -> Row {
-    let run = |seed| {
-        let condition = Condition {
-            seed,
-            ..condition.clone()
-        };
-        measure(policy, &condition).expect("the first member becomes the leader")
+    let measured = measure_all(&[policy], condition, seeds).pop();
+    let measured = measured.expect("the first member becomes the leader");
+    let rounds = match unit {
+        RATE => measured.each(|run| run.rate),
+        _ => measured.outages(),
     };
-    let runs: Vec<_> = (0..seeds as u64).map(run).collect();
-    let each = |figure: fn(&Figures) -> f64| runs.iter().map(figure).collect::<Vec<_>>();
-    Row {
-        name: name_of(policy),
-        rounds: match unit {
-            Unit::Rate => each(|run| run.rate),
-            Unit::Outage => each(|run| run.outage.unwrap_or(OUTAGE_MAX).as_secs_f64() * 1e3),
-        },
-        counts: Some(Counts {
-            messages: median(&each(|run| run.messages)),
-            bytes: median(&each(|run| run.bytes)),
-            syncs: median(&each(|run| run.syncs)),
-        }),
-    }
+    let counts: [fn(&Figures) -> f64; 3] = [|run| run.messages, |run| run.bytes, |run| run.syncs];
+    let mut row = Row::new(short_name(policy), rounds);
+    row.counts = Some(counts.map(|count| median(&measured.each(count))));
+    row
 }
 
 /// Gives criterion the figure of one seed as a sample: the virtual time of a commit or an outage.
 fn report(bencher: &mut Bencher<'_>, unit: Unit, figure: f64, seed: usize) {
     let seconds = match unit {
-        Unit::Rate => 1.0 / figure,
-        Unit::Outage => figure / 1e3,
+        RATE => 1.0 / figure,
+        _ => figure / 1e3,
     };
     // Criterion cannot analyse samples that are all equal.
     let time = Duration::from_secs_f64(seconds) + Duration::from_nanos(seed as u64);

@@ -1,5 +1,10 @@
-//! Criterion benchmarks of several protocols that end in one table.
+//! Criterion benchmarks of several contenders that end in one table.
+//!
+//! The filter `ratios-only` measures only the table. `QUORATE_BENCH_ITERATIONS` fixes the number of
+//! iterations in a turn.
 
+use std::env;
+use std::num::NonZero;
 use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, SamplingMode, Throughput};
@@ -16,6 +21,7 @@ const ROUNDS_MIN: u128 = 10;
 pub(crate) struct Suite {
     pub(crate) criterion: Criterion,
     pub(crate) table: Comparison,
+    pub(crate) unit: Unit,
     /// Time of all rounds behind a row of the table.
     pub(crate) row_time: Duration,
     /// Time of a contender in a round.
@@ -34,6 +40,7 @@ impl Suite {
         Self {
             criterion,
             table: Comparison::default(),
+            unit: Unit::Rate("commits/s"),
             row_time: Duration::from_millis(1500),
             turn: TURN,
         }
@@ -58,6 +65,11 @@ impl Suite {
                     took
                 });
             });
+            // Criterion has measured nothing then, so the time of an iteration is still unknown.
+            while time < self.turn && env::args().any(|word| word == "ratios-only") {
+                iterations = (2 * iterations).max(1);
+                time = (workload.run)(iterations);
+            }
             if iterations > 0 {
                 iteration_nanos += time.as_nanos() / u128::from(iterations);
                 selected.push(workload);
@@ -67,7 +79,7 @@ impl Suite {
         if let Some(nanos) = iteration_nanos.checked_div(selected.len() as u128) {
             let rows = self.take_turns(selected, nanos.max(1));
             let setting = format!("{group}, {parameter}");
-            self.table.add(setting, Unit::Rate, rows);
+            self.table.push(setting, self.unit, rows);
         }
     }
 
@@ -77,24 +89,23 @@ impl Suite {
     /// like a slower protocol.
     fn take_turns(&self, mut workloads: Vec<Workload<'_>>, nanos: u128) -> Vec<Row> {
         // All do the same work in a turn, so that its start and its end weigh the same for all.
-        let iterations = (self.turn.as_nanos() / nanos).max(ITERATIONS_MIN);
+        let fixed = env::var("QUORATE_BENCH_ITERATIONS").ok();
+        let fixed = fixed.map(|text| text.parse::<NonZero<u128>>().expect("a positive number"));
+        let usual = (self.turn.as_nanos() / nanos).max(ITERATIONS_MIN);
+        let iterations = fixed.map_or(usual, NonZero::get);
         let rounds = (self.row_time.as_nanos() / (iterations * nanos)).max(ROUNDS_MIN);
         let iterations = iterations as u64;
         let rates = alternate(rounds as usize, &mut workloads, |workload| {
             (workload.commits * iterations) as f64 / (workload.run)(iterations).as_secs_f64()
         });
         let rows = workloads.into_iter().zip(rates);
-        let rows = rows.map(|(workload, rounds)| Row {
-            name: workload.name,
-            rounds,
-            counts: None,
-        });
-        rows.collect()
+        rows.map(|(it, rounds)| Row::new(it.name, rounds)).collect()
     }
 
-    /// Prints the table.
-    pub(crate) fn finish(self) {
+    /// Prints the table, and returns it.
+    pub(crate) fn finish(self) -> Comparison {
         self.criterion.final_summary();
         print!("{}", self.table);
+        self.table
     }
 }

@@ -22,6 +22,7 @@ mod middle;
 mod open;
 #[cfg_attr(not(target_os = "linux"), path = "coarse_pacer.rs")]
 mod pacer;
+#[cfg(unix)]
 pub mod raw;
 pub mod recovery;
 mod resp;

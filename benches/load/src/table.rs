@@ -1,4 +1,4 @@
-//! Tables of figures, for the terminal and as CSV.
+//! Tables of figures: for the terminal, in Markdown, and as CSV.
 
 use std::fmt;
 
@@ -79,6 +79,22 @@ impl Table {
         let lines = lines.map(|row| row.iter().map(quoted).collect::<Vec<_>>().join(","));
         lines.map(|line| line + "\n").collect()
     }
+
+    /// Returns the table in Markdown.
+    pub fn markdown(&self) -> String {
+        let line = |row: &Vec<String>| format!("| {} |", row.join(" | "));
+        let rule = |column| ["---|", "---:|"][usize::from(self.is_numeric(column))];
+        let rule: String = (0..self.rows[0].len()).map(rule).collect();
+        let mut lines: Vec<_> = self.rows.iter().map(line).collect();
+        lines.insert(1, format!("|{rule}"));
+        lines.join("\n")
+    }
+
+    /// Returns `true` if a column has only numbers, which are aligned to the right.
+    fn is_numeric(&self, column: usize) -> bool {
+        let mut cells = self.rows[1..].iter().filter_map(|row| row.get(column));
+        cells.all(|cell| cell.is_empty() || cell.parse::<f64>().is_ok())
+    }
 }
 
 impl fmt::Display for Table {
@@ -95,7 +111,11 @@ impl fmt::Display for Table {
             f.write_str("│")?;
             for (column, width) in widths.iter().enumerate() {
                 let cell = row.get(column).map_or("", String::as_str);
-                write!(f, " {cell:width$} ")?;
+                if self.is_numeric(column) {
+                    write!(f, " {cell:>width$} ")?;
+                } else {
+                    write!(f, " {cell:width$} ")?;
+                }
             }
             writeln!(f, "│")?;
             if number == 0 {
@@ -119,9 +139,11 @@ mod tests {
 ┌───────────┐
 │ a      µs │
 ╞═══════════╡
-│ first  1  │
+│ first   1 │
 │ 22        │
 └───────────┘";
         assert_eq!(table.to_string(), expected);
+        let expected = "| a | µs |\n|---|---:|\n| first | 1 |\n| 22 |";
+        assert_eq!(table.markdown(), expected);
     }
 }

@@ -26,6 +26,7 @@ pub async fn serve(answer: impl Fn(&[&str]) -> String + Send + Sync + 'static) -
 }
 
 async fn converse(stream: TcpStream, answer: &impl Fn(&[&str]) -> String) -> Option<()> {
+    stream.set_nodelay(true).ok()?;
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
     loop {
@@ -34,7 +35,7 @@ async fn converse(stream: TcpStream, answer: &impl Fn(&[&str]) -> String) -> Opt
             let mut word = vec![0; number(&mut read, '$').await? + 2];
             read.read_exact(&mut word).await.ok()?;
             word.truncate(word.len() - 2);
-            words.push(String::from_utf8(word).ok()?);
+            words.push(String::from_utf8_lossy(&word).into_owned());
         }
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let answer = answer(&words);

@@ -5,12 +5,11 @@
 mod ports;
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_load::testing::serve;
 use quorate_load::{
     Closed, End, Ending, Keys, Measured, Open, Opened, RequestOutcome, Resp, Session, Target,
     Workload, closed, in_this_thread, open,
@@ -37,43 +36,38 @@ struct State {
     keys: BTreeSet<String>,
 }
 
-/// Starts a server. Its threads end with their connections.
-fn server(whims: Whims) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let (state, begun) = (Arc::new(Mutex::new(State::default())), Instant::now());
-    thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let state = Arc::clone(&state);
-            thread::spawn(move || serve(&stream, whims, &state, begun));
-        }
-    });
-    address
-}
-
-fn serve(stream: &TcpStream, whims: Whims, state: &Mutex<State>, begun: Instant) {
-    stream.set_nodelay(true).unwrap();
-    let mut reader = BufReader::new(stream);
-    let mut writer = stream;
-    while let Some(words) = command(&mut reader) {
+/// Starts a server on a thread of its own, so that a pause stops all its connections but no client.
+fn server(whims: Whims) -> Resp {
+    let (state, begun) = (Mutex::new(State::default()), Instant::now());
+    let answer = move |words: &[&str]| {
         if let Some((from, to)) = whims.stall
             && (from..to).contains(&begun.elapsed())
         {
             thread::sleep(to.saturating_sub(begun.elapsed()));
         }
-        let answer = answer(&words, whims, &mut state.lock().unwrap());
-        if writer.write_all(answer.as_bytes()).is_err() {
-            return;
-        }
+        answer(words, whims, &mut state.lock().unwrap())
+    };
+    let (tell, address) = mpsc::channel();
+    thread::spawn(move || {
+        in_this_thread(async {
+            tell.send(serve(answer).await).unwrap();
+            std::future::pending::<()>().await;
+        })
+    });
+    Resp {
+        addresses: vec![address.recv().unwrap()],
+        replicas: None,
+        beside: 0,
+        patience: Duration::from_secs(3),
     }
 }
 
-fn answer(words: &[String], whims: Whims, state: &mut State) -> String {
+fn answer(words: &[&str], whims: Whims, state: &mut State) -> String {
     state.commands += 1;
     if state.commands <= whims.refusals {
         return "-NOTLEADER nobody leads\r\n".into();
     }
-    match words[0].as_str() {
+    match words[0] {
         "SET"
             if whims
                 .unknown
@@ -82,44 +76,19 @@ fn answer(words: &[String], whims: Whims, state: &mut State) -> String {
             "-UNKNOWN it may be written\r\n".into()
         }
         "SET" => {
-            state.keys.insert(words[1].clone());
+            state.keys.insert(words[1].to_owned());
             "+OK\r\n".into()
         }
         // Every second word is a key.
         "MSET" => {
-            state.keys.extend(words[1..].iter().step_by(2).cloned());
+            let keys = words[1..].iter().step_by(2);
+            state.keys.extend(keys.map(ToString::to_string));
             "+OK\r\n".into()
         }
         "WAIT" => format!(":{}\r\n", whims.replicas),
-        "GET" if state.keys.contains(&words[1]) && !whims.forgetful => "$1\r\nv\r\n".into(),
+        "GET" if state.keys.contains(words[1]) && !whims.forgetful => "$1\r\nv\r\n".into(),
         "GET" => "$-1\r\n".into(),
         other => panic!("a load sends no {other}"),
-    }
-}
-
-fn command(reader: &mut impl BufRead) -> Option<Vec<String>> {
-    let line = |reader: &mut dyn BufRead| {
-        let mut line = String::new();
-        let length = reader.read_line(&mut line).ok()?;
-        (length > 0).then(|| line[1..].trim().parse::<usize>().unwrap())
-    };
-    let count = line(reader)?;
-    let mut words = Vec::new();
-    for _ in 0..count {
-        let mut word = vec![0; line(reader)? + 2];
-        reader.read_exact(&mut word).ok()?;
-        word.truncate(word.len() - 2);
-        words.push(String::from_utf8_lossy(&word).into_owned());
-    }
-    Some(words)
-}
-
-fn resp(addresses: Vec<String>) -> Resp {
-    Resp {
-        addresses,
-        replicas: None,
-        beside: 0,
-        patience: Duration::from_secs(3),
     }
 }
 
@@ -145,16 +114,27 @@ fn run_closed(target: Resp, measure: Duration) -> Measured {
         .unwrap()
 }
 
-fn run_open(target: Resp, clients: usize, length: Duration, workload: &Workload) -> Opened {
-    let plan = Open {
+/// Returns a plan of 100 requests a second that begins now, and repeats none.
+fn brief(clients: usize, length: Duration) -> Open {
+    Open {
         clients,
         through: None,
-        rate: 500,
+        rate: 100,
         rate_phase: None,
-        begin: Instant::now() + Duration::from_millis(50),
+        begin: Instant::now(),
         length,
+        drain: Duration::ZERO,
+        insist: Duration::ZERO,
+    }
+}
+
+fn run_open(target: Resp, clients: usize, length: Duration, workload: &Workload) -> Opened {
+    let plan = Open {
+        rate: 500,
+        begin: Instant::now() + Duration::from_millis(50),
         drain: Duration::from_secs(10),
         insist: Duration::from_secs(1),
+        ..brief(clients, length)
     };
     let opened = in_this_thread(open(target, &plan, workload))
         .unwrap()
@@ -171,14 +151,14 @@ fn a_server_that_stands_still_keeps_all_waiting_that_were_meant_to_start_meanwhi
         ..Whims::default()
     };
     // The clients of a closed loop send one request each and wait, so only four answers are slow.
-    let closed = run_closed(resp(vec![server(whims)]), Duration::from_secs(1));
+    let closed = run_closed(server(whims), Duration::from_secs(1));
     let total = closed.latency.count();
     let slow = 1.0 - 4.5 / total as f64;
     assert!(closed.latency.at(slow).unwrap() < 300_000, "{closed:?}");
     // In an open loop, the other 150 requests of the first half of the pause wait as long, although no client is free.
     let length = Duration::from_secs(2);
     let workload = workload(Keys::Spread(100), 20);
-    let opened = run_open(resp(vec![server(whims)]), 4, length, &workload);
+    let opened = run_open(server(whims), 4, length, &workload);
     let waited = |end: &&End| end.latency() >= Duration::from_millis(300);
     let slow = opened.ends.iter().filter(waited).count();
     assert!(slow >= 140, "{slow}");
@@ -222,12 +202,7 @@ fn what_was_refused_is_asked_again_and_what_is_unknown_is_not() {
         ..Whims::default()
     };
     let workload = workload(Keys::Fresh, 0);
-    let opened = run_open(
-        resp(vec![server(whims)]),
-        8,
-        Duration::from_secs(1),
-        &workload,
-    );
+    let opened = run_open(server(whims), 8, Duration::from_secs(1), &workload);
     let count = |ending| {
         opened
             .ends
@@ -243,21 +218,11 @@ fn what_was_refused_is_asked_again_and_what_is_unknown_is_not() {
 
 #[test]
 fn a_member_that_is_gone_is_left_for_another() {
-    let gone = ports::reserved_address();
-    let there = server(Whims::default());
+    let mut target = server(Whims::default());
+    target.addresses.push(ports::reserved_address());
     let workload = workload(Keys::Fresh, 0);
-    let target = resp(vec![there, gone]);
     // A plan connects to all its members first, so the second plan uses only one.
-    let refused = Open {
-        clients: 2,
-        through: None,
-        rate: 100,
-        rate_phase: None,
-        begin: Instant::now(),
-        length: Duration::from_millis(100),
-        drain: Duration::ZERO,
-        insist: Duration::ZERO,
-    };
+    let refused = brief(2, Duration::from_millis(100));
     let outcome = in_this_thread(open(target.clone(), &refused, &workload)).unwrap();
     assert!(outcome.is_err());
     let through = Open {
@@ -280,7 +245,7 @@ fn a_read_that_misses_what_was_acknowledged_is_stale_by_that_age() {
             forgetful,
             ..Whims::default()
         };
-        let opened = run_open(resp(vec![server(whims)]), 4, length, &workload);
+        let opened = run_open(server(whims), 4, length, &workload);
         let stale = opened.ends.iter().filter_map(|end| match end.ending {
             Ending::Read(stale) => stale,
             Ending::Written | Ending::Refused | Ending::Unknown => None,
@@ -302,16 +267,10 @@ fn what_a_server_has_no_time_for_is_given_up_in_the_end() {
         ..Whims::default()
     };
     let plan = Open {
-        clients: 1,
-        through: None,
-        rate: 100,
-        rate_phase: None,
-        begin: Instant::now(),
-        length: Duration::from_millis(300),
         drain: Duration::from_millis(100),
-        insist: Duration::ZERO,
+        ..brief(1, Duration::from_millis(300))
     };
-    let target = resp(vec![server(whims)]);
+    let target = server(whims);
     let opened = in_this_thread(open(target, &plan, &workload(Keys::Fresh, 0)))
         .unwrap()
         .unwrap();
@@ -324,7 +283,7 @@ fn what_a_server_has_no_time_for_is_given_up_in_the_end() {
 fn what_is_written_beside_a_value_stands_in_the_same_command() {
     let target = Resp {
         beside: 3,
-        ..resp(vec![server(Whims::default())])
+        ..server(Whims::default())
     };
     let opened = run_open(
         target.clone(),
@@ -352,7 +311,7 @@ fn too_few_replicas_leave_a_write_unknown() {
         };
         let target = Resp {
             replicas: Some(1),
-            ..resp(vec![server(whims)])
+            ..server(whims)
         };
         let opened = run_open(
             target,

@@ -15,7 +15,7 @@ mod cores;
 #[cfg(feature = "etcd")]
 mod etcd;
 #[cfg(feature = "libraries")]
-mod table;
+mod ranking;
 
 use clap::Parser;
 

@@ -70,14 +70,10 @@ impl Logs {
                     ..RaftConfig::for_voters(&VOTERS)
                 };
                 if count > 16 {
-                    (
-                        config.journal.segment_bytes,
-                        config.journal.record_bytes_max,
-                    ) = (1 << 20, 1 << 19);
-                    (
-                        config.journal.reserve_bytes,
-                        config.replica.command_bytes_max,
-                    ) = (1 << 16, 1 << 16);
+                    config.journal.segment_bytes = 1 << 20;
+                    config.journal.record_bytes_max = 1 << 19;
+                    config.journal.reserve_bytes = 1 << 16;
+                    config.replica.command_bytes_max = 1 << 16;
                     raft.election_timeout *= 10;
                     raft.heartbeat_interval *= 10;
                 }

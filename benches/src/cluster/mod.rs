@@ -47,15 +47,8 @@ pub async fn closed_loop<S: Service>(
     time: Duration,
 ) -> f64 {
     let begun = Instant::now();
-    let mut tasks = JoinSet::new();
-    for number in 0..clients {
-        tasks.spawn(client(service.for_client(number), payload, begun + time));
-    }
-    let mut commits = 0;
-    while let Some(done) = tasks.join_next().await {
-        commits += done.expect("a client ends by itself");
-    }
-    commits as f64 / begun.elapsed().as_secs_f64()
+    let goes_on = move |done| done == 0 || begun.elapsed() < time;
+    load(service, clients, payload, goes_on).await as f64 / begun.elapsed().as_secs_f64()
 }
 
 /// Commits `commits` commands in total with `clients` tasks. Returns the time.
@@ -70,35 +63,30 @@ pub async fn closed_count<S: Service>(
     payload: usize,
     commits: u64,
 ) -> Duration {
-    let begun = Instant::now();
-    let mut tasks = JoinSet::new();
-    let begun_commits = Arc::new(AtomicU64::new(0));
-    for client in 0..clients {
-        let (service, begun_commits) = (service.for_client(client), Arc::clone(&begun_commits));
-        tasks.spawn(async move {
-            while begun_commits.fetch_add(1, Ordering::Relaxed) < commits {
-                service.commit(command(payload)).await;
-            }
-        });
-    }
-    while let Some(done) = tasks.join_next().await {
-        done.expect("a client ends by itself");
-    }
+    let (begun, taken) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let goes_on = move |_| taken.fetch_add(1, Ordering::Relaxed) < commits;
+    load(service, clients, payload, goes_on).await;
     begun.elapsed()
 }
 
-async fn client<S: Service>(service: S, payload: usize, until: Instant) -> u64 {
-    let mut commits = 0;
-    loop {
-        service.commit(command(payload)).await;
-        commits += 1;
-        if Instant::now() >= until {
-            return commits;
-        }
+/// Runs each client while `goes_on`, given its commits so far. Returns the commits of all.
+async fn load<S: Service>(
+    service: &S,
+    clients: usize,
+    payload: usize,
+    goes_on: impl Fn(u64) -> bool + Clone + Send + 'static,
+) -> u64 {
+    let mut tasks = JoinSet::new();
+    for number in 0..clients {
+        let (service, goes_on, mut done) = (service.for_client(number), goes_on.clone(), 0);
+        tasks.spawn(async move {
+            while goes_on(done) {
+                // Each command is allocated, as a server does for each request.
+                service.commit(vec![7; payload].into()).await;
+                done += 1;
+            }
+            done
+        });
     }
-}
-
-/// Allocates a command each time, as a server does for each request.
-fn command(payload: usize) -> Bytes {
-    vec![7; payload].into()
+    tasks.join_all().await.iter().sum()
 }

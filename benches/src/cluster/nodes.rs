@@ -4,7 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Life, NodeId, ReplicatedLog, ReplicationMode, RoleKind};
+use quorate_core::{
+    ClusterId, Life, NodeId, ReplicatedLog, ReplicationMode, RoleKind, StateMachine,
+};
 use quorate_journal::Durability;
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
@@ -135,8 +137,8 @@ impl Nodes {
 ///
 /// # Panics
 /// If it does not start.
-pub async fn join<E: fmt::Debug, F: Future<Output = Result<Node<Tally>, E>>>(
-    members: &mut Vec<Node<Tally>>,
+pub async fn join<S: StateMachine, E: fmt::Debug, F: Future<Output = Result<Node<S>, E>>>(
+    members: &mut Vec<Node<S>>,
     mut config: NodeConfig,
     start: impl FnOnce(NodeConfig) -> F,
 ) {
@@ -150,11 +152,11 @@ pub async fn join<E: fmt::Debug, F: Future<Output = Result<Node<Tally>, E>>>(
 }
 
 /// Waits until every member knows a leader, and returns that.
-pub async fn leader(members: &[Node<Tally>]) -> Node<Tally> {
+pub async fn leader<S: StateMachine>(members: &[Node<S>]) -> Node<S> {
     loop {
-        let status = |member: &Node<Tally>| member.status().borrow().log;
+        let status = |member: &Node<S>| member.status().borrow().log;
         let known = members.iter().all(|member| status(member).leader.is_some());
-        let leads = |member: &&Node<Tally>| status(member).role == RoleKind::Leader;
+        let leads = |member: &&Node<S>| status(member).role == RoleKind::Leader;
         if let Some(leader) = members.iter().find(leads).filter(|_| known) {
             return leader.clone();
         }

@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use quorate_core::{Protocol, WriteAck};
-use quorate_netsim::{Condition, ROOM, safe_policies};
+use quorate_load::rounds::LEGEND;
+use quorate_load::table::Columns;
+use quorate_netsim::{Condition, ROOM, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{Row, lossy_policy, measure_all, millis, ties};
+use crate::ranking::{fastest, lossy_policy, millis, outage, rate, ties, with_speed};
 
+/// Seeds for each policy and site. More would narrow the intervals, but somebody waits for them.
+const SEEDS: usize = 3;
 /// Largest number of sites.
 const SITES_MAX: usize = 9;
 
@@ -152,30 +156,30 @@ pub(crate) fn advise(arguments: &Arguments) -> Result<String, String> {
     for leader in 0..sites.len() {
         let mut order = sites.clone();
         order.rotate_left(leader);
-        let rows = measure_all(&policies, &arguments.condition(&order)?);
+        let rows = measure_all(&policies, &arguments.condition(&order)?, SEEDS);
         results.extend(rows.into_iter().map(|row| (sites[leader], row)));
     }
-    let (leader, best) = choose(results.iter()).filter(|(_, row)| row.figures.rate > 0.0).ok_or(
+    let (leader, best) = choose(results.iter()).filter(|(_, row)| rate(row) > 0.0).ok_or(
         "no request was answered in time: the links are too long or too narrow for these values",
     )?;
     let mut lines = vec![format!(
         "Use --policy {} with the leader at {leader}.",
-        best.name()
+        short_name(best.policy)
     )];
     lines.extend(notes(best));
-    lines.push(format!(
-        "\n{:<32}{:<12}{:>12}{:>10}{:>10}{:>14}",
-        "policy", "leader", "requests/s", "p50, ms", "p99, ms", "failover, ms"
-    ));
     let here = results.iter().filter(|(site, _)| site == leader);
     let elsewhere = sites.iter().filter(|site| *site != leader);
     let elsewhere =
         elsewhere.filter_map(|other| choose(results.iter().filter(|(site, _)| site == other)));
-    lines.extend(here.chain(elsewhere).map(|(site, row)| {
-        let (figures, name, outage) = (&row.figures, row.name(), row.outage());
-        let (rate, p50, p99) = (figures.rate, millis(figures.p50), millis(figures.p99));
-        format!("{name:<32}{site:<12}{rate:>12.0}{p50:>10}{p99:>10}{outage:>14}")
-    }));
+    let columns = Columns::<&(&str, Row)>::new()
+        .add("policy", |(_, row)| short_name(row.policy))
+        .add("leader", |(site, _)| *site);
+    let columns = with_speed(columns, |(_, row)| row, best);
+    let columns = columns.add("failover, ms", |(_, row)| outage(row));
+    let table = columns.table(here.chain(elsewhere));
+    lines.push(format!(
+        "\n{table}\nFigures are medians of {SEEDS} rounds, each with its own seed.\n{LEGEND}"
+    ));
     lines.push("\nThe simulation has no limit for processors, and at most 40,000 requests a second: docs/choosing.md.".to_owned());
     Ok(lines.join("\n"))
 }
@@ -184,11 +188,8 @@ pub(crate) fn advise(arguments: &Arguments) -> Result<String, String> {
 fn choose<'a, 'b>(
     results: impl Iterator<Item = &'a (&'b str, Row)> + Clone,
 ) -> Option<&'a (&'b str, Row)> {
-    let best = results
-        .clone()
-        .map(|(_, row)| row.figures.rate)
-        .fold(0.0, f64::max);
-    let good = results.filter(|(_, row)| ties(row.figures.rate, best));
+    let best = fastest(results.clone().map(|(_, row)| row))?;
+    let good = results.filter(|(_, row)| ties(row, best));
     let order = safe_policies();
     let rank = |row: &Row| {
         order
@@ -197,19 +198,18 @@ fn choose<'a, 'b>(
             .unwrap_or(order.len())
     };
     good.min_by(|(_, a), (_, b)| {
-        let faster = b.figures.rate.total_cmp(&a.figures.rate);
+        let faster = rate(b).total_cmp(&rate(a));
         rank(a).cmp(&rank(b)).then(faster)
     })
 }
 
 /// Returns what the user must know about the recommended policy.
 fn notes(row: &Row) -> Vec<String> {
-    let figures = &row.figures;
     let mut notes = vec![format!(
         "Expect {:.0} requests a second. Half of them take at most {} ms, and 99 % at most {} ms.",
-        figures.rate,
-        millis(figures.p50),
-        millis(figures.p99)
+        rate(row),
+        millis(row, |run| run.p50),
+        millis(row, |run| run.p99)
     )];
     notes.push(if row.policy.protocol == Protocol::PrimaryBackup {
         "When the primary fails, an operator must promote a backup. The table assumes that this takes two seconds.".to_owned()
@@ -220,7 +220,7 @@ fn notes(row: &Row) -> Vec<String> {
         notes
             .push("Writes that the backups lack are lost then, and reads can be stale.".to_owned());
     }
-    if figures.rejected + figures.unknown > 0 {
+    if row.runs.iter().any(|run| run.rejected + run.unknown > 0) {
         notes.push(
             "So many clients overload the cluster at times: some of their requests fail."
                 .to_owned(),

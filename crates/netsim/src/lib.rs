@@ -10,9 +10,9 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `condition.rs` | networks and loads |
+//! | `condition.rs`, `policies.rs` | networks and loads, and the policies that are compared |
 //! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
-//! | `run.rs` | one measurement |
+//! | `run.rs` | one measurement, and many at once |
 //! | `growth.rs` | one data set on more and more hosts |
 #![forbid(unsafe_code)]
 
@@ -27,9 +27,11 @@ mod link;
 mod machine;
 #[cfg(feature = "model")]
 mod member;
+mod policies;
 #[cfg(feature = "model")]
 mod run;
 
 pub use self::condition::{Condition, Failure, PAYLOAD, QUEUE, ROOM, with_headers};
+pub use self::policies::{safe_policies, short_name};
 #[cfg(feature = "model")]
-pub use self::run::{Figures, OUTAGE_MAX, measure, safe_policies};
+pub use self::run::{Figures, OUTAGE_MAX, Row, measure, measure_all};

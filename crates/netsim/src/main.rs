@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `ranking.rs` | all policies under one condition |
+//! | `ranking.rs` | the best policies, and the columns of both tables |
 //! | `page.rs`, `chart.rs` | `cargo xtask networks` |
 //! | `advice.rs` | `cargo xtask advise` |
 #![forbid(unsafe_code)]
@@ -49,7 +49,7 @@ fn networks(chart: Option<&Path>) -> Result<String, String> {
         };
         std::fs::write(path, chart::chart(&sizes)).map_err(explain)?;
     }
-    Ok(page::page(&Condition::all(), &sizes))
+    Ok(page::page(&Condition::all(), &sizes, page::SEEDS))
 }
 
 fn main() -> ExitCode {
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
         Command::Networks { conditions, chart } if conditions.is_empty() => {
             networks(chart.as_deref())
         }
-        Command::Networks { conditions, .. } => Ok(page::page(&conditions, &[])),
+        Command::Networks { conditions, .. } => Ok(page::page(&conditions, &[], page::SEEDS)),
         Command::Advise(arguments) => advice::advise(&arguments),
     };
     let text = match outcome {

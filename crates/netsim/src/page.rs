@@ -1,10 +1,15 @@
 //! The page that compares all policies.
 
-use quorate_core::{Protocol, ReplicationMode};
+use quorate_core::{Protocol, ReplicationMode, WriteAck};
+use quorate_load::rounds::median;
+use quorate_load::table::{Columns, Table};
 use quorate_netsim::growth::{self, Size};
-use quorate_netsim::{Condition, Failure, safe_policies};
+use quorate_netsim::{Condition, Failure, Figures, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{Row, lossy_policy, measure_all, millis, winners};
+use crate::ranking::{fastest, lossy_policy, outage, rate, speed, ties, with_speed};
+
+/// Seeds for each policy under each condition, as the texts below say.
+pub(crate) const SEEDS: usize = 5;
 
 const INTRODUCTION: &str = "\
 # Policies on simulated networks
@@ -13,24 +18,18 @@ This page shows which protocol and which replication mode is best on which netwo
 figures every time. [Choosing](../choosing.md) explains the results.
 
 The best policies are those within 5 % of the highest rate, among those that lose no write. In `partition`, they are those that serve
-clients again.
-
-| condition | network and load | best protocols | best modes | best, requests/s | `raft/push`, requests/s |
-|---|---|---|---|---:|---:|";
+clients again. Figures are medians of five seeds. [Ratios](../performance.md#ratios-and-verdicts) are to `raft/push`, with their 95 % confidence interval.";
 
 /// Rates that were measured on real servers, as [`REAL`] describes.
 const REAL_RATES: &str = include_str!("real-servers.csv");
 
-const REAL: &str = "
+const REAL: &str = "\
 ## Simulated and real
 
 Requests a second. The real servers ran on one host with two cores, each in a network namespace. `tc tbf` limited their links, and
 `QUORATE FAULT` added delays and losses. Their figures are medians of at least three runs of six seconds, after one second of warm-up. With one
 client, they are the inverse of the median latency.
-`cargo xtask demo --network NAME` runs real servers under any condition on your host.
-
-| condition | policy | simulated | real | simulated / real |
-|---|---|---:|---:|---:|";
+`cargo xtask demo --network NAME` runs real servers under any condition on your host.";
 
 /// Figures of real servers, as [`REAL_GROWTH`] describes.
 #[rustfmt::skip]
@@ -39,14 +38,11 @@ const REAL_SIZES: [Size; 2] = [
     Size { hosts: 6, rate: 326.0, share: 0.5 },
 ];
 
-const REAL_GROWTH: &str = "
+const REAL_GROWTH: &str = "\
 The [real servers](#simulated-and-real) had the same links and load, and grew from three to six with `ADD`, `SPLIT` and `REBALANCE`. Three were also rebalanced before
-they were measured. The figures are medians of three such clusters, and the share is that of the keys.
+they were measured. The figures are medians of three such clusters, and the share is that of the keys. The simulated ones are those of one seed.";
 
-| hosts | writes/s | against three hosts | largest share of the data | real: writes/s | against three hosts | largest share |
-|---:|---:|---:|---:|---:|---:|---:|";
-
-const METHOD: &str = "
+const METHOD: &str = "\
 ## Method
 
 Members run the production code with the server's default settings, in virtual time. Each client sends a request when it has the answer
@@ -59,47 +55,40 @@ or 12,000 requests. Then the leader dies, unless the condition names another fai
   [real rate](../performance.md).
 - *Leader's bytes* are those that it sends for each request. *Lag* is the number of entries that the last follower lacks at the end.
 - *Rejected* requests had no effect, and their clients try again after 20 ms. *Unknown* ones have timed out. Both include the warm-up.
-- *Outage* is the longest time without an answer after the failure. It comes from one election, whose timeout is random, so differences of
-  300 ms mean nothing. With primary-backup, an operator promotes a backup after two seconds.
-- Each figure is that of one seed, which decides timeouts, losses and the shares of a link. Where a link is full or loses messages, another seed
-  gives other figures. [`cargo bench`](../performance.md#compare-the-protocols-with-criterion) runs many seeds, and gives confidence intervals.
-- *Lost* writes were acknowledged, and the next leader does not have them.";
-
-const COLUMNS: &str = "\
-| policy | requests/s | p50, ms | p99, ms | leader's bytes | lag | rejected | unknown | outage, ms | lost |
-|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
+- *Outage* is the longest time without an answer after the failure. It comes from elections, whose timeouts are random, so differences of
+  200 ms mean little. With primary-backup, an operator promotes a backup after two seconds.
+- *Lost* writes were acknowledged, and the next leader does not have them. *Unknown* and *lost* are those of the worst seed.
+- A seed decides timeouts, losses and the shares of a link. All policies get the same seeds, and a ratio is taken within each.";
 
 /// Measures all policies under the conditions, and returns the page. With `sizes`, it shows how a cluster grows.
-pub(crate) fn page(conditions: &[Condition], sizes: &[Size]) -> String {
-    let (mut map, mut tables) = (vec![INTRODUCTION.to_owned()], Vec::new());
-    let mut real = vec![REAL.to_owned()];
+pub(crate) fn page(conditions: &[Condition], sizes: &[Size], seeds: usize) -> String {
+    let header = "condition|network and load|best protocols|best modes|best, requests/s|\
+                  `raft/push`, requests/s|ratio";
+    let (mut map, mut tables) = (Table::new(header.split('|')), Vec::new());
+    let mut real = Table::new(["condition", "policy", "simulated", "real"]);
     for condition in conditions {
         let mut policies = safe_policies();
         // A primary that waits for nobody is the same everywhere: one condition shows the gain, and one the loss.
         policies.extend(matches!(condition.name, "regions" | "narrow5-small").then(lossy_policy));
-        let rows = measure_all(&policies, condition);
-        map.push(summary(condition, &rows));
-        real.extend(rows.iter().filter_map(|row| beside_real(condition, row)));
+        let rows = measure_all(&policies, condition, seeds);
+        map.row(summary(condition, &rows));
+        for cells in rows.iter().filter_map(|row| beside_real(condition, row)) {
+            real.row(cells);
+        }
         let Condition { name, about, .. } = condition;
-        tables.push(format!("\n## {name}\n\n{about}.\n\n{COLUMNS}"));
-        tables.extend(rows.iter().map(line));
+        tables.push(format!(
+            "## {name}\n\n{about}.\n\n{}",
+            table(&rows).markdown()
+        ));
     }
-    [
-        map,
-        more_hosts(sizes),
-        real,
-        vec![METHOD.to_owned()],
-        tables,
-    ]
-    .concat()
-    .join("\n")
+    let mut parts = vec![INTRODUCTION.to_owned(), map.markdown()];
+    parts.extend((!sizes.is_empty()).then(|| more_hosts(sizes)));
+    parts.extend([REAL.to_owned(), real.markdown(), METHOD.to_owned()]);
+    [parts, tables].concat().join("\n\n")
 }
 
-/// Returns the lines about a growing cluster.
-fn more_hosts(sizes: &[Size]) -> Vec<String> {
-    let Some(first) = sizes.first() else {
-        return Vec::new();
-    };
+/// Returns the section about a growing cluster.
+fn more_hosts(sizes: &[Size]) -> String {
     let Condition {
         mbit,
         value,
@@ -107,8 +96,21 @@ fn more_hosts(sizes: &[Size]) -> Vec<String> {
         ..
     } = growth::condition(1);
     let (kilobytes, unsharded) = (value / 1000, growth::unsharded().rate);
-    let mut lines = vec![format!(
-        "
+    let real = |size: &Size, cell: fn(&Size) -> String| {
+        let real = REAL_SIZES.iter().find(|real| real.hosts == size.hosts);
+        real.map(cell).unwrap_or_default()
+    };
+    let rate = |size: &Size| format!("{:.0}", size.rate);
+    let share = |size: &Size| format!("{:.2}", size.share);
+    let columns = Columns::<&Size>::new()
+        .add("hosts", |size| size.hosts)
+        .add("writes/s", |size| rate(size))
+        .add("largest share of the data", |size| share(size))
+        .add("real: writes/s", |size| real(size, rate))
+        .add("largest share", |size| real(size, share));
+    let table = columns.table(sizes).markdown();
+    format!(
+        "\
 ## More hosts
 
 ![Writes a second and the largest share of the data, by the number of hosts](growth.svg)
@@ -120,54 +122,52 @@ write {kilobytes} kB to random keys, at the leader of the key's shard. The chang
 
 Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With them, each link is full: it carries two copies of the
 writes that its host leads.
-{REAL_GROWTH}"
-    )];
-    let cells = |size: &Size, first: &Size| {
-        let (Size { rate, share, .. }, factor) = (size, size.rate / first.rate);
-        format!(" {rate:.0} | {factor:.2} | {share:.2} |")
-    };
-    lines.extend(sizes.iter().map(|size| {
-        let real = REAL_SIZES.iter().find(|real| real.hosts == size.hosts);
-        let real = real.map_or_else(|| " | | |".to_owned(), |real| cells(real, &REAL_SIZES[0]));
-        format!("| {} |{}{real}", size.hosts, cells(size, first))
-    }));
-    lines
+
+{REAL_GROWTH}
+
+{table}"
+    )
 }
 
-/// Returns the line that compares a row with real servers, if they were measured.
-fn beside_real(condition: &Condition, row: &Row) -> Option<String> {
-    let (name, policy, rate) = (condition.name, row.name(), row.figures.rate);
+/// Returns the cells that compare a row with real servers, if they were measured.
+fn beside_real(condition: &Condition, row: &Row) -> Option<[String; 4]> {
+    let (name, policy, rate) = (condition.name, short_name(row.policy), rate(row));
     let key = format!("{name},{policy},");
-    let real = REAL_RATES
-        .lines()
-        .find_map(|line| line.strip_prefix(&key))?;
-    let ratio = rate / real.parse::<f64>().expect("a rate");
-    let decimals = usize::from(rate < 20.0);
-    Some(format!(
-        "| `{name}` | `{policy}` | {rate:.decimals$} | {real} | {ratio:.2} |"
-    ))
+    let mut lines = REAL_RATES.lines();
+    let real = lines.find_map(|line| line.strip_prefix(&key))?.to_owned();
+    let rate = format!("{rate:.*}", usize::from(rate < 20.0));
+    Some([format!("`{name}`"), format!("`{policy}`"), rate, real])
 }
 
-fn summary(condition: &Condition, rows: &[Row]) -> String {
-    let best = winners(rows, condition);
+/// Returns the cells that name the best policies among those that lose nothing.
+fn summary(condition: &Condition, rows: &[Row]) -> Vec<String> {
+    let is_safe = |row: &&Row| row.policy.write_ack == WriteAck::Quorum;
+    let safe = rows.iter().filter(is_safe);
+    let best = fastest(safe.clone()).expect("a policy finds a leader");
+    let is_partition = condition.failure == Failure::Partition;
+    let winners = safe.filter(|row| {
+        if is_partition {
+            return row.runs.iter().all(|run| run.outage.is_some());
+        }
+        ties(row, best)
+    });
+    let winners: Vec<_> = winners.map(|row| row.policy).collect();
     let protocols = Protocol::ALL.map(|one| {
-        let wins = best.iter().any(|row| row.policy.protocol == one);
+        let wins = winners.iter().any(|policy| policy.protocol == one);
         wins.then_some(one.name())
     });
     let modes = ReplicationMode::ALL.map(|one| {
-        let wins = best.iter().any(|row| row.policy.strategy == one);
+        let wins = winners.iter().any(|policy| policy.strategy == one);
         wins.then_some(one.name())
     });
-    let rates = if condition.failure == Failure::Partition {
-        "|".to_owned()
-    } else {
-        let rate = best.iter().map(|row| row.figures.rate).fold(0.0, f64::max);
-        let default = rows.first().map_or(0.0, |row| row.figures.rate);
-        format!("{rate:.0} | {default:.0}")
-    };
-    let Condition { name, about, .. } = condition;
-    let (protocols, modes) = (list(&protocols), list(&modes));
-    format!("| [{name}](#{name}) | {about} | {protocols} | {modes} | {rates} |")
+    let Condition { name, about, .. } = *condition;
+    let mut cells = vec![format!("[{name}](#{name})"), about.to_owned()];
+    cells.extend([list(&protocols), list(&modes)]);
+    if !is_partition {
+        cells.extend([best, &rows[0]].map(|row| format!("{:.0}", rate(row))));
+        cells.push(speed(best, &rows[0]).describe_rates());
+    }
+    cells
 }
 
 fn list(names: &[Option<&str>]) -> String {
@@ -179,24 +179,24 @@ fn list(names: &[Option<&str>]) -> String {
     }
 }
 
-fn line(row: &Row) -> String {
-    let figures = &row.figures;
-    let deposed = if figures.deposed {
-        " (the leader changed)"
-    } else {
-        ""
+/// Returns the figures of all policies under one condition.
+fn table(rows: &[Row]) -> Table {
+    type Count = fn(&Figures) -> u64;
+    let middle = |count: Count| {
+        move |row: &&Row| format!("{:.0}", median(&row.each(|run| count(run) as f64)))
     };
-    format!(
-        "| `{}`{deposed} | {:.0} | {} | {} | {} | {} | {} | {} | {} | {} |",
-        row.name(),
-        figures.rate,
-        millis(figures.p50),
-        millis(figures.p99),
-        figures.leader_bytes,
-        figures.lag,
-        figures.rejected,
-        figures.unknown,
-        row.outage(),
-        figures.lost,
-    )
+    let worst = |count: Count| move |row: &&Row| row.runs.iter().map(count).max().unwrap_or(0);
+    let name = |row: &&Row| {
+        let deposed = row.runs.iter().any(|run| run.deposed);
+        let remark = if deposed { " (the leader changed)" } else { "" };
+        format!("`{}`{remark}", short_name(row.policy))
+    };
+    with_speed(Columns::new().add("policy", name), |row| row, &rows[0])
+        .add("leader's bytes", middle(|run| run.leader_bytes))
+        .add("lag", middle(|run| run.lag))
+        .add("rejected", middle(|run| run.rejected))
+        .add("unknown", worst(|run| run.unknown))
+        .add("outage, ms", |row| outage(row))
+        .add("lost", worst(|run| run.lost as u64))
+        .table(rows)
 }

@@ -1,12 +1,14 @@
 //! One measurement: a leader is found, clients warm up and are measured, and then something fails.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use quorate_core::{
     ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
-    ReplicaConfig, ReplicatedLog, ReplicationMode, RequestError, Restored, Rng, RoleKind, Ticket,
-    WriteAck,
+    ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
 };
 use quorate_host::engine::{Request, WriteKind};
 use quorate_paxos::{Paxos, PaxosConfig};
@@ -68,16 +70,53 @@ pub struct Figures {
     pub lost: usize,
 }
 
-/// Returns every protocol with every mode, the default first.
-pub fn safe_policies() -> Vec<Policy> {
-    let with_modes = |protocol| {
-        ReplicationMode::ALL.map(|strategy| Policy {
-            protocol,
-            strategy,
-            ..Policy::default()
-        })
+/// A policy with its figures for each seed. A seed is a round in which all policies take part.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Row {
+    /// The policy.
+    pub policy: Policy,
+    /// Its figures, by seed.
+    pub runs: Vec<Figures>,
+}
+
+impl Row {
+    /// Returns one figure for each seed.
+    pub fn each(&self, figure: impl Fn(&Figures) -> f64) -> Vec<f64> {
+        self.runs.iter().map(figure).collect()
+    }
+
+    /// Returns the outage for each seed in milliseconds, up to [`OUTAGE_MAX`].
+    pub fn outages(&self) -> Vec<f64> {
+        self.each(|run| run.outage.unwrap_or(OUTAGE_MAX).as_secs_f64() * 1e3)
+    }
+}
+
+/// Measures the policies with the first `seeds` seeds, on all processors. Leaves out those that
+/// find no leader.
+pub fn measure_all(policies: &[Policy], condition: &Condition, seeds: usize) -> Vec<Row> {
+    let results = vec![OnceLock::new(); policies.len() * seeds];
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let jobs = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        for job in jobs.take_while(|job| *job < results.len()) {
+            let mut condition = condition.clone();
+            condition.seed = (job % seeds) as u64;
+            results[job].get_or_init(|| measure(policies[job / seeds], &condition));
+        }
     };
-    Protocol::ALL.into_iter().flat_map(with_modes).collect()
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    let row = |(&policy, runs): (&Policy, &[OnceLock<Option<Figures>>])| {
+        let runs = runs.iter().map(|run| run.get()?.clone());
+        let runs = runs.collect::<Option<_>>()?;
+        Some(Row { policy, runs })
+    };
+    let rows = policies.iter().zip(results.chunks(seeds));
+    rows.filter_map(row).collect()
 }
 
 /// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.

@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Parser;
-use quorate_netsim::{Condition, Figures, ROOM, growth, measure};
+use quorate_core::Policy;
+use quorate_netsim::{Condition, Figures, ROOM, growth, measure, measure_all};
 
 use crate::{Command, advice, chart, page};
 
@@ -43,6 +44,8 @@ fn seed_decides_timeouts_and_losses() {
     });
     let (first, second) = (figures("raft", &first), figures("raft", &second));
     assert!((first.rate - second.rate).abs() > 0.1 && first.outage != second.outage);
+    let rows = measure_all(&[Policy::default()], &named("far-lossy"), 2);
+    assert_eq!(rows[0].runs, [first, second]);
 }
 
 #[test]
@@ -217,9 +220,9 @@ fn acknowledgement_by_the_primary_alone_loses_writes() {
 #[test]
 fn page_names_the_winners_and_is_the_same_every_time() {
     let conditions = [named("far-lossy")];
-    let page = page::page(&conditions, &[]);
+    let page = page::page(&conditions, &[], 1);
     assert!(page.contains("256 B | paxos | any |"), "{page}");
-    assert_eq!(page, page::page(&conditions, &[]));
+    assert_eq!(page, page::page(&conditions, &[], 1));
 }
 
 #[test]
@@ -254,6 +257,7 @@ fn advice_puts_the_leader_between_the_clients() {
         "{advice}"
     );
     assert!(advice.contains("99 % at most 81 ms"), "{advice}");
+    assert!(advice.contains("to 1.00), equal within 5 %"), "{advice}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Quorate's members run as usual and encode every message, with links in memory. Openraft gets the setup of its own
 //! benchmark: members call each other without encoding. Each runs on both of tokio's runtimes, because the better one
-//! depends on the system and the number of clients. The better results of each are compared.
+//! depends on the system and the number of clients. All are compared with the better result of openraft.
 
 mod openraft;
 mod place;
@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use quorate_benches::cluster::{CLIENTS, Links, Nodes, Service, closed_loop};
+use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_core::Durability;
-use quorate_load::rounds::{LEGEND, Ratio, alternate};
+use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 use tempfile::TempDir;
 
 use self::openraft::Openraft;
 use self::place::Place;
-use crate::table::{self, best, cell};
+use crate::ranking::behind_best_peer;
 
 /// Parameters of the measurement.
 #[derive(Clone, Debug, clap::Args)]
@@ -67,108 +68,49 @@ impl<'a> Contender<'a> {
     }
 }
 
-/// All clusters on one runtime.
-struct Field {
-    name: &'static str,
-    place: Place,
-    raft: Nodes,
-    paxos: Nodes,
-    openraft: Openraft,
-}
-
-impl Field {
-    fn start(name: &'static str, place: Place) -> Result<Self> {
-        let clusters = place.run(async {
-            let dir = TempDir::new()?;
-            let raft = Nodes::start::<Raft>(3, Durability::Memory, Links::Direct, &dir).await;
-            let paxos = Nodes::start::<Paxos>(3, Durability::Memory, Links::Direct, &dir).await;
-            anyhow::Ok((raft, paxos, Openraft::start(3).await?))
-        });
-        let (raft, paxos, openraft) = clusters?;
-        Ok(Self {
-            name,
-            place,
-            raft,
-            paxos,
-            openraft,
-        })
-    }
-
-    fn contenders<'a>(&'a self, plan: &'a Plan) -> [Contender<'a>; 3] {
-        [
-            Contender::new(["raft", self.name], &self.place, &self.raft, plan),
-            Contender::new(["paxos", self.name], &self.place, &self.paxos, plan),
-            Contender::new(["openraft", self.name], &self.place, &self.openraft, plan),
-        ]
-    }
-
-    fn stop(self) -> Result<()> {
-        let Self {
-            name: _,
-            place,
-            raft,
-            paxos,
-            openraft,
-        } = self;
-        place.run(async move {
-            raft.stop().await;
-            paxos.stop().await;
-            openraft.stop().await
-        })
-    }
-}
-
 /// Measures everything and prints the table.
 ///
 /// # Errors
 /// If there is no runtime, or a cluster does not start.
 pub(crate) fn run(plan: &Plan) -> Result<()> {
     println!(
-        "three members in one process, memory only, {} B commands; thousands of commits a second; medians of {} \
-         alternating rounds; in a runtime of several threads, and in one of one",
-        plan.payload, plan.rounds
+        "three members in one process, memory only, {} B commands; in a runtime of several threads, and in one of one\n",
+        plan.payload
     );
-    let fields = [
-        Field::start("threads", Place::threads()?)?,
-        Field::start("one", Place::one()?)?,
-    ];
-    let mut contenders: Vec<_> = fields
-        .iter()
-        .flat_map(|field| field.contenders(plan))
-        .collect();
-    if let Some(only) = &plan.only {
-        contenders.retain(|contender| only == &contender.name);
+    let places = [("threads", Place::threads()?), ("one", Place::one()?)];
+    let (mut contenders, mut clusters) = (Vec::new(), Vec::new());
+    for (runtime, place) in &places {
+        let (raft, paxos, openraft) = place.run(async {
+            let dir = TempDir::new()?;
+            let raft = Nodes::start::<Raft>(3, Durability::Memory, Links::Direct, &dir).await;
+            let paxos = Nodes::start::<Paxos>(3, Durability::Memory, Links::Direct, &dir).await;
+            anyhow::Ok((raft, paxos, Openraft::start(3).await?))
+        })?;
+        contenders.extend([
+            Contender::new(["raft", runtime], place, &raft, plan),
+            Contender::new(["paxos", runtime], place, &paxos, plan),
+            Contender::new(["openraft", runtime], place, &openraft, plan),
+        ]);
+        clusters.push((place, raft, paxos, openraft));
     }
-    let mut table = table::of(&[
-        "clients",
-        "raft, threads",
-        "paxos, threads",
-        "openraft, threads",
-        "raft, one thread",
-        "paxos, one thread",
-        "openraft, one thread",
-        "raft / openraft, better ones",
-        "paxos / openraft, better ones",
-    ]);
-    for clients in &plan.clients {
-        let cells = measure(&mut contenders, *clients, plan.rounds);
-        eprintln!("{}", cells.join(" | "));
-        table.add_row(cells);
+    contenders.retain(|it| plan.only.as_ref().is_none_or(|only| only == &it.name));
+    let mut table = Comparison::default();
+    for &clients in &plan.clients {
+        let setting = format!("{clients} clients");
+        eprintln!("measuring {setting}");
+        let rates = alternate(plan.rounds, &mut contenders, |it| (it.rate)(clients));
+        let rows = contenders.iter().zip(rates);
+        let rows = rows.map(|(it, rounds)| Row::new(it.name.join(", "), rounds));
+        let rows = behind_best_peer(rows.collect(), |name| name.starts_with("openraft"));
+        table.push(setting, Unit::Rate("commits/s"), rows);
     }
-    println!("{table}\n{LEGEND}");
-    drop(contenders);
-    fields.into_iter().try_for_each(Field::stop)
-}
-
-/// Measures one row.
-fn measure(contenders: &mut [Contender<'_>], clients: usize, rounds: usize) -> Vec<String> {
-    let rates = alternate(rounds, contenders, |contender| (contender.rate)(clients));
-    let mut cells = vec![clients.to_string()];
-    cells.extend(rates.iter().map(|rounds| cell(rounds)));
-    if rates.len() < 6 {
-        return cells;
+    print!("{table}");
+    for (place, raft, paxos, openraft) in clusters {
+        place.run(async move {
+            raft.stop().await;
+            paxos.stop().await;
+            openraft.stop().await
+        })?;
     }
-    let better = |who: usize| best([&rates[who][..], &rates[who + 3]]).expect("there are two");
-    cells.extend([0, 1].map(|who| Ratio::of(better(who), better(2)).describe_rates()));
-    cells
+    Ok(())
 }

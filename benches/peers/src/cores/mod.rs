@@ -5,16 +5,16 @@ mod raft_rs;
 
 use std::time::Duration;
 
-use comfy_table::Table;
+use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::cores::{Cores, Members, Shape};
 use quorate_benches::rounds::{pace, thread_time};
-use quorate_load::rounds::{LEGEND, Ratio, Verdict, alternate};
+use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 
 use self::omni::{Inline, Omni, Shared};
 use self::raft_rs::RaftRs;
-use crate::table::{self, best, cell};
+use crate::ranking::behind_best_peer;
 
 /// Commands between two readings of the clock, which are system calls.
 const COMMANDS: u64 = 2048;
@@ -39,37 +39,15 @@ pub(crate) struct Plan {
     turns: Option<u64>,
 }
 
-struct Contender {
-    name: &'static str,
-    cores: Box<dyn Cores>,
-}
-
-/// Columns of the table. Variants of a library with the same name share one.
-const OURS: [&str; 2] = ["raft", "paxos"];
+/// Rows of which the best is the baseline. Variants of a library with the same name share one.
 const PEERS: [&str; 3] = ["raft-rs", "omnipaxos", "omnipaxos, array"];
-/// Column for batches of one command. This variant sends nothing before it has the commands of all turns.
+/// Row for batches of one command. This variant sends nothing before it has the commands of all turns.
 const WAITS: &str = "omnipaxos, waits for all";
 
 /// Measures everything and prints the table.
 pub(crate) fn run(plan: &Plan) {
-    println!(
-        "three members in one thread, memory only; thousands of entries a second of processor time; medians of {} \
-         alternating rounds",
-        plan.rounds
-    );
-    let mut table = table::of(&[
-        "payload",
-        "batch",
-        "raft",
-        "paxos",
-        "raft-rs",
-        "omnipaxos",
-        "omnipaxos, array",
-        WAITS,
-        "raft / best peer",
-        "paxos / best peer",
-    ]);
-    let mut faster = Vec::new();
+    println!("three members in one thread, memory only; the time is processor time\n");
+    let mut table = Comparison::default();
     for payload in Shape::PAYLOADS {
         for batch in Shape::BATCHES {
             if plan.payload.is_none_or(|only| only == payload)
@@ -77,88 +55,52 @@ pub(crate) fn run(plan: &Plan) {
             {
                 let mut shape = Shape::new(payload, batch);
                 shape.turns = plan.turns.unwrap_or(shape.turns);
-                faster.extend(row(&mut table, plan, shape));
+                let setting = format!("{payload} B, batches of {batch}");
+                eprintln!("measuring {setting}");
+                table.push(setting, Unit::Rate("entries/s"), measure(plan, shape));
             }
         }
     }
-    println!("{table}\n{LEGEND}\n\n{}", faster.join("\n"));
+    print!("{table}");
 }
 
-fn contenders(shape: Shape) -> Vec<Contender> {
-    let contender = |name, cores| Contender { name, cores };
-    let mut all: Vec<Contender> = vec![
-        contender("raft", Box::new(Members::<Raft>::new(shape))),
-        contender("paxos", Box::new(Members::<Paxos>::new(shape))),
-        contender("raft-rs", Box::new(RaftRs::new(shape))),
+fn contenders(shape: Shape) -> Vec<(&'static str, Box<dyn Cores>)> {
+    let mut all: Vec<(_, Box<dyn Cores>)> = vec![
+        ("raft", Box::new(Members::<Raft>::new(shape))),
+        ("paxos", Box::new(Members::<Paxos>::new(shape))),
+        ("raft-rs", Box::new(RaftRs::new(shape))),
     ];
     if shape.batch == 1 {
         let all_turns = Omni::<Shared>::new(shape, shape.turns as usize);
-        all.push(contender(WAITS, Box::new(all_turns)));
+        all.push((WAITS, Box::new(all_turns)));
     }
     let mut sizes = vec![1, shape.batch as usize];
     sizes.dedup();
     for gathered in sizes {
-        all.push(contender(
-            "omnipaxos",
-            Box::new(Omni::<Shared>::new(shape, gathered)),
-        ));
-        match shape.payload {
-            16 => all.push(contender(
-                "omnipaxos, array",
-                Box::new(Omni::<Inline<16>>::new(shape, gathered)),
-            )),
-            256 => all.push(contender(
-                "omnipaxos, array",
-                Box::new(Omni::<Inline<256>>::new(shape, gathered)),
-            )),
-            _ => all.push(contender(
-                "omnipaxos, array",
-                Box::new(Omni::<Inline<4096>>::new(shape, gathered)),
-            )),
-        }
+        all.push(("omnipaxos", Box::new(Omni::<Shared>::new(shape, gathered))));
+        let array: Box<dyn Cores> = match shape.payload {
+            16 => Box::new(Omni::<Inline<16>>::new(shape, gathered)),
+            256 => Box::new(Omni::<Inline<256>>::new(shape, gathered)),
+            _ => Box::new(Omni::<Inline<4096>>::new(shape, gathered)),
+        };
+        all.push(("omnipaxos, array", array));
     }
     all
 }
 
-/// Measures one row. Returns a sentence for each peer that is faster than one of our protocols.
-fn row(table: &mut Table, plan: &Plan, shape: Shape) -> Vec<String> {
+fn measure(plan: &Plan, shape: Shape) -> Vec<Row> {
     let mut contenders = contenders(shape);
     let time = Duration::from_millis(plan.millis);
-    let rates = alternate(plan.rounds, &mut contenders, |contender| {
+    let rates = alternate(plan.rounds, &mut contenders, |(_, cores)| {
         pace(time, thread_time, || {
             let mut commands = 0;
             while commands < COMMANDS {
-                commands += contender.cores.round();
+                commands += cores.round();
             }
             commands
         })
     });
-    let named = |name: &str| {
-        let all = contenders.iter().zip(&rates);
-        let variants = all.filter(|(contender, _)| contender.name == name);
-        best(variants.map(|(_, rounds)| rounds.as_slice()))
-    };
-    let against = |ours, peer| Ratio::of(named(ours).expect("ours always run"), peer);
-    let peer = best(PEERS.into_iter().filter_map(named)).expect("peers always run");
-    let mut cells = vec![shape.payload.to_string(), shape.batch.to_string()];
-    let names = OURS.iter().chain(&PEERS).chain([&WAITS]);
-    cells.extend(names.map(|name| named(name).map_or_else(|| "-".to_owned(), cell)));
-    cells.extend(OURS.map(|ours| against(ours, peer).describe_rates()));
-    eprintln!("{}", cells.join(" | "));
-    table.add_row(cells);
-    let Shape { payload, batch, .. } = shape;
-    let faster = |peer| {
-        let rounds = named(peer)?;
-        let slower = OURS
-            .into_iter()
-            .filter(|ours| against(ours, rounds).verdict() == Verdict::Lower);
-        let slower = slower.collect::<Vec<_>>().join(" and ");
-        let text = format!("{payload} B, batches of {batch}: \"{peer}\" is faster than {slower}.");
-        (!slower.is_empty()).then_some(text)
-    };
-    PEERS
-        .into_iter()
-        .chain([WAITS])
-        .filter_map(faster)
-        .collect()
+    let rows = contenders.iter().zip(rates);
+    let rows = rows.map(|((name, _), rounds)| Row::new(*name, rounds));
+    behind_best_peer(rows.collect(), |name| PEERS.contains(&name))
 }

@@ -3,9 +3,9 @@
 //! The library calls its storage during a step, so a write is acknowledged when the call returns. Quorate's and raft-rs'
 //! members need a separate input for that, which costs time.
 //!
-//! Commands are `Bytes` of any length, as for Quorate and raft-rs. An extra column shows arrays of a length known at compile
+//! Commands are `Bytes` of any length, as for Quorate and raft-rs. An extra row shows arrays of a length known at compile
 //! time, which need no allocation. Commands are appended one by one, or batched by the library's own `batch_size`, and the
-//! table shows the better result. For batches of one command, `batch_size` has its own column: it matches a round exactly
+//! table shows the better result. For batches of one command, `batch_size` has its own row: it matches a round exactly
 //! here, but elsewhere a command would wait for others or for a tick.
 
 use std::fmt::Debug;

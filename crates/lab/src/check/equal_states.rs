@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
 use super::Check;
 use crate::cluster::Cluster;
 use crate::cluster::operator::Operator;
 use crate::cluster::status::Status;
+use crate::sync::retry;
 
 /// Time limit for all members to apply the same position.
 const CONVERGED: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
 
 /// Waits until all members have applied the same position, and compares their digests there.
 pub(crate) async fn check(cluster: &Cluster) -> Check {
@@ -20,19 +18,16 @@ pub(crate) async fn check(cluster: &Cluster) -> Check {
 
 /// Does the same for the members that `operator` asks.
 pub(crate) async fn among(operator: &Operator) -> Check {
-    let end = Instant::now() + CONVERGED;
-    loop {
+    let ask = || async {
         let statuses = operator.statuses().await.into_iter();
         let seen: Vec<_> = statuses.map(|(id, status)| (id, status.ok())).collect();
-        if let Some(applied) = common_position(&seen) {
-            return equal_digests(applied, &seen);
-        }
-        if Instant::now() > end {
-            let claim = format!("all members reached the same log index within {CONVERGED:?}");
-            return Check::new(claim, seen.iter().map(describe).collect());
-        }
-        sleep(POLL).await;
-    }
+        let check = common_position(&seen).map(|applied| equal_digests(applied, &seen));
+        check.ok_or(seen)
+    };
+    retry(CONVERGED, ask).await.unwrap_or_else(|seen| {
+        let claim = format!("all members reached the same log index within {CONVERGED:?}");
+        Check::new(claim, seen.iter().map(describe).collect())
+    })
 }
 
 fn common_position(seen: &[(u16, Option<Status>)]) -> Option<u64> {

@@ -13,10 +13,10 @@ use super::ledger::{Ledger, found};
 use super::{Allowance, Check};
 use crate::load::client::RESPONSE_TIMEOUT;
 use crate::load::redirections::Redirections;
+use crate::sync::POLL;
 
 /// Time limit for a running member to answer a read.
 const ANSWERED: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(50);
 /// Number of keys that are read at once.
 pub(crate) const KEYS: usize = 128;
 /// Number of wrong keys that are printed for each member.

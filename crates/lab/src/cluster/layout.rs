@@ -72,7 +72,7 @@ pub(crate) fn typed<T: ValueEnum>(value: &T) -> String {
 }
 
 /// Cluster on this host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Layout {
     pub(crate) binary: PathBuf,
     /// The directory that holds a directory for each member, and their output.

@@ -47,7 +47,7 @@ const REPAIR: Duration = Duration::from_secs(20);
 const STOPPED: Duration = Duration::from_secs(10);
 
 /// A cluster: its members, and how they are started.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     /// Directories, ports and policy.
     pub(crate) layout: Layout,
@@ -94,16 +94,7 @@ impl Cluster {
     pub(crate) fn lasting(layout: Layout) -> Self {
         Self {
             layout,
-            members: BTreeMap::new(),
-            have_data: BTreeSet::new(),
-            joined: BTreeMap::new(),
-            removed: BTreeSet::new(),
-            foreign: None,
-            ready_within: None,
-            network: None,
-            flags: Vec::new(),
-            relay_offset: 0,
-            bound: false,
+            ..Self::default()
         }
     }
 

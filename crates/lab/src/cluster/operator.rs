@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use quorate_load::Answer;
 use tokio::time::{Instant, sleep};
 
 use super::status::{Refusal, Status, ask_within};
+use crate::sync::{POLL, retry};
 
 /// Time limit for an order that is refused again and again, and for a member that has to catch up.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Time limit for a member to carry out one order.
 pub(crate) const ORDER: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(50);
 /// The refusals after which an order may be repeated: by the next leader, or a little later.
 const TEMPORARY: [&str; 4] = ["NOTLEADER", "TRYAGAIN", "UNDECIDED", "OVERLOADED"];
 
@@ -68,17 +68,13 @@ impl Operator {
 
     /// Waits for a leader for `limit` at most.
     pub(crate) async fn leader_within(&self, limit: Duration) -> Option<(u16, Status)> {
-        let end = Instant::now() + limit;
-        while Instant::now() < end {
+        let ask = || async {
             let statuses = self.statuses().await.into_iter();
             let led = statuses.filter_map(|(id, status)| Some((id, status.ok()?)));
             let led = led.filter(|(_, status)| status.leads());
-            if let Some(leader) = led.max_by_key(|(_, status)| status.round()) {
-                return Some(leader);
-            }
-            sleep(POLL).await;
-        }
-        None
+            led.max_by_key(|(_, status)| status.round()).ok_or(())
+        };
+        retry(limit, ask).await.ok()
     }
 
     /// Waits until another member than `gone` leads.
@@ -138,20 +134,16 @@ impl Operator {
 
     /// Waits until `fact` holds of the leader's status, in a configuration that is in force. The error names `what`.
     pub(crate) async fn until(&self, what: &str, fact: impl Fn(&Status) -> bool) -> Result<()> {
-        let end = Instant::now() + PATIENCE;
-        loop {
+        let ask = || async {
             let (_, status) = self.leader().await?;
-            if status.is_settled() && fact(&status) {
-                return Ok(());
-            }
-            if Instant::now() > end {
-                bail!(
-                    "{what}: no result within {PATIENCE:?}; the configuration is {}",
-                    status.get("configuration")
-                );
-            }
-            sleep(POLL).await;
-        }
+            ensure!(
+                status.is_settled() && fact(&status),
+                "{what}: no result within {PATIENCE:?}; the configuration is {}",
+                status.get("configuration")
+            );
+            Ok(())
+        };
+        retry(PATIENCE, ask).await
     }
 }
 

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::time::{Instant, sleep};
 
 use super::Cluster;
 use super::status::{Status, ask};
+use crate::sync::retry;
 
 /// Time limit for a promotion that is refused again and again.
 const PROMOTED: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(50);
 
 /// A promotion that has taken place.
 #[derive(Clone, Copy, Debug)]
@@ -24,14 +23,7 @@ pub(crate) struct Promotion {
 impl Cluster {
     /// Promotes the most complete member other than `gone`, without force, so that nothing is lost that a quorum has.
     pub(crate) async fn promote_without(&self, gone: u16) -> Result<Promotion> {
-        let end = Instant::now() + PROMOTED;
-        loop {
-            match self.try_promote_without(gone).await {
-                Err(error) if Instant::now() > end => return Err(error),
-                Err(_) => sleep(POLL).await,
-                promotion => return promotion,
-            }
-        }
+        retry(PROMOTED, || self.try_promote_without(gone)).await
     }
 
     async fn try_promote_without(&self, gone: u16) -> Result<Promotion> {

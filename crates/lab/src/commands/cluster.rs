@@ -3,22 +3,21 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_core::{Durability, Protocol};
 use quorate_load::table::Table;
 use rustix::process::Signal;
-use tokio::time::{Instant, sleep};
 
 use crate::cluster::layout::{self, BASE_PORT, Choice, Layout, MAX_NODES};
 use crate::cluster::operator::{ORDER, PATIENCE, take_snapshot};
 use crate::cluster::process::Process;
 use crate::cluster::status::{Status, ask_within, pairs};
 use crate::cluster::{Cluster, default_dir};
+use crate::sync::retry;
 use crate::workspace::{self, Profile};
 
 /// Time limit for the first election. A cluster without a leader is shown as it is.
 const ELECTED: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(50);
 
 /// Run a cluster on this host for trying things by hand.
 #[derive(Debug, clap::Subcommand)]
@@ -138,7 +137,10 @@ pub(crate) async fn run(verb: &Verb) -> Result<()> {
             cluster.remove(*id).await?;
             println!("member {id} was removed");
         }
-        Verb::Replace(Member { id }) => replace(&mut cluster, *id).await?,
+        Verb::Replace(Member { id }) => {
+            let new = cluster.replace(*id).await?;
+            println!("member {new} has replaced member {id}");
+        }
         Verb::Transfer { id } => {
             let (_, leader) = cluster.operator().transfer(*id).await?;
             println!("member {leader} leads");
@@ -258,24 +260,14 @@ async fn add_learner(cluster: &mut Cluster) -> Result<()> {
     let (_, status) = cluster.operator().leader().await?;
     let goal = status.number("commit").unwrap_or(0);
     let address = cluster.layout.client_addr(id);
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let status = Status::of(&address).await;
-        let applied = status.ok().and_then(|status| status.number("applied"));
-        if applied.is_some_and(|applied| applied >= goal) {
-            println!("member {id} was added without a vote, and has caught up to log index {goal}");
-            return Ok(());
-        }
-        if Instant::now() > end {
-            bail!("member {id} did not catch up within {PATIENCE:?}");
-        }
-        sleep(POLL).await;
-    }
-}
-
-async fn replace(cluster: &mut Cluster, old: u16) -> Result<()> {
-    let new = cluster.replace(old).await?;
-    println!("member {new} has replaced member {old}");
+    let has_caught_up = || async {
+        let applied = Status::of(&address).await?.number("applied");
+        ensure!(applied >= Some(goal), "it has not applied log index {goal}");
+        Ok(())
+    };
+    let caught_up = retry(PATIENCE, has_caught_up).await;
+    caught_up.with_context(|| format!("member {id} did not catch up within {PATIENCE:?}"))?;
+    println!("member {id} was added without a vote, and has caught up to log index {goal}");
     Ok(())
 }
 

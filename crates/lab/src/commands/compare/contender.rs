@@ -1,6 +1,7 @@
 //! The contenders of a comparison, and their promises.
 
-use quorate_core::{Durability, Policy, Protocol, ReplicationMode, WriteAck};
+use quorate_core::{Durability, Policy, ReplicationMode, WriteAck};
+use quorate_netsim::{safe_policies, short_name};
 use serde::{Deserialize, Serialize};
 
 /// A server that is compared.
@@ -41,7 +42,7 @@ impl Contender {
     /// Returns a short name for legends and tables.
     pub(crate) fn name(&self) -> String {
         match self {
-            Self::Quorate(policy) => short(*policy),
+            Self::Quorate(policy) => short_name(*policy),
             Self::Etcd(version) => version.clone(),
             Self::Redis(version) => format!("{version} + WAIT 1"),
         }
@@ -106,47 +107,11 @@ impl Contender {
     }
 }
 
-/// Returns protocol and replication mode of a policy, and further parts that differ from the default.
-fn short(policy: Policy) -> String {
-    let whole = policy.to_string();
-    let usual = Policy {
-        protocol: policy.protocol,
-        strategy: policy.strategy,
-        ..Policy::default()
-    };
-    let mut parts: Vec<_> = whole.split('/').collect();
-    for usual in usual
-        .to_string()
-        .split('/')
-        .skip(2)
-        .collect::<Vec<_>>()
-        .iter()
-        .rev()
-    {
-        if parts.last() == Some(usual) {
-            parts.pop();
-        } else {
-            break;
-        }
-    }
-    parts.join("/")
-}
-
 /// Returns the default contenders: each protocol with push, pull and mixed replication.
 pub(crate) fn usual_policies() -> Vec<Policy> {
-    let strategies = [
-        ReplicationMode::Push,
-        ReplicationMode::Pull,
-        ReplicationMode::Mixed,
-    ];
-    let with = |protocol| {
-        strategies.map(|strategy| Policy {
-            protocol,
-            strategy,
-            ..Policy::default()
-        })
-    };
-    Protocol::ALL.into_iter().flat_map(with).collect()
+    let mut policies = safe_policies();
+    policies.retain(|policy| policy.strategy != ReplicationMode::Auto);
+    policies
 }
 
 #[cfg(test)]

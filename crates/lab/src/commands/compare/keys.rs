@@ -17,6 +17,7 @@ use anyhow::Result;
 use quorate_core::Policy;
 use quorate_load::raw::{disk, memory};
 use quorate_load::rounds::{Ratio, median};
+use quorate_load::table::Table;
 use quorate_load::{Answer, Latency};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -123,23 +124,16 @@ impl Row<'_> {
 }
 
 fn report(rows: &[Row<'_>]) -> String {
-    let mut lines = vec![
-        format!(
-            "| server | keys | {} |",
-            COLUMNS.map(|(name, _)| name).join(" | ")
-        ),
-        format!("|---|---:|{}", "---:|".repeat(COLUMNS.len())),
-    ];
+    let header = ["server", "keys"].into_iter();
+    let mut table = Table::new(header.chain(COLUMNS.map(|(name, _)| name)));
     for row in rows {
-        let cell = |(column, (_, digits)): (usize, (&str, usize))| match median(&row.column(column))
-        {
-            figure if figure.is_nan() => " - |".to_owned(),
-            figure => format!(" {figure:.digits$} |"),
-        };
-        let cells: String = COLUMNS.into_iter().enumerate().map(cell).collect();
-        lines.push(format!("| {} | {} |{cells}", row.name(), row.keys));
+        let cells = COLUMNS.iter().enumerate().map(|(column, (_, digits))| {
+            format!("{:.digits$}", median(&row.column(column))).replace("NaN", "")
+        });
+        let names = [row.name().to_owned(), row.keys.to_string()];
+        table.row(names.into_iter().chain(cells));
     }
-    lines.push(String::new());
+    let mut lines = vec![table.markdown(), String::new()];
     for pair in rows.chunk_by(|one, next| one.keys == next.keys) {
         let [ours, theirs] = pair else { continue };
         for (column, (what, _)) in COLUMNS.into_iter().enumerate() {

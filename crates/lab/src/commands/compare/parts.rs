@@ -51,8 +51,8 @@ impl Part {
         match self {
             Self::Leader => "Processor time of the leader",
             Self::Keys => "One server with many keys",
-            Self::Cores => "Protocols alone, thousands of commands a second",
-            Self::Cluster => "Cluster in one process, thousands of commits a second",
+            Self::Cores => "Protocols alone",
+            Self::Cluster => "Cluster in one process",
             Self::Latency => "Commit of one client",
             Self::Journal => "Journal",
             Self::Transport => "Transport",
@@ -68,7 +68,6 @@ impl Part {
             Self::Cores => "run --release --manifest-path benches/peers/Cargo.toml -- cores",
             Self::Cluster => "run --release --manifest-path benches/peers/Cargo.toml -- cluster",
             Self::Latency => "run --release -p quorate-benches --example latency",
-            // The ratios come first. No benchmark has the name behind them.
             Self::Journal => "bench -p quorate-benches --bench journal -- ratios-only",
             Self::Transport => "bench -p quorate-benches --bench transport -- ratios-only",
             Self::Recovery => "run --release -p quorate-benches --example recovery",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -138,38 +139,19 @@ impl Plan {
         let quick = args.quick;
         let pick = |full: u64, short: u64| if quick { short } else { full };
         let seconds = args.seconds.unwrap_or(pick(5, 1));
-        within("seconds", [seconds], 1, 3600)?;
+        within("seconds", &[seconds], 1..=3600)?;
         let rounds = args.rounds.unwrap_or(pick(5, 2) as u32);
-        within("rounds", [rounds.into()], 1, 1000)?;
-        let usual: &[_] = if quick {
-            &[1, 16, 64, 256]
-        } else {
-            &[1, 4, 16, 64, 256]
-        };
+        within("rounds", &[rounds], 1..=1000)?;
+        let usual = [&[1, 4, 16, 64, 256][..], &[1, 16, 64, 256]][usize::from(quick)];
         let clients = list(&args.clients, usual);
-        within(
-            "clients",
-            clients.iter().map(|&count| count as u64),
-            1,
-            4096,
-        )?;
-        within("clients-per-connection", [args.share as u64], 1, 4096)?;
-        let usual: &[_] = if quick {
-            &[256, 16, 4096]
-        } else {
-            &[256, 16, 1024, 4096]
-        };
+        within("clients", &clients, 1..=4096)?;
+        within("clients-per-connection", &[args.share], 1..=4096)?;
+        let usual = [&[256, 16, 1024, 4096][..], &[256, 16, 4096]][usize::from(quick)];
         let payloads = list(&args.payload, usual);
-        within(
-            "payload",
-            payloads.iter().map(|&bytes| bytes as u64),
-            1,
-            1 << 20,
-        )?;
+        within("payload", &payloads, 1..=1 << 20)?;
         let members = list(&args.members, &[3, 5, 7]);
-        let counts = members.iter().map(|&count| count.into());
-        within("members", counts, 1, MAX_NODES.into())?;
-        within("keys", args.keys.iter().copied(), 1, 1 << 32)?;
+        within("members", &members, 1..=MAX_NODES)?;
+        within("keys", &args.keys, 1..=1 << 32)?;
         let rates = rates(args)?;
         let policies = list(&args.policies, &usual_policies());
         once("clients", &clients)?;
@@ -242,11 +224,10 @@ fn sorted<T: Ord>(mut list: Vec<T>) -> Vec<T> {
     list
 }
 
-fn within(flag: &str, values: impl IntoIterator<Item = u64>, least: u64, most: u64) -> Result<()> {
-    for value in values {
-        if !(least..=most).contains(&value) {
-            bail!("--{flag} {value}: must be {least} to {most}");
-        }
+fn within<T: Display + Ord>(flag: &str, values: &[T], range: RangeInclusive<T>) -> Result<()> {
+    if let Some(value) = values.iter().find(|value| !range.contains(value)) {
+        let (least, most) = range.into_inner();
+        bail!("--{flag} {value}: must be {least} to {most}");
     }
     Ok(())
 }
@@ -270,7 +251,7 @@ fn rates(args: &Args) -> Result<Vec<u32>> {
         &[1000, 4000, 16_000]
     };
     let rates = list(&args.rate, usual);
-    within("rate", rates.iter().map(|&rate| rate.into()), 1, 1_000_000)?;
+    within("rate", &rates, 1..=1_000_000)?;
     once("rate", &rates)?;
     Ok(sorted(rates))
 }
@@ -309,7 +290,7 @@ fn script(args: &Args, policies: &[Policy], members: u16) -> Result<Option<Scrip
     if faults.len() < args.fault.len() {
         bail!("--fault: `none` excludes all others");
     }
-    within("fault-rate", [args.fault_rate.into()], 1, 100_000)?;
+    within("fault-rate", &[args.fault_rate], 1..=100_000)?;
     if members < 3 {
         bail!(
             "--members {members}: fewer than three members do not survive a fault; add --fault none"

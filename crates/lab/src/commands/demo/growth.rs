@@ -3,11 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use quorate_load::table::{Columns, Table};
 use quorate_load::timeline::Timeline;
 use serde::{Serialize, Serializer};
-use tokio::time::{sleep, timeout};
 
 use super::grow::{HOSTS, last_policy};
 use crate::check::{Check, equal_states, resting_keys};
@@ -16,8 +15,7 @@ use crate::cluster::operator::{Operator, PATIENCE};
 use crate::cluster::shards::{self, Change, Shard};
 use crate::report::numbers::{duration, seconds};
 use crate::report::plot::Plot;
-
-const POLL: Duration = Duration::from_millis(50);
+use crate::sync::retry;
 
 /// Part of the demo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -116,7 +114,7 @@ pub(super) struct Growth {
 impl Growth {
     /// Notes the shards, and checks that they are as ordered and have equal copies.
     pub(super) async fn check(&mut self, cluster: &Cluster) -> Result<Vec<Check>> {
-        let settled = timeout(PATIENCE, settled_shards(cluster)).await;
+        let settled = retry(PATIENCE, || settled_shards(cluster)).await;
         self.shards = settled.context("the hosts do not come to rest: see QUORATE SHARDS")?;
         let mut checks = vec![resting_keys::check(&cluster.layout.client_addr(1)).await?];
         for Shard { id, hosts, .. } in &self.shards {
@@ -202,21 +200,17 @@ impl Growth {
     }
 }
 
-/// Waits until all hosts list the same shards, each with a leader and without former hosts.
-async fn settled_shards(cluster: &Cluster) -> Vec<Shard> {
-    loop {
-        let mut lists = Vec::new();
-        for address in cluster.addresses() {
-            lists.push(shards::shards(&address).await.ok());
-        }
-        lists.dedup();
-        if let [Some(list)] = &lists[..]
-            && (list.iter()).all(|it| it.leader.is_some() && it.leaving.is_empty())
-        {
-            return list.clone();
-        }
-        sleep(POLL).await;
+/// Returns the shards if all hosts list the same, each with a leader and without former hosts.
+async fn settled_shards(cluster: &Cluster) -> Result<Vec<Shard>> {
+    let mut lists = Vec::new();
+    for address in cluster.addresses() {
+        lists.push(shards::shards(&address).await?);
     }
+    lists.dedup();
+    let is_settled = |it: &Shard| it.leader.is_some() && it.leaving.is_empty();
+    ensure!(lists.len() == 1, "their lists differ");
+    ensure!(lists[0].iter().all(is_settled), "a shard still changes");
+    Ok(lists.remove(0))
 }
 
 fn joined(hosts: &[u16]) -> String {

@@ -26,39 +26,31 @@ pub(crate) struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Returns the cells with the usual number of members and bytes.
+    fn usual(&self) -> impl Iterator<Item = &Cell<'_>> {
+        let cells = self.cells.iter();
+        cells.filter(|cell| is_usual(self.results, cell))
+    }
+
     /// Returns the usual cells of one contender in closed loops, by clients.
     fn ladder(&self, contender: usize) -> Vec<(usize, &Cell<'_>)> {
-        let cells = self
-            .cells
-            .iter()
-            .filter(|cell| cell.contender == contender && is_usual(self.results, cell));
-        let mut ladder: Vec<_> = cells
-            .filter_map(|cell| match cell.load {
-                Load::Closed(clients) => Some((clients, cell)),
-                _ => None,
-            })
-            .collect();
+        let own = self.usual().filter(|cell| cell.contender == contender);
+        let closed = own.filter(|cell| matches!(cell.load, Load::Closed(_)));
+        let mut ladder: Vec<_> = closed.map(|cell| (cell.load.clients(), cell)).collect();
         ladder.sort_by_key(|(clients, _)| *clients);
         ladder
     }
 
     /// Returns the usual cell of each contender under this load.
     fn under(&self, load: Load) -> impl Iterator<Item = (&Look, &Cell<'_>)> {
-        let cells = self
-            .cells
-            .iter()
-            .filter(move |cell| cell.load == load && is_usual(self.results, cell));
+        let cells = self.usual().filter(move |cell| cell.load == load);
         cells.map(|cell| (&self.looks[cell.contender], cell))
     }
 
     /// Returns all loads of this kind in the usual cells.
     pub(crate) fn loads(&self, kind: fn(&Load) -> bool) -> Vec<Load> {
         let mut loads = Vec::new();
-        for cell in self
-            .cells
-            .iter()
-            .filter(|cell| is_usual(self.results, cell))
-        {
+        for cell in self.usual() {
             if kind(&cell.load) && !loads.contains(&cell.load) {
                 loads.push(cell.load);
             }
@@ -180,25 +172,17 @@ impl Source<'_> {
 
     /// Returns `true` if there is more than one figure for `size`.
     pub(crate) fn varies(&self, size: fn(&Cell) -> f64) -> bool {
-        let mut sizes: Vec<_> = self.cells.iter().map(size).collect();
-        sizes.sort_by(f64::total_cmp);
-        sizes.dedup();
-        sizes.len() > 1
+        let mut sizes = self.cells.windows(2);
+        sizes.any(|pair| size(&pair[0]).total_cmp(&size(&pair[1])).is_ne())
     }
 }
 
 fn xs<'a>(lines: &'a [Line<'_>]) -> impl Iterator<Item = f64> + 'a {
-    lines
-        .iter()
-        .flat_map(|line| &line.points)
-        .map(|point| point.x)
+    lines.iter().flat_map(|line| &line.points).map(|it| it.x)
 }
 
 fn ys<'a>(lines: &'a [Line<'_>]) -> impl Iterator<Item = f64> + 'a {
-    lines
-        .iter()
-        .flat_map(|line| &line.points)
-        .map(|point| point.y)
+    lines.iter().flat_map(|line| &line.points).map(|it| it.y)
 }
 
 fn percentiles(look: &Look, latency: &Latency) -> Vec<Point> {
