@@ -67,7 +67,7 @@ fn script(name: &str, path: &'static str) -> Step {
 }
 
 /// The logs that are simulated, bare and behind links, with how many seeds that stay, which reach every rare state, and how many
-/// that are new. Keep the former above the seeds that mutants need (`crates/sim/mutants/README.md`).
+/// that are new. The former find all but the rarest mutants (`crates/sim/mutants/README.md`).
 const SIMULATED: [(&str, u64, u64); 7] = [
     ("raft", 800, 350),
     ("paxos", 750, 350),

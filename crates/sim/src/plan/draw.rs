@@ -109,6 +109,10 @@ impl ExtendedPlan {
         promises::draw(&mut rng, &mut extended, options.transfers);
         bandwidth::draw(&mut Rng::new(seed ^ 0x6e61_7272_6f77), &mut extended);
         if options.lasts.is_none() {
+            // Appointed leaders have no leases, and links add nothing to them.
+            if options.transfers && !options.appointed && !options.directed {
+                traps::draw_lease_ends(&mut Rng::new(seed ^ 0x6472_6966_7400), &mut extended);
+            }
             let mut rng = Rng::new(seed ^ 0x6f75_7461_6765);
             outages::draw(&mut rng, &mut extended, options.learners);
         }

@@ -30,10 +30,7 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
     // A lease by the timeout of this member would outlast the votes that the others withhold.
     let long = plan.cluster().last_with_long_timeout();
     let slow = long.map_or(slow, |id| id.get() as usize - 1);
-    for member in 0..plan.members {
-        let ppm = if member == slow { SLOW } else { FAST };
-        put(plan, Duration::ZERO, lasts, Fault::Drift { member, ppm });
-    }
+    drift_apart(plan, slow);
     let timeout = plan.limits.election_timeout;
     let mut at = Duration::from_secs(1) + timeout * 3;
     while at + timeout * 6 < lasts {
@@ -47,6 +44,45 @@ pub(super) fn draw(dice: &mut Rng, plan: &mut Plan, transfers: bool) {
         at += timeout * 6;
     }
     plan.faults.sort_by_key(|planned| planned.at);
+}
+
+/// Disconnects the leader with the slow clock again and again, and sends requests to all members just
+/// before its lease would end if it ignored the drift. The others may have a new leader by then.
+///
+/// Applies this to one in 16 of the runs that have room for it, in place of their other faults.
+pub(super) fn draw_lease_ends(rng: &mut Rng, extended: &mut ExtendedPlan) {
+    let mut cluster = extended.plan.cluster();
+    cluster.lease = Some(LEASE_PPM);
+    // A member with a longer timeout would campaign too late.
+    let (timeout, longest) = cluster.election_timeouts();
+    if extended.plan.voters() < 3 || longest > timeout || !rng.one_in(16) || !clear(extended) {
+        return;
+    }
+    let plan = &mut extended.plan;
+    plan.lease = cluster.lease;
+    (plan.clients.count, plan.clients.think) = (1, timeout);
+    // The last round begins shortly before the cut, and reads that wait for a quorum leave room.
+    (plan.limits.heartbeat_interval, plan.limits.reads) = (timeout / 8, 65_536);
+    let (lasts, slow) = (Duration::from_nanos(plan.heals.0), rng.below(3) as usize);
+    drift_apart(plan, slow);
+    let mut at = Duration::from_secs(1) + timeout * 3;
+    while at + timeout * 4 < lasts {
+        put(plan, at, Duration::ZERO, transfer(rng, slow));
+        at += timeout;
+        put(plan, at, timeout * 3 / 2, Fault::Leader(Blow::CutOff));
+        crowd(rng, plan, at + timeout * 4 / 5, timeout * 3 / 10);
+        at += timeout * 3;
+    }
+    plan.faults.sort_by_key(|planned| planned.at);
+}
+
+/// Gives one member the slowest clock for the whole run, and all others the fastest.
+fn drift_apart(plan: &mut Plan, slow: usize) {
+    let lasts = Duration::from_nanos(plan.heals.0);
+    for member in 0..plan.members {
+        let ppm = if member == slow { SLOW } else { FAST };
+        put(plan, Duration::ZERO, lasts, Fault::Drift { member, ppm });
+    }
 }
 
 /// Pauses the target of a leadership transfer until the leader is about to cancel it and is disconnected. Then the target
