@@ -32,7 +32,24 @@ fn with_an_end() -> Bench {
     bench
 }
 
+/// Like [`with_an_end`], but the leader knows the clock of its follower, and has committed an entry since.
+fn with_an_end_and_a_follower() -> Bench {
+    let mut bench = with_an_end();
+    let first = Order::Commit(Batch::noop(Timestamp(5_000)));
+    bench.after_hearing(0).order(first).seen();
+    bench
+}
+
 impl Bench {
+    /// Lets time pass, at the end of which the follower is heard.
+    fn after_hearing(&mut self, millis: u64) -> &mut Self {
+        self.clock.now = self.clock.now + Duration::from_millis(millis);
+        self.clock.wall = self.clock.wall.plus_millis(millis);
+        let (nothing, wall) = (ReplicaMessage::Log(Order::Doubt(false)), self.clock.wall);
+        self.hear(2, nothing, |info| info.wall = Some(wall));
+        self.after(0)
+    }
+
     /// Delivers a message with information about its sender.
     fn hear(
         &mut self,
@@ -178,14 +195,14 @@ fn a_read_waits_until_what_should_have_ended_has() {
 
 #[test]
 fn a_read_does_not_wait_for_an_end_while_commands_are_under_way_or_nothing_is_committed() {
-    let mut bench = with_an_end();
-    bench.submit(1, b"a").seen();
-    assert!(bench.after(1_500).read(2).asked());
+    let mut bench = with_an_end_and_a_follower();
+    bench.submit(1, b"a").order(Order::Last(2)).seen();
+    assert!(bench.after_hearing(1_500).read(2).asked());
 
-    let mut bench = with_an_end();
-    assert!(!bench.after(1_500).read(1).asked());
-    assert!(!bench.after(999).asked());
-    assert!(bench.after(1).asked());
+    let mut bench = with_an_end_and_a_follower();
+    assert!(!bench.after_hearing(1_500).read(1).asked());
+    assert!(!bench.after_hearing(999).asked());
+    assert!(bench.after_hearing(1).asked());
     assert!(bench.read(2).asked(), "it is known to be stuck");
 }
 
@@ -270,5 +287,20 @@ fn after_an_outage_a_rejected_no_op_holds_reads_back_unless_the_disk_is_full() {
     assert!(!bench.after(50).asked());
     let forward = Batch::noop(Timestamp(HOUR + 50));
     assert!(bench.order(Order::Commit(forward)).asked());
+    assert_eq!(bench.replica.machine().wakeup, None);
+}
+
+#[test]
+fn a_leader_that_outlasts_an_outage_commits_what_has_expired_before_it_answers() {
+    let mut bench = with_an_end_and_a_follower();
+    bench.submit(1, b"a").order(Order::Last(2)).seen();
+    // The follower is back, but the command is not committed yet.
+    assert!(!bench.after(20_000).after_hearing(1).read(2).asked());
+    assert!(
+        !bench.after_hearing(5_000).asked(),
+        "it waits without a limit"
+    );
+    let late = Batch::noop(Timestamp(30_001));
+    assert!(bench.order(Order::Commit(late)).asked());
     assert_eq!(bench.replica.machine().wakeup, None);
 }

@@ -1,4 +1,4 @@
-//! Draws outages of all voters that outlast every alarm and every timeout.
+//! Draws outages of all voters, or all but one, that outlast every alarm and every timeout.
 //!
 //! Random faults hardly ever stop all of them for so long. Without other faults, the checks of these runs can use true time.
 
@@ -32,6 +32,13 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, has_learners: boo
         at += outage + serving;
     }
     plan.heals = Moment::START.after(at);
+    // The first primary keeps its role without a quorum, so no new leader takes over.
+    if rng.one_in(3) {
+        let faults = &mut plan.faults;
+        faults.retain(|it| {
+            it.at != Moment::START.after(serving) || !matches!(it.fault, Fault::Kill(0))
+        });
+    }
 }
 
 impl Plan {

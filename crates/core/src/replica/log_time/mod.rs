@@ -93,6 +93,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
         }
         time.log_time.steer(now, median);
+        // A primary outlasts the loss of its quorum. That time is a jump, like the time without a leader.
+        let (status, within) = (self.leading.status, Timekeeping::COMPARE_EVERY);
+        if status.last > status.committed
+            && !(time.clocks).hears_majority(now, within, self.config.id, &voters)
+        {
+            time.reads.on_resumed(time.log_time.at(now));
+        }
     }
 
     /// Returns the next change of a clock difference: a clock differs much from those of the other members, or agrees again.

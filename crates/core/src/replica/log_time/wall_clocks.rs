@@ -47,6 +47,19 @@ impl WallClocks {
         }
     }
 
+    /// Returns `true` if `own` and the members that it has heard `within` this time are a majority of the `voters`.
+    pub(crate) fn hears_majority(
+        &self,
+        now: Instant,
+        within: Duration,
+        own: NodeId,
+        voters: &[NodeId],
+    ) -> bool {
+        let is_heard = |id| (self.heard.get(id)).is_some_and(|(_, at)| now.since(*at) <= within);
+        let heard = voters.iter().filter(|id| **id == own || is_heard(*id));
+        2 * heard.count() > voters.len()
+    }
+
     /// Returns the clocks of the `voters` at `now`, in ascending order. `own` is that of this member.
     pub(crate) fn shown(
         &self,

@@ -132,6 +132,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         match self.awaits_an_end(clock, out) {
             Ok(true) if self.time.reads.postpone(from, question) => {}
+            // Members repeat their questions.
+            Ok(true) if self.time.reads.is_behind_jump() => {}
             Ok(_) => self.take_question(clock, from, question, out),
             Err(why) => {
                 let asker = self.asker(clock, from, question);
@@ -219,7 +221,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// has expired.
     ///
     /// Reads wait for at most [`ReplicaConfig::retry_interval`](crate::ReplicaConfig), so that they continue if nothing can
-    /// be committed. Before the first commit of a new leader, they would be wrong by a whole outage, and have no such limit.
+    /// be committed. Before the first commit after an outage, they would be wrong by a whole outage, and have no such limit.
     ///
     /// # Errors
     /// If the log rejects that first no-op for the moment. The member repeats its question.
