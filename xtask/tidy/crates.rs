@@ -14,10 +14,11 @@ const PROTOCOLS_AND_KIT: Names = &["quorate-raft", "quorate-paxos", "quorate-pri
 const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication"];
 #[rustfmt::skip]
 const SIMULATED: Names = &[
-    "quorate-core", "quorate-host", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication",
+    "quorate-cluster", "quorate-core", "quorate-host", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup",
+    "quorate-replication",
 ];
 #[rustfmt::skip]
-const RUNTIME: Names = &["quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
+const RUNTIME: Names = &["quorate-cluster", "quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
 /// Crates that nobody embeds.
 const TOOLS: Names = &[
     "quorate-benches",
@@ -32,7 +33,7 @@ const TOOLS: Names = &[
 /// Returns the crates that `name` may use, and those that only its tests and optional features may use. `None` permits all.
 fn allowed(name: &str) -> Option<(Names, Names)> {
     Some(match name {
-        "quorate-transport" | "quorate-journal" | "quorate-test-kit" => (CORE, &[]),
+        "quorate-cluster" | "quorate-transport" | "quorate-journal" | "quorate-test-kit" => (CORE, &[]),
         protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),

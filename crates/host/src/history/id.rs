@@ -22,6 +22,11 @@ const SESSIONS: u64 = 1 << 52;
 pub struct HistoryId(pub(super) u64);
 
 impl HistoryId {
+    /// Returns its number.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+
     /// Returns the id that differs from this one only in the last bits, and has session ids of its own.
     pub(super) fn with_own_sessions(self) -> Self {
         let drawn = self.0 & !CHECK;

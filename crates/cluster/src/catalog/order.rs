@@ -1,0 +1,556 @@
+//! Orders that change the catalog. Each is checked when it is applied, so it does not matter who
+//! races with whom, or on which older catalog it was planned.
+
+use std::sync::Arc;
+
+use quorate_core::{Configuration, Durability, Epoch, NodeId, Position, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
+    sorted,
+};
+
+/// Order of an operator or of the planner, or report of a host.
+///
+/// Those from [`Order::Admit`] on may be repeated or arrive late.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Order {
+    /// Creates a log, or finds the one with this name, kind and policy.
+    Create {
+        /// Its name.
+        name: String,
+        /// Kind of its state machine.
+        kind: String,
+        /// Its policy and place.
+        spec: LogSpec,
+        /// Host that has a backup from which it begins. The name has to be free then.
+        restorer: Option<NodeId>,
+    },
+    /// Drops a log. Its hosts delete their copies.
+    Drop(LogId),
+    /// Sets the wanted number of copies of a log.
+    Copies(LogId, u64),
+    /// Names the hosts of a log. The first is to lead.
+    Move(LogId, Vec<NodeId>),
+    /// Names the host that should lead a log.
+    Lead(LogId, NodeId),
+    /// Adds a host, also one that was removed.
+    Add(NodeId, HostRecord),
+    /// Sets the state of a host.
+    Host(NodeId, HostState),
+    /// Says whether the cluster manages itself.
+    Manage(bool),
+    /// Sets the wanted number of voters of the catalog.
+    Voters(u64),
+    /// Adds a host whose id is unused, or notes the new addresses and zone of a member.
+    Admit(NodeId, HostRecord),
+    /// Removes a host if it is still leaving.
+    Remove(NodeId),
+    /// Names the founders of a log. Copies of the founding before are given up.
+    Found {
+        /// The log, with the number of the new founding.
+        copy: CopyId,
+        /// History that is lost. `None` if the log has had none.
+        lost: Option<u64>,
+        /// The founders. The first is to lead.
+        founders: Vec<NodeId>,
+    },
+    /// The founders of a log have agreed on this history.
+    Born(CopyId, u64),
+    /// Lets a log that began from a backup serve.
+    Release(LogId),
+    /// Chooses the host that should lead a log, unless an operator's choice holds.
+    Prefer(LogId, NodeId),
+    /// Opens a change.
+    Change {
+        /// The log.
+        log: LogId,
+        /// Its [`Log::placed`] when the change was planned.
+        after: u32,
+        /// Its hosts afterwards.
+        hosts: Vec<NodeId>,
+        /// Reason for the move.
+        why: String,
+        /// `true` if the move only evens out the hosts.
+        evens: bool,
+    },
+    /// A host works on a change, and has done this percentage.
+    Progress(u32, NodeId, u8),
+    /// The only voter of a log is about to give this host a vote.
+    Inherit(CopyId, NodeId),
+    /// Completes a change: only its hosts vote from this log index on.
+    Finish(u32, Position),
+    /// Gives a change up, for this reason.
+    Undo(u32, String),
+    /// Gives a change up if it still has this state, because its host has sent no sign of life.
+    Abandon(u32, ChangeState),
+    /// A log has committed a configuration with only its hosts.
+    Settle {
+        /// The log.
+        copy: CopyId,
+        /// Its [`Log::placed`] at that time.
+        after: u32,
+        /// Log index of the configuration.
+        at: Position,
+        /// Epoch of the leader that says so.
+        epoch: Epoch,
+    },
+}
+
+impl Order {
+    /// Returns the order that creates an empty log.
+    pub fn create(name: impl Into<String>, kind: impl Into<String>, spec: LogSpec) -> Self {
+        Self::Create {
+            name: name.into(),
+            kind: kind.into(),
+            spec,
+            restorer: None,
+        }
+    }
+}
+
+/// Number of the log or the change that an order has made, or else zero. An error is the reason for
+/// a refusal.
+pub type Outcome = Result<u32, String>;
+
+type Checked<T = ()> = Result<T, String>;
+
+impl Catalog {
+    /// Applies an order at this log time. A refused one changes nothing.
+    ///
+    /// # Errors
+    /// The reason for a refusal.
+    pub fn apply(&mut self, time: Timestamp, order: Order) -> Outcome {
+        let counts = !matches!(order, Order::Progress(..));
+        let number = match order {
+            Order::Create {
+                name,
+                kind,
+                spec,
+                restorer,
+            } => self.create(name, kind, spec, restorer)?.0,
+            Order::Change {
+                log,
+                after,
+                hosts,
+                why,
+                evens,
+            } => self.open(log, after, hosts, why, evens.then_some(time))?,
+            order => self.edit(order).map(|()| 0)?,
+        };
+        self.serial += u64::from(counts);
+        Ok(number)
+    }
+
+    /// Applies an order that makes nothing with a number.
+    fn edit(&mut self, order: Order) -> Checked {
+        match order {
+            Order::Create { .. } | Order::Change { .. } => unreachable!("they make a number"),
+            Order::Drop(id) => {
+                self.undo_change_of(id, "the log was dropped")?;
+                self.logs.remove(&id);
+            }
+            Order::Copies(id, copies) => {
+                let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
+                (log.copies, log.wanted_hosts) = (copies, Vec::new());
+            }
+            Order::Move(id, hosts) => self.name_hosts(id, hosts)?,
+            Order::Lead(id, host) => self.prefer(id, host, true)?,
+            Order::Prefer(id, host) => self.prefer(id, host, false)?,
+            Order::Add(id, record) => self.add(id, record)?,
+            Order::Admit(id, record) => self.admit(id, record)?,
+            Order::Host(id, state) => self.set_state(id, state)?,
+            Order::Remove(id) if self.state_of(id) == HostState::Leaving => {
+                self.set_state(id, HostState::Removed)?;
+            }
+            Order::Remove(id) => return Err(format!("host {id} is not leaving")),
+            Order::Manage(is_managed) => self.is_managed = is_managed,
+            Order::Voters(voters) => self.voters = check_count(voters)?,
+            Order::Found {
+                copy,
+                lost,
+                founders,
+            } => self.found(copy, lost, founders)?,
+            Order::Born(copy, history) => drop(self.founding(copy)?.history.get_or_insert(history)),
+            Order::Release(id) => self.log(id)?.is_restoring = false,
+            Order::Progress(number, host, percent) => self.progress(number, host, percent)?,
+            Order::Inherit(copy, host) => {
+                let log = self.founding(copy)?;
+                log.heirs = sorted(log.heirs.iter().copied().chain([host]));
+            }
+            Order::Finish(number, at) => self.finish(number, at)?,
+            Order::Undo(number, why) => self.undo(number, why)?,
+            Order::Abandon(number, seen) => self.abandon(number, &seen)?,
+            Order::Settle {
+                copy,
+                after,
+                at,
+                epoch,
+            } => self.settle(copy, after, at, epoch)?,
+        }
+        Ok(())
+    }
+
+    fn log(&mut self, id: LogId) -> Checked<&mut Log> {
+        let log = self.logs.get_mut(&id).map(Arc::make_mut);
+        log.ok_or_else(|| format!("there is no log {id}"))
+    }
+
+    fn founding(&mut self, copy: CopyId) -> Checked<&mut Log> {
+        let log = self.log(copy.log)?;
+        if log.birth != copy.birth {
+            return Err(format!("log {} was founded again", copy.log));
+        }
+        Ok(log)
+    }
+
+    fn open_change(&mut self, number: u32) -> Checked<&mut Change> {
+        let change = self.changes.get_mut(&number).filter(|it| it.is_open());
+        let change = change.map(Arc::make_mut);
+        change.ok_or_else(|| format!("change {number} is not open"))
+    }
+
+    fn check_copies(&self, copies: u64) -> Checked<u8> {
+        let (copies, active) = (check_count(copies)?, self.active().count());
+        if usize::from(copies) > active {
+            return Err(format!(
+                "{copies} copies need as many active hosts, and the cluster has {active}"
+            ));
+        }
+        Ok(copies)
+    }
+
+    /// Fails unless these are different hosts, and active unless they are among the `present` ones.
+    fn check_hosts(&self, hosts: &[NodeId], present: &[NodeId]) -> Checked {
+        check_count(hosts.len() as u64)?;
+        if sorted(hosts.iter().copied()).len() != hosts.len() {
+            return Err("a host is named twice".into());
+        }
+        let mut new = hosts.iter().filter(|id| !present.contains(id));
+        match new.find(|id| self.state_of(**id) != HostState::Active) {
+            Some(id) => Err(format!("host {id} is no active host of this cluster")),
+            None => Ok(()),
+        }
+    }
+
+    fn create(
+        &mut self,
+        name: String,
+        kind: String,
+        spec: LogSpec,
+        restorer: Option<NodeId>,
+    ) -> Checked<LogId> {
+        let names = [Some(&name), Some(&kind), spec.leader_zone.as_ref()];
+        names
+            .into_iter()
+            .flatten()
+            .try_for_each(|it| check_name(it))?;
+        if let Some((id, log)) = self.find(&name) {
+            if restorer.is_some() || (&log.kind, log.policy) != (&kind, spec.policy) {
+                let Log { kind, policy, .. } = log;
+                return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
+            }
+            return Ok(id);
+        } else if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
+            return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
+        } else if restorer.is_some() && spec.policy.durability == Durability::Memory {
+            return Err("a log in memory cannot begin from a backup".into());
+        }
+        let usual = self.active().count().clamp(1, 3) as u64;
+        let copies = self.check_copies(spec.copies.unwrap_or(usual))?;
+        let founders = Vec::from_iter(restorer);
+        for hosts in [&spec.hosts, &founders] {
+            if !hosts.is_empty() {
+                self.check_hosts(hosts, &[])?;
+            }
+        }
+        let log = Log {
+            name,
+            kind,
+            policy: spec.policy,
+            copies,
+            hosts: founders.clone(),
+            founders,
+            wanted_hosts: spec.hosts,
+            leader_zone: spec.leader_zone,
+            is_restoring: restorer.is_some(),
+            ..Log::default()
+        };
+        self.last_log.0 += 1;
+        self.logs.insert(self.last_log, Arc::new(log));
+        Ok(self.last_log)
+    }
+
+    fn name_hosts(&mut self, id: LogId, hosts: Vec<NodeId>) -> Checked {
+        self.check_hosts(&hosts, &[])?;
+        let log = self.log(id)?;
+        log.wanted_hosts = hosts;
+        log.note_arrival();
+        Ok(())
+    }
+
+    fn prefer(&mut self, id: LogId, host: NodeId, is_named: bool) -> Checked {
+        let leader = self.log(id)?.leader;
+        let is_staying = leader.is_some_and(|it| self.state_of(it) == HostState::Active);
+        let is_active = self.state_of(host) == HostState::Active;
+        let log = self.log(id)?;
+        if !log.hosts.contains(&host) || !is_active {
+            return Err(format!("host {host} is no active host of {:?}", log.name));
+        } else if !is_named && log.is_leader_named && is_staying {
+            return Err("an operator has named another leader".into());
+        }
+        (log.leader, log.is_leader_named) = (Some(host), is_named);
+        Ok(())
+    }
+
+    fn add(&mut self, id: NodeId, record: HostRecord) -> Checked {
+        let is_new = !self.hosts.contains_key(&id);
+        if self.state_of(id) != HostState::Removed {
+            return Ok(());
+        } else if id == NodeId::ZERO {
+            return Err("the id of a host is a number from 1 on".into());
+        } else if self.members().count() >= Self::HOSTS_MAX {
+            return Err(format!("a cluster has at most {} hosts", Self::HOSTS_MAX));
+        } else if is_new && self.hosts.len() >= Self::IDS_MAX {
+            let most = Self::IDS_MAX;
+            return Err(format!(
+                "a cluster knows at most {most} ids: use a former one"
+            ));
+        }
+        record.check()?;
+        let state = HostState::Active;
+        self.hosts.insert(id, Arc::new(HostEntry { record, state }));
+        Ok(())
+    }
+
+    fn admit(&mut self, id: NodeId, record: HostRecord) -> Checked {
+        let Some(host) = self.hosts.get_mut(&id) else {
+            return self.add(id, record);
+        };
+        if host.state == HostState::Removed {
+            return Err(format!("host {id} was removed"));
+        }
+        record.check()?;
+        Arc::make_mut(host).record = record;
+        Ok(())
+    }
+
+    fn set_state(&mut self, id: NodeId, state: HostState) -> Checked {
+        if self.state_of(id) == HostState::Removed {
+            return Err(format!("host {id} is no host of this cluster"));
+        } else if state != HostState::Active {
+            self.check_leaving(id, state)?;
+            self.give_nothing_to(id)?;
+        }
+        let host = self.hosts.get_mut(&id).expect("it is not removed");
+        Arc::make_mut(host).state = state;
+        Ok(())
+    }
+
+    fn check_leaving(&self, id: NodeId, state: HostState) -> Checked {
+        let left = self.active().filter(|it| *it != id).count();
+        let held = || self.all_logs().filter(|(_, log)| self.is_on(log, id));
+        if left == 0 {
+            return Err(format!("host {id} is the last active host"));
+        } else if let Some((_, log)) = held().find(|(_, log)| usize::from(log.copies) > left) {
+            let Log { name, copies, .. } = log;
+            return Err(format!(
+                "too few hosts would remain for the {copies} copies of {name:?}: add a host, or \
+                 lower the number of copies"
+            ));
+        } else if let Some((_, log)) = held().next().filter(|_| state == HostState::Removed) {
+            return Err(format!("host {id} has a copy of {:?}", log.name));
+        }
+        Ok(())
+    }
+
+    /// Ends the moves to a host, and the orders that name it.
+    fn give_nothing_to(&mut self, host: NodeId) -> Checked {
+        let logs: Vec<_> = self.logs.keys().copied().collect();
+        for id in logs {
+            let log = Arc::clone(&self.logs[&id]);
+            if log.wanted_hosts.contains(&host) {
+                self.log(id)?.wanted_hosts.clear();
+            }
+            if self.next_hosts(&log).contains(&host) && !log.hosts.contains(&host) {
+                self.undo_change_of(id, &format!("host {host} is drained"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn found(&mut self, copy: CopyId, lost: Option<u64>, founders: Vec<NodeId>) -> Checked {
+        self.check_hosts(&founders, &[])?;
+        let log = self.log(copy.log)?;
+        let next = log.birth + u32::from(!log.founders.is_empty());
+        // A log that has got its history meanwhile may have taken writes.
+        if (copy.birth, lost) != (next, log.history) || log.is_restoring {
+            return Err(format!("log {} has changed meanwhile", copy.log));
+        } else if lost.is_some() && !log.is_in_memory() {
+            return Err("a log on disk is founded once".into());
+        }
+        self.undo_change_of(copy.log, "the log was lost")?;
+        let log = self.log(copy.log)?;
+        (log.birth, log.history) = (next, None);
+        (log.hosts, log.leaving) = (sorted(founders.iter().copied()), Vec::new());
+        (log.leader, log.is_leader_named) = (Some(founders[0]), false);
+        (log.settled, log.settled_in) = (Position::ZERO, Epoch::default());
+        (log.founders, log.heirs) = (founders, Vec::new());
+        log.note_arrival();
+        Ok(())
+    }
+
+    fn open(
+        &mut self,
+        id: LogId,
+        after: u32,
+        hosts: Vec<NodeId>,
+        why: String,
+        evens_at: Option<Timestamp>,
+    ) -> Outcome {
+        let (number, log) = (self.last_change + 1, self.log(id)?);
+        if log.change.is_some() || log.placed != after || log.history.is_none() {
+            return Err(format!("log {id} has changed meanwhile"));
+        }
+        self.check_hosts(&hosts, &self.logs[&id].hosts)?;
+        let log = self.log(id)?;
+        (log.change, log.evened_at) = (Some(number), evens_at.or(log.evened_at));
+        let change = Change {
+            log: id,
+            hosts: sorted(hosts),
+            why,
+            state: ChangeState::Waiting,
+        };
+        let ended = self.changes.iter().rev().filter(|(_, it)| !it.is_open());
+        let old: Vec<_> = ended.skip(Self::ENDED_MAX).map(|(id, _)| *id).collect();
+        self.changes.retain(|id, _| !old.contains(id));
+        self.changes.insert(number, Arc::new(change));
+        self.last_change = number;
+        Ok(number)
+    }
+
+    fn progress(&mut self, number: u32, host: NodeId, percent: u8) -> Checked {
+        let state = &mut self.open_change(number)?.state;
+        let reports = match state {
+            ChangeState::Running { reports, .. } => reports.wrapping_add(1),
+            _ => 0,
+        };
+        *state = ChangeState::Running {
+            host,
+            percent,
+            reports,
+        };
+        Ok(())
+    }
+
+    fn finish(&mut self, number: u32, at: Position) -> Checked {
+        let change = self.open_change(number)?;
+        change.state = ChangeState::Done;
+        let (id, hosts) = (change.log, change.hosts.clone());
+        let log = self.log(id)?;
+        let former = std::mem::replace(&mut log.hosts, hosts);
+        log.end_change(number, &former);
+        (log.settled, log.heirs) = (log.settled.max(at), Vec::new());
+        if log.leader.is_some_and(|it| !log.hosts.contains(&it)) {
+            (log.leader, log.is_leader_named) = (None, false);
+        }
+        log.note_arrival();
+        Ok(())
+    }
+
+    fn undo(&mut self, number: u32, why: String) -> Checked {
+        let change = self.open_change(number)?;
+        change.state = ChangeState::Undone(why);
+        let (id, hosts) = (change.log, change.hosts.clone());
+        self.log(id)?.end_change(number, &hosts);
+        Ok(())
+    }
+
+    fn undo_change_of(&mut self, id: LogId, why: &str) -> Checked {
+        let change = self.log(id)?.change;
+        change.map_or(Ok(()), |number| self.undo(number, why.to_owned()))
+    }
+
+    fn abandon(&mut self, number: u32, seen: &ChangeState) -> Checked {
+        if self.open_change(number)?.state != *seen {
+            return Err(format!("change {number} has gone on"));
+        }
+        let why = match seen {
+            ChangeState::Running { host, .. } => format!("host {host} has stopped working on it"),
+            _ => "no leader has begun it: are all its hosts up?".to_owned(),
+        };
+        self.undo(number, why)
+    }
+
+    fn settle(&mut self, copy: CopyId, after: u32, at: Position, epoch: Epoch) -> Checked {
+        let log = self.founding(copy)?;
+        // A host of a later change may be a member, which this report does not know.
+        if log.placed != after || log.change.is_some() || at < log.settled {
+            return Err(format!("log {} has changed meanwhile", copy.log));
+        }
+        (log.settled, log.settled_in) = (at, epoch.max(log.settled_in));
+        (log.leaving, log.heirs) = (Vec::new(), Vec::new());
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Lets those of these hosts leave that do not serve the log.
+    fn end_change(&mut self, number: u32, hosts: &[NodeId]) {
+        self.leaving = sorted(self.leaving.iter().chain(hosts).copied());
+        self.leaving.retain(|host| !self.hosts.contains(host));
+        (self.change, self.placed) = (None, number);
+    }
+
+    /// Completes the order of an operator if the log is on the hosts that it names.
+    fn note_arrival(&mut self) {
+        let wanted = sorted(self.wanted_hosts.iter().copied());
+        if !wanted.is_empty() && wanted == self.hosts && self.change.is_none() {
+            (self.leader, self.is_leader_named) = (Some(self.wanted_hosts[0]), true);
+            (self.copies, self.is_pinned) = (wanted.len() as u8, true);
+            self.wanted_hosts.clear();
+        }
+    }
+}
+
+impl HostRecord {
+    /// Checks that the catalog would take this record.
+    ///
+    /// # Errors
+    /// The reason why it would not.
+    pub fn check(&self) -> Result<(), String> {
+        let is_sound = |address: &String| {
+            address.len() <= Configuration::ADDRESS_MAX
+                && address.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        if !is_sound(&self.address) || !is_sound(&self.client_address) {
+            let most = Configuration::ADDRESS_MAX;
+            return Err(format!(
+                "an address has at most {most} letters, digits and signs"
+            ));
+        }
+        Some(&self.zone)
+            .filter(|zone| !zone.is_empty())
+            .map_or(Ok(()), |zone| check_name(zone))
+    }
+}
+
+fn check_count(count: u64) -> Checked<u8> {
+    let most = Catalog::COPIES_MAX as u64;
+    if !(1..=most).contains(&count) {
+        return Err(format!("a log has 1 to {most} copies"));
+    }
+    Ok(count as u8)
+}
+
+fn check_name(name: &str) -> Checked {
+    let most = Catalog::NAME_BYTES_MAX;
+    if !(1..=most).contains(&name.len()) || name.chars().any(char::is_control) {
+        return Err(format!(
+            "the name of a log, a kind or a zone has 1 to {most} bytes, and no control character"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,1 @@
+//! Tests of the orders, and of the stored forms.

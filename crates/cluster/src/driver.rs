@@ -1,0 +1,172 @@
+//! Facts that a driver shows its keeper, and the work that it gets back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{
+    Change, Configuration, NodeId, Policy, RoleKind, SnapshotFetch, Status, TypedStateMachine,
+};
+
+use crate::catalog::{Catalog, CopyId};
+
+/// Logs of a host at one moment. They include the results of all tasks that are reported as done.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Local {
+    /// State of the log of the catalog on this host, if that is open.
+    pub catalog: Option<Arc<Catalog>>,
+    /// Copies that are open or on disk, or have failed to open. That of the catalog is one of them.
+    pub copies: BTreeMap<CopyId, CopyState>,
+    /// Names of the logs whose backups this process is importing.
+    pub imports: BTreeSet<String>,
+}
+
+/// Copy of a log on one host.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CopyState {
+    /// `true` while it runs, or is being repaired.
+    pub is_open: bool,
+    /// `true` if it has files.
+    pub is_stored: bool,
+    /// Its present or last state. `None` if this process has not opened it.
+    pub log: Option<LogState>,
+    /// Reason for which it did not open, has ended, or applies no more commands.
+    pub failure: Option<String>,
+}
+
+/// State of an open copy.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LogState {
+    /// Status of the protocol.
+    pub status: Status,
+    /// Configuration in force.
+    pub configuration: Arc<Configuration>,
+    /// Id of its history, once it has founded or joined one.
+    pub history: Option<u64>,
+    /// `true` while it gives no vote, because it has to catch up first.
+    pub is_returning: bool,
+    /// Size of its last snapshot, in bytes.
+    pub snapshot_bytes: u64,
+    /// Snapshot that it fetches.
+    pub fetch: Option<SnapshotFetch>,
+    /// `true` if the disk or the memory of this host is full.
+    pub is_full: bool,
+    /// Progress of the other members. Needed only if [`Keeper::watches`](crate::Keeper::watches)
+    /// the copy.
+    pub peers: Vec<Peer>,
+}
+
+impl LogState {
+    /// Returns the state of an empty copy with this status and configuration.
+    pub const fn new(status: Status, configuration: Arc<Configuration>) -> Self {
+        Self {
+            status,
+            configuration,
+            history: None,
+            is_returning: false,
+            snapshot_bytes: 0,
+            fetch: None,
+            is_full: false,
+            peers: Vec::new(),
+        }
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.status.role == RoleKind::Leader
+    }
+
+    /// Returns `true` if the configuration is committed, and not joint.
+    pub(crate) fn is_steady(&self) -> bool {
+        self.status.configured <= self.status.committed && !self.configuration.is_joint()
+    }
+
+    pub(crate) fn is_sole_voter(&self, own: NodeId) -> bool {
+        !self.configuration.is_joint() && self.configuration.voters() == [own]
+    }
+}
+
+/// Progress of another member, as the leader knows it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Peer {
+    /// The member.
+    pub id: NodeId,
+    /// Last log index that it has on disk.
+    pub matched: quorate_core::Position,
+    /// Time since its last message.
+    pub silent_for: Duration,
+}
+
+impl Peer {
+    /// Returns the progress with these parts.
+    pub const fn new(id: NodeId, matched: quorate_core::Position, silent_for: Duration) -> Self {
+        Self {
+            id,
+            matched,
+            silent_for,
+        }
+    }
+}
+
+/// Work for the driver. It may take any time, and fail.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Action {
+    /// Sends a message for the [`Keeper::receive`](crate::Keeper::receive) of another host.
+    Send(NodeId, Bytes),
+    /// Keeps connections to these hosts, at these addresses, for all logs.
+    Connect(BTreeMap<NodeId, String>),
+    /// Stores the catalog of the cluster with this history for the next start, and calls
+    /// [`Keeper::on_saved`](crate::Keeper::on_saved).
+    Save(u64, Arc<Catalog>),
+    /// Reads the catalog linearizably, and calls [`Keeper::on_read`](crate::Keeper::on_read).
+    Read,
+    /// Proposes orders as one entry, and calls [`Keeper::on_proposed`](crate::Keeper::on_proposed).
+    Propose(<Catalog as TypedStateMachine>::Command),
+    /// Works on a copy, and calls [`Keeper::on_done`](crate::Keeper::on_done).
+    Copy(CopyId, Task),
+    /// Ends this host, because it was removed from the cluster.
+    End,
+}
+
+/// Work on a copy. It has one task at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Task {
+    /// Opens it, with repair.
+    Open(Opening),
+    /// Lets its only founder found it at once.
+    Found,
+    /// Stops it.
+    Close,
+    /// Stops and deletes it.
+    Remove,
+    /// Stops it, and moves its files out of the way.
+    SetAside,
+    /// Changes its members.
+    Reconfigure(Change),
+    /// Transfers its leadership.
+    Transfer(NodeId),
+    /// Makes it the primary, by the promotion that a quorum confirms.
+    Promote,
+    /// Commits an entry without effect.
+    Touch,
+}
+
+/// Settings with which a copy is opened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Opening {
+    /// Kind of its state machine. Empty for the catalog.
+    pub kind: String,
+    /// Its policy.
+    pub policy: Policy,
+    /// Voters that its config names.
+    pub voters: Vec<NodeId>,
+    /// `true` if an empty copy founds the log with those voters. Otherwise it joins them.
+    pub founds: bool,
+}

@@ -1,0 +1,324 @@
+//! Opening, service and deletion of the copies of a host.
+//!
+//! After a start, the catalog may be older than the logs. That is only good for opening those that
+//! are there. All else waits until a quorum has confirmed it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId, Position};
+
+use super::leader::Duty;
+use super::{Keeper, LINGER, TICK};
+use crate::catalog::{CopyId, Log, Order};
+use crate::driver::{CopyState, Local, LogState, Opening, Task};
+use crate::report::{Condition, CopyReport};
+
+/// Time before a copy that has failed is opened again.
+const REOPEN_AFTER: Duration = Duration::from_secs(5);
+
+/// Notes of the keeper on one copy.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+pub(super) struct Kept {
+    /// `true` while it has a task.
+    pub(super) is_busy: bool,
+    pub(super) last_task: Option<(Instant, Task)>,
+    /// `true` if it was opened to found the log.
+    founds: bool,
+    /// `true` once it is known not to be the older copy of a sole voter.
+    is_trusted: bool,
+    /// Reason for which it is kept closed.
+    pub(super) held: Option<String>,
+    /// `true` if it runs, and has the history that the catalog names.
+    pub(super) is_of_history: bool,
+    /// `true` if it also counts in its log.
+    pub(super) is_whole: bool,
+    pub(super) serves: bool,
+    pub(super) is_watched: bool,
+    pub(super) failed_since: Option<Instant>,
+    unwanted_since: Option<Instant>,
+    /// Time since which it is a backup without a primary.
+    pub(super) orphan_since: Option<Instant>,
+    pub(super) duty: Option<Duty>,
+}
+
+impl Kept {
+    /// Returns `true` if it had this task so recently that it would fail again.
+    pub(super) fn has_just_tried(&self, now: Instant, task: &Task) -> bool {
+        let pause = match task {
+            Task::Open(_) if self.failed_since.is_some() => REOPEN_AFTER,
+            Task::SetAside => REOPEN_AFTER,
+            Task::Remove | Task::Found | Task::Transfer(_) | Task::Promote => LINGER,
+            Task::Touch => Duration::ZERO,
+            Task::Open(_) | Task::Close | Task::Reconfigure(_) => TICK.0,
+        };
+        let last = self.last_task.as_ref();
+        last.is_some_and(|(at, last)| last == task && now.since(*at) < pause)
+    }
+}
+
+/// Judgement on a copy whose only voter is this host.
+enum SoleVoter {
+    Present,
+    Unknown(String),
+    Older,
+}
+
+impl Keeper {
+    /// Opens the copies that the catalog gives this host, and deletes the others.
+    pub(super) fn keep_copies(&mut self, local: &Local) {
+        let (catalog, own, now) = (Arc::clone(&self.catalog), self.id(), self.now());
+        let is_wanted = |id| {
+            catalog
+                .log_of(id)
+                .is_some_and(|log| catalog.is_on(log, own))
+        };
+        (self.copies)
+            .retain(|id, it| it.is_busy || local.copies.contains_key(id) || is_wanted(*id));
+        for (id, copy) in &local.copies {
+            let kept = self.copies.entry(*id).or_default();
+            let state = copy.log.as_ref().filter(|_| copy.is_open);
+            // A copy that fails at each opening is open for a moment each time.
+            if copy.failure.is_some() {
+                kept.failed_since.get_or_insert(now);
+            } else if kept.is_whole
+                && kept
+                    .last_task
+                    .as_ref()
+                    .is_none_or(|it| now.since(it.0) >= LINGER)
+            {
+                kept.failed_since = None;
+            }
+            (kept.serves, kept.is_watched, kept.is_of_history) = (false, false, false);
+            kept.is_whole = *id == CopyId::CATALOG
+                && state.is_some_and(|it| it.history.is_some() && !it.is_returning);
+            if *id != CopyId::CATALOG && !is_wanted(*id) && self.is_confirmed() {
+                self.retire(*id, copy);
+            }
+        }
+        for (id, log) in catalog.all_logs().filter(|(_, it)| catalog.is_on(it, own)) {
+            self.keep(CopyId::new(id, log.birth), log, local);
+        }
+    }
+
+    /// Takes the next step for a copy that this host has to run.
+    fn keep(&mut self, id: CopyId, log: &Log, local: &Local) {
+        let (copy, kept) = (local.copies.get(&id), self.copies.entry(id).or_default());
+        kept.unwanted_since = None;
+        if copy.is_none() {
+            (kept.serves, kept.is_whole, kept.is_of_history) = (false, false, false);
+        }
+        let Some((copy, state)) = copy.and_then(|it| Some((it, it.log.as_ref()?))) else {
+            return self.begin(id, log, copy, local);
+        };
+        if let Some((own, named)) = state.history.zip(log.history).filter(|(a, b)| a != b) {
+            let why = format!("it has history {own:016x}, and the catalog names {named:016x}");
+            return self.give_up(id, log, &why);
+        }
+        if !self.is_trusted(id, log, copy, state) {
+            return;
+        } else if !copy.is_open {
+            return self.begin(id, log, Some(copy), local);
+        }
+        let kept = self.copies.entry(id).or_default();
+        kept.is_of_history = state.history.is_some() && state.history == log.history;
+        kept.serves = kept.is_of_history && !log.is_restoring;
+        kept.is_whole = kept.is_of_history && !state.is_returning && copy.failure.is_none();
+        if log.history.is_none() {
+            self.give_birth(id, log, state);
+        } else if state.history.is_none() && kept.founds && log.is_in_memory() {
+            // Only a founder that knew of no history may wait for other founders.
+            self.give(id, Task::Remove);
+        } else if kept.is_whole && state.leads() {
+            self.lead(id, log, state);
+        } else {
+            self.follow(id, log, state);
+        }
+    }
+
+    /// Opens a copy that does not run, if the catalog allows that.
+    fn begin(&mut self, id: CopyId, log: &Log, copy: Option<&CopyState>, local: &Local) {
+        let (own, is_stored) = (self.id(), copy.is_some_and(|it| it.is_stored));
+        if !self.is_confirmed() && (!is_stored || log.hosts == [own]) {
+            return self.hold(id, "it waits for a quorum of the catalog".to_owned());
+        }
+        let founds = log.history.is_none() && log.founders.contains(&own);
+        if log.is_restoring && founds && local.imports.contains(&log.name) {
+            return;
+        } else if log.is_restoring && founds && !is_stored {
+            // The process that had the backup has ended. An empty log must not take its place.
+            return self.order(Order::Drop(id.log));
+        }
+        let mut opening = opening_of(log);
+        opening.founds = founds && self.is_confirmed();
+        if !founds && !is_stored && opening.voters == [own] {
+            let others = log.hosts.iter().chain(&log.leaving);
+            opening.voters = others.copied().filter(|it| *it != own).collect();
+        }
+        if opening.voters.is_empty() {
+            return self.hold(id, "this host has lost the only copy".to_owned());
+        }
+        self.open(id, copy, opening);
+    }
+
+    pub(super) fn open(&mut self, id: CopyId, copy: Option<&CopyState>, opening: Opening) {
+        let kept = self.copies.entry(id).or_default();
+        if !kept.is_busy {
+            (kept.founds, kept.held, kept.duty) = (opening.founds, None, None);
+            // Within this process, files do not get older.
+            kept.is_trusted |= !copy.is_some_and(|it| it.is_stored);
+        }
+        self.give(id, Task::Open(opening));
+    }
+
+    fn hold(&mut self, id: CopyId, why: String) {
+        self.copies.entry(id).or_default().held = Some(why);
+    }
+
+    /// Tells the catalog the history of a new log. Until it has one, the log takes no write.
+    fn give_birth(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        self.is_busy = true;
+        let Some(history) = state.history else {
+            if log.founders == [self.id()] && self.is_confirmed() {
+                self.give(id, Task::Found);
+            }
+            return;
+        };
+        let is_configured = state.status.configured > Position::ZERO && state.is_steady();
+        if !log.is_in_memory() || is_configured {
+            self.order(Order::Born(id, history));
+        } else if state.leads() {
+            // A member in memory returns as a learner, so only an entry can tell it that it votes.
+            self.name_members(id, log, state);
+        }
+    }
+
+    /// Gives up a copy that must not serve. The host then joins the log as an empty one.
+    fn give_up(&mut self, id: CopyId, log: &Log, why: &str) {
+        self.hold(id, why.to_owned());
+        if log.is_in_memory() {
+            self.give(id, Task::Remove);
+        } else if self.is_confirmed() {
+            let actions = self.actions.len();
+            self.give(id, Task::SetAside);
+            if self.actions.len() > actions {
+                tracing::error!(log = ?log.name, "the copy on this host is set aside: {why}");
+            }
+        }
+    }
+
+    /// Returns `true` unless a copy would lead alone, and may be an older one. Closes it then.
+    ///
+    /// Other voters expose an older copy before it can serve. A sole voter asks nobody.
+    fn is_trusted(&mut self, id: CopyId, log: &Log, copy: &CopyState, state: &LogState) -> bool {
+        let is_alone = state.is_sole_voter(self.id()) && !state.is_returning;
+        if is_alone && !self.copies[&id].is_trusted {
+            match self.judge_sole_voter(id, log, state) {
+                SoleVoter::Present => {}
+                SoleVoter::Older => {
+                    let why = "its files are from the time when this host was the only voter";
+                    self.give_up(id, log, why);
+                    return false;
+                }
+                SoleVoter::Unknown(why) => {
+                    self.hold(id, why);
+                    if copy.is_open {
+                        self.give(id, Task::Close);
+                    }
+                    return false;
+                }
+            }
+        }
+        let kept = self.copies.entry(id).or_default();
+        (kept.is_trusted, kept.held) = (true, None);
+        true
+    }
+
+    fn judge_sole_voter(&self, id: CopyId, log: &Log, state: &LogState) -> SoleVoter {
+        let (own, status) = (self.id(), state.status);
+        if !self.is_confirmed() {
+            return SoleVoter::Unknown("it waits for a quorum of the catalog".to_owned());
+        }
+        // The only voter stores every change of the members, also the one that adds others.
+        let has_grown = log.hosts != [own] && status.configured < log.settled;
+        let mut heirs = log.heirs.iter().map(|it| (*it, self.heard.copy(*it, id)));
+        let has_later = |(_, copy): (NodeId, Option<&CopyReport>)| {
+            copy.is_some_and(|it| it.votes_at > status.last)
+        };
+        if status.last < log.settled || has_grown || heirs.clone().any(has_later) {
+            return SoleVoter::Older;
+        }
+        let is_unknown = |(host, copy): &(NodeId, Option<&CopyReport>)| {
+            let is_closed = |it: &&CopyReport| {
+                matches!(it.condition, Condition::Closed | Condition::Failed { .. })
+            };
+            self.heard.report(*host).is_none() || copy.as_ref().is_some_and(is_closed)
+        };
+        match heirs.find(is_unknown) {
+            Some((heir, _)) => SoleVoter::Unknown(format!(
+                "it waits for host {heir}, which may have taken the log over"
+            )),
+            None => SoleVoter::Present,
+        }
+    }
+
+    /// Deletes a copy that the catalog does not give this host, unless the log may still count on it.
+    fn retire(&mut self, id: CopyId, copy: &CopyState) {
+        let (catalog, now) = (Arc::clone(&self.catalog), self.now());
+        let kept = self.copies.entry(id).or_default();
+        if now.since(*kept.unwanted_since.get_or_insert(now)) < LINGER {
+            self.is_busy = true;
+            return;
+        }
+        let Some(log) = catalog.logs.get(&id.log) else {
+            // A higher number is not of this catalog.
+            if id.log <= catalog.last_log {
+                self.give(id, Task::Remove);
+            }
+            return;
+        };
+        if id.birth != log.birth {
+            if id.birth < log.birth {
+                self.give(id, Task::Remove);
+            }
+            return;
+        }
+        let Some(state) = &copy.log else {
+            let task = if copy.is_stored {
+                Task::Open(opening_of(log))
+            } else {
+                Task::Remove
+            };
+            return self.give(id, task);
+        };
+        // A late order of a former leader can bring a member back. The leader then removes it again,
+        // and tells the catalog. A configuration of an earlier epoch was never committed.
+        let is_out = state.status.configured <= log.settled || state.status.epoch < log.settled_in;
+        if state.history.zip(log.history).is_some_and(|(a, b)| a != b) {
+            self.give_up(id, log, "it has another history than the catalog names");
+        } else if is_out {
+            // It may get an entry until it has stopped.
+            self.give(
+                id,
+                if copy.is_open {
+                    Task::Close
+                } else {
+                    Task::Remove
+                },
+            );
+        } else if !copy.is_open {
+            self.give(id, Task::Open(opening_of(log)));
+        }
+    }
+}
+
+/// Returns the settings with which a host joins a log, or opens its copy.
+fn opening_of(log: &Log) -> Opening {
+    Opening {
+        kind: log.kind.clone(),
+        policy: log.policy,
+        voters: log.founders.clone(),
+        founds: false,
+    }
+}

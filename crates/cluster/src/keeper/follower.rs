@@ -1,0 +1,80 @@
+//! Cases in which a follower takes the lead of its log.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use quorate_core::{Instant, WriteAck};
+
+use super::Keeper;
+use super::copies::Kept;
+use crate::catalog::{CopyId, Log};
+use crate::driver::{LogState, Task};
+
+/// Time without a primary after which a backup says so.
+const ORPHAN_AFTER: Duration = Duration::from_secs(5);
+/// Time for which one backup tries to become the primary before the next does.
+const PROMOTION_TURN: Duration = Duration::from_secs(2);
+
+impl Kept {
+    /// Returns `true` if the copy is a backup that has long heard no primary.
+    pub(super) fn is_orphan(&self, now: Instant) -> bool {
+        let since = self.orphan_since.filter(|_| self.is_whole);
+        since.is_some_and(|since| now.since(since) >= ORPHAN_AFTER)
+    }
+}
+
+impl Keeper {
+    /// Looks after an open copy that does not lead.
+    pub(super) fn follow(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        let (now, votes) = (self.now(), state.configuration.votes(self.id()));
+        let kept = self.copies.entry(id).or_default();
+        let is_orphan = state.status.leader.is_none() && !log.policy.protocol.is_consensus();
+        kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
+        kept.duty = None;
+        self.is_busy |= !kept.is_whole;
+        if !kept.is_whole || !votes {
+            return;
+        }
+        if let Some(since) = kept.orphan_since.filter(|_| kept.is_orphan(now)) {
+            self.promote(id, log, state, now.since(since + ORPHAN_AFTER));
+        } else if log.change.is_some() || !log.leaving.is_empty() {
+            self.relieve(id, state);
+        }
+    }
+
+    /// Replaces a primary that a majority does not hear, where that loses nothing. It needs no
+    /// quorum of the catalog, because one of the log confirms it.
+    fn promote(&mut self, id: CopyId, log: &Log, state: &LogState, waited: Duration) {
+        let voters = state.configuration.members().iter().map(|it| it.id);
+        let voters = voters.filter(|it| state.configuration.votes(*it));
+        let last = |host| Some((Reverse(self.heard.copy(host, id)?.orphan?), host));
+        let mut orphans: Vec<_> = voters.filter_map(last).collect();
+        orphans.sort_unstable();
+        let is_orphan = |host| orphans.iter().any(|(_, orphan)| *orphan == host);
+        let has_quorum = state
+            .configuration
+            .quorum()
+            .is_ok_and(|it| it.reached(is_orphan));
+        if !has_quorum || !self.catalog.is_managed || log.policy.write_ack != WriteAck::Quorum {
+            return;
+        }
+        // The longest log may be of an earlier epoch, so each gets its turn.
+        let turn = (waited.as_millis() / PROMOTION_TURN.as_millis()) as usize;
+        if orphans[turn % orphans.len()].1 == self.id() {
+            self.give(id, Task::Promote);
+        }
+    }
+
+    /// Takes the lead from a host that the catalog does not reach, so that no step hangs on one link.
+    fn relieve(&mut self, id: CopyId, state: &LogState) {
+        let is_fit = |host: &_| self.heard.is_live(*host, id) && !self.heard.is_behind(*host);
+        let first = state.configuration.voters().into_iter().find(is_fit);
+        let is_behind = state
+            .status
+            .leader
+            .is_some_and(|it| self.heard.is_behind(it));
+        if is_behind && first == Some(self.id()) && self.is_confirmed() {
+            self.give(id, Task::Transfer(self.id()));
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Founding of a cluster by its seeds, and the way of an empty host into one that exists.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_core::{Instant, NodeId, Policy};
+
+use super::{Keeper, LISTENING};
+use crate::catalog::{Catalog, CopyId, HostState, Order};
+use crate::driver::{Action, Local, LogState, Opening, Task};
+use crate::heard::SILENCE;
+use crate::report::{Call, Report, Verdict, hash_name};
+
+/// Largest number of hosts that wait to be added. Further ones get no answer until some have gone.
+const STRANGERS_MAX: usize = 2 * Catalog::HOSTS_MAX;
+
+/// Knowledge about the hosts that are not in the cluster yet, which may include this one.
+#[derive(Debug, Default)]
+pub(super) struct Joining {
+    /// `true` once a host with a cluster was heard. This one founds none in this run then.
+    pub(super) knows_of_a_cluster: bool,
+    /// `true` if this host has begun to found the cluster in this run.
+    founds: bool,
+    /// Voters of the catalog, as a member has named them to this host.
+    pub(super) invitation: Option<BTreeMap<NodeId, String>>,
+    /// Reason for which a member has not added this host.
+    refusal: Option<String>,
+    /// Reason for which this host has no confirmed catalog.
+    pub(super) waits_for: Option<String>,
+    /// Hosts that are empty or removed, with the time and content of their last reports.
+    pub(super) strangers: BTreeMap<NodeId, (Instant, Arc<Report>)>,
+}
+
+impl Keeper {
+    /// Opens the log of the catalog, once it is clear whether that founds a cluster or joins one.
+    pub(super) fn join(&mut self, local: &Local) {
+        let (own, now) = (local.copies.get(&CopyId::CATALOG), self.now());
+        (self.joining.strangers).retain(|_, (at, _)| now.since(*at) < SILENCE);
+        let waits_for = self.explain_wait(own.and_then(|it| it.failure.as_deref()));
+        let is_news = waits_for != self.joining.waits_for;
+        if let Some(why) = waits_for.as_ref().filter(|_| is_news)
+            && now.since(self.began) >= LISTENING + SILENCE
+        {
+            tracing::warn!("{why}");
+        }
+        self.joining.waits_for = waits_for;
+        if let Some(state) = own.filter(|it| it.is_open).and_then(|it| it.log.as_ref()) {
+            if state.history.is_none() && self.joining.founds && self.settings.seeds.len() == 1 {
+                self.give(CopyId::CATALOG, Task::Found);
+            }
+            return;
+        }
+        let (id, seeds) = (self.id(), self.settings.seeds.keys().copied());
+        let (voters, founds) = match &self.joining.invitation {
+            // Its files name the members.
+            _ if own.is_some_and(|it| it.is_stored) => (seeds.collect(), false),
+            Some(voters) if voters.keys().any(|it| *it != id) => {
+                (voters.keys().copied().collect(), false)
+            }
+            _ if self.may_found() => (seeds.collect(), true),
+            _ => return,
+        };
+        self.joining.founds |= founds;
+        let opening = Opening {
+            kind: String::new(),
+            policy: Policy::default(),
+            voters,
+            founds,
+        };
+        self.open(CopyId::CATALOG, own, opening);
+    }
+
+    /// Returns the hosts with which this one would found a cluster: none, or all its seeds.
+    pub(super) fn founders(&self) -> Vec<NodeId> {
+        let seeds = &self.settings.seeds;
+        let is_new = self.cluster.is_none() && !self.joining.knows_of_a_cluster;
+        let founds = is_new && seeds.contains_key(&self.id());
+        seeds.keys().copied().filter(|_| founds).collect()
+    }
+
+    /// Returns the seeds that are silent, or would not found a cluster with the same seeds.
+    fn missing_seeds(&self) -> Vec<NodeId> {
+        let mut seeds = self.founders();
+        let all = seeds.clone();
+        let agrees = |id| self.heard.report(id).is_some_and(|it| it.founders == all);
+        seeds.retain(|id| *id != self.id() && !agrees(*id));
+        seeds
+    }
+
+    /// Seeds may have lost their disks, so they give the hosts of a cluster time to call them.
+    fn may_found(&self) -> bool {
+        let has_listened = self.now().since(self.began) >= LISTENING;
+        has_listened && !self.founders().is_empty() && self.missing_seeds().is_empty()
+    }
+
+    /// Returns `true` unless the catalog's log may be an older copy that only confirms itself.
+    pub(super) fn may_confirm(&self, own: &LogState) -> bool {
+        let has_listened = self.joining.founds || self.now().since(self.began) >= LISTENING;
+        self.is_confirmed()
+            || !own.is_sole_voter(self.id())
+            || (has_listened && self.later_catalog().is_none())
+    }
+
+    /// Returns a host that has a later catalog than this one.
+    fn later_catalog(&self) -> Option<NodeId> {
+        let mut reports = self.heard.reports();
+        let later = reports.find(|it| it.serial > self.catalog.serial);
+        later.map(|it| it.id)
+    }
+
+    fn explain_wait(&self, failure: Option<&str>) -> Option<String> {
+        let is_alone = self.configuration.voters() == [self.id()];
+        let missing = self.missing_seeds();
+        Some(if let Some(why) = failure {
+            format!("the catalog does not run on this host: {why}")
+        } else if self.is_confirmed() {
+            return None;
+        } else if let Some(host) = self.later_catalog().filter(|_| is_alone) {
+            format!(
+                "host {host} has a later catalog, so the directory of this host is an older copy: \
+                 start it on an empty one"
+            )
+        } else if self.cluster.is_some() || self.joining.invitation.is_some() {
+            "this host waits for a quorum of the catalog".to_owned()
+        } else if let Some(why) = &self.joining.refusal {
+            format!("this host waits to be added: {why}")
+        } else if let Some(seed) = missing.first() {
+            format!("this host is empty, and waits for seed {seed} to start with the same seeds")
+        } else {
+            "this host is empty, and waits for a call from its cluster".to_owned()
+        })
+    }
+
+    /// Returns `true` if this host and one with that hash of a name are not in different clusters.
+    pub(super) fn shares_name(&self, hash: Option<u64>) -> bool {
+        let own = self.settings.cluster_name.as_deref().map(hash_name);
+        own.zip(hash).is_none_or(|(own, theirs)| own == theirs)
+    }
+
+    /// Returns `true` if an empty host may take the id in its report.
+    pub(super) fn may_join(&self, theirs: &Report) -> bool {
+        let has_name = theirs.cluster_name.is_some() && self.settings.cluster_name.is_some();
+        let known = self.catalog.hosts.get(&theirs.id);
+        let is_in_place = known.is_some_and(|it| it.record.address == theirs.record.address);
+        self.settings.trusts_peers || has_name || is_in_place
+    }
+
+    /// Notes the report of a host that is empty or removed.
+    pub(super) fn note_stranger(&mut self, now: Instant, theirs: Arc<Report>) {
+        let strangers = &mut self.joining.strangers;
+        if strangers.len() < STRANGERS_MAX || strangers.contains_key(&theirs.id) {
+            strangers.insert(theirs.id, (now, theirs));
+        }
+    }
+
+    /// Proposes to add the empty hosts that may join.
+    pub(super) fn admit(&mut self) {
+        let is_new = |theirs: &&Report| !self.catalog.hosts.contains_key(&theirs.id);
+        let new = self.joining.strangers.values().map(|(_, it)| &**it);
+        let new = new.filter(is_new).filter(|it| self.refusal(it).is_none());
+        let admit = |it: &Report| Order::Admit(it.id, it.record.clone());
+        let orders: Vec<_> = new.filter(|_| self.is_confirmed()).map(admit).collect();
+        for order in orders {
+            self.order(order);
+        }
+    }
+
+    /// Returns the reason for which an empty host is not taken in without an operator.
+    pub(super) fn refusal(&self, theirs: &Report) -> Option<String> {
+        let is_member = self.catalog.state_of(theirs.id) != HostState::Removed;
+        if !self.may_join(theirs) || !(is_member || self.catalog.is_managed) {
+            let address = theirs.record.address.escape_debug();
+            return Some(format!(
+                "it has neither a certificate nor the name of the cluster: add it, at {address}"
+            ));
+        } else if !is_member && self.catalog.members().count() >= Catalog::HOSTS_MAX {
+            return Some(format!(
+                "a cluster has at most {} hosts",
+                Catalog::HOSTS_MAX
+            ));
+        }
+        theirs.record.check().err()
+    }
+
+    /// Returns the word for a host that is empty or no member. `None` while this one is empty.
+    pub(super) fn call_for(&self, host: NodeId) -> Option<Call> {
+        let theirs = self.joining.strangers.get(&host).map(|(_, it)| it);
+        let address = |id| Some((id, self.catalog.hosts.get(&id)?.record.address.clone()));
+        let waiting = |why: &str| Verdict::Waiting(why.to_owned());
+        let verdict = match self.catalog.hosts.get(&host).map(|it| it.state) {
+            // An operator may have added it again.
+            _ if !self.is_confirmed() => waiting("the catalog has no quorum"),
+            Some(HostState::Removed) => Verdict::Removed,
+            state => match theirs.and_then(|it| self.refusal(it)) {
+                Some(why) => Verdict::Waiting(why),
+                None if state.is_none() || theirs.is_none() => waiting("it is being added"),
+                None => {
+                    let voters = self.configuration.voters().into_iter();
+                    Verdict::Member(voters.filter_map(address).collect())
+                }
+            },
+        };
+        Some(Call {
+            cluster: self.cluster?,
+            name_hash: self.settings.cluster_name.as_deref().map(hash_name),
+            serial: self.catalog.serial,
+            verdict,
+        })
+    }
+
+    pub(super) fn on_call(&mut self, call: Call) {
+        if !self.shares_name(call.name_hash) || self.cluster.is_some_and(|it| it != call.cluster) {
+            return;
+        }
+        self.joining.knows_of_a_cluster = true;
+        match call.verdict {
+            Verdict::Member(voters) => self.joining.invitation = Some(voters),
+            Verdict::Waiting(why) => self.joining.refusal = Some(why),
+            Verdict::Removed if call.serial >= self.catalog.serial => {
+                if !self.actions.iter().any(|it| matches!(it, Action::End)) {
+                    self.actions.push(Action::End);
+                }
+            }
+            Verdict::Removed => {}
+        }
+    }
+}

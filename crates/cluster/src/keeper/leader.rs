@@ -1,0 +1,290 @@
+//! Duties of the host that leads a log: it runs the log's change, and tidies up after it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{Epoch, Instant, NodeId, VotingRole};
+
+use super::members::{Members, Step};
+use super::{Keeper, LINGER};
+use crate::catalog::{Change, CopyId, HostState, Log, Order};
+use crate::driver::{LogState, Task};
+use crate::planner::PATIENCE;
+use crate::report::Condition;
+
+/// Time between the signs of life of a host that runs a change.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+/// Time without a further byte after which the fetch of a snapshot is given up.
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+/// Number of snapshots after which a new host counts as too slow: the log has dropped the entries
+/// behind each before it had arrived.
+const ATTEMPTS_MAX: u64 = 4;
+
+/// Notes of a leader, for one epoch.
+#[derive(Debug)]
+pub(super) struct Duty {
+    epoch: Epoch,
+    since: Instant,
+    /// Numbers of the open and of the last ended change, to which the following times belong.
+    changes: (Option<u32>, u32),
+    began: Instant,
+    /// Time of the last sign of life.
+    reported: Option<Instant>,
+    /// Last time at which the members were steady, and all that the change needs answered.
+    fit_at: Instant,
+    /// Bytes of a snapshot that each new host has stored, and since when.
+    fetched: BTreeMap<NodeId, (u64, Instant)>,
+}
+
+impl Duty {
+    const fn new(epoch: Epoch, since: Instant, changes: (Option<u32>, u32), now: Instant) -> Self {
+        Self {
+            epoch,
+            since,
+            changes,
+            began: now,
+            reported: None,
+            fit_at: now,
+            fetched: BTreeMap::new(),
+        }
+    }
+}
+
+impl Keeper {
+    /// Takes the next step for a log that this host leads.
+    pub(super) fn lead(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        let (catalog, now, epoch) = (Arc::clone(&self.catalog), self.now(), state.status.epoch);
+        let kept = self.copies.entry(id).or_default();
+        kept.orphan_since = None;
+        let changes = (log.change, log.placed);
+        let mut duty = match kept.duty.take().filter(|it| it.epoch == epoch) {
+            Some(duty) if duty.changes == changes => duty,
+            former => Duty::new(epoch, former.map_or(now, |it| it.since), changes, now),
+        };
+        // With an old catalog, it would reverse what former leaders have done.
+        if self.is_confirmed_since(duty.since) {
+            let members = self.members(id, state);
+            match catalog.change_of(log) {
+                Some(change) => self.run_change(id, log, change, &members, &mut duty),
+                None => self.tidy(id, log, &members, &duty),
+            }
+        }
+        self.copies.entry(id).or_default().duty = Some(duty);
+    }
+
+    fn members<'a>(&self, id: CopyId, state: &'a LogState) -> Members<'a> {
+        let (own, all) = (self.id(), state.configuration.members().iter());
+        let whole = all.filter(|it| it.id == own || self.heard.is_live(it.id, id));
+        Members {
+            own,
+            state,
+            whole: whole.map(|it| it.id).collect(),
+        }
+    }
+
+    fn watch(&mut self, id: CopyId) {
+        self.is_busy = true;
+        self.copies.entry(id).or_default().is_watched = true;
+    }
+
+    /// Carries out a step. Returns `true` if none is left.
+    fn take_step(&mut self, id: CopyId, log: &Log, step: Step) -> bool {
+        match step {
+            // An older copy of this one must be able to find out that it leads alone no more.
+            Step::Share(heir, _) if !log.heirs.contains(&heir) && !log.is_in_memory() => {
+                self.order(Order::Inherit(id, heir));
+            }
+            Step::Do(task) | Step::Share(_, task) => self.give(id, task),
+            Step::Wait | Step::WaitFor(_) => {}
+            Step::Reached => return true,
+        }
+        false
+    }
+
+    fn run_change(
+        &mut self,
+        id: CopyId,
+        log: &Log,
+        (number, change): (u32, &Change),
+        members: &Members<'_>,
+        duty: &mut Duty,
+    ) {
+        let (now, state, step) = (self.now(), members.state, members.step(&change.hosts));
+        self.watch(id);
+        let new = change
+            .hosts
+            .iter()
+            .copied()
+            .filter(|it| !log.hosts.contains(it));
+        let awaited = if let Step::WaitFor(host) = step {
+            Some(host)
+        } else {
+            None
+        };
+        let silent = new.clone().chain(awaited).find(|it| !members.answers(*it));
+        if silent.is_none() && state.is_steady() {
+            duty.fit_at = now;
+        }
+        let lasts = now.since(duty.fit_at) >= PATIENCE;
+        let stuck = silent.map_or_else(
+            || "a change of its members does not end".to_owned(),
+            |host| format!("host {host} does not answer"),
+        );
+        let unfit = new.clone().find_map(|host| self.unfit(id, host, duty));
+        if let Some(why) = unfit.or(lasts.then_some(stuck)) {
+            return self.order(Order::Undo(number, why));
+        }
+        if duty
+            .reported
+            .is_none_or(|at| now.since(at) >= PROGRESS_EVERY)
+            && !self.pending.proposal
+        {
+            duty.reported = Some(now);
+            let done: Vec<_> = new
+                .clone()
+                .map(|it| self.percent(id, it, members))
+                .collect();
+            let percent = done.iter().sum::<u64>() / done.len().max(1) as u64;
+            self.order(Order::Progress(number, self.id(), percent as u8));
+        }
+        if let Some(task) = self.pass_over(members).filter(|_| state.is_steady()) {
+            self.give(id, task);
+        } else if self.take_step(id, log, step) && new.clone().all(|it| members.is_live(it)) {
+            self.order(Order::Finish(number, state.status.configured));
+        }
+    }
+
+    /// Returns the reason for which a new host will not get its copy, if it has told one.
+    fn unfit(&self, id: CopyId, host: NodeId, duty: &mut Duty) -> Option<String> {
+        let (report, now) = (self.heard.report(host)?, self.now());
+        match &report.copies.get(&id)?.condition {
+            Condition::Whole => None,
+            _ if report.is_full => Some(format!("host {host} has no room")),
+            Condition::Failed { why, .. } => {
+                Some(format!("the copy on host {host} has failed: {why}"))
+            }
+            Condition::Fetching { attempt, .. } if *attempt > ATTEMPTS_MAX => Some(format!(
+                "host {host} gets the data more slowly than clients write"
+            )),
+            Condition::Fetching { stored, size, .. } if stored < size => {
+                let last = duty.fetched.entry(host).or_insert((*stored, now));
+                if last.0 != *stored {
+                    *last = (*stored, now);
+                }
+                (now.since(last.1) >= STALLED_AFTER).then(|| format!("no data reaches host {host}"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the percentage of the data that a new host has, but less than all.
+    fn percent(&self, id: CopyId, host: NodeId, members: &Members<'_>) -> u64 {
+        let (has, of) = match self.heard.copy(host, id).map(|it| &it.condition) {
+            Some(Condition::Fetching { stored, size, .. }) => (*stored, *size),
+            _ => (
+                members.matched(host).get(),
+                members.state.status.committed.get(),
+            ),
+        };
+        (u128::from(has.min(of)) * 99 / u128::from(of.max(1))) as u64
+    }
+
+    /// Returns the task that takes the priority from members that the catalog does not reach. The
+    /// log would give them the lead back, and they would do none of its duties.
+    fn pass_over(&self, members: &Members<'_>) -> Option<Task> {
+        members.edit(|member| {
+            if self.heard.is_behind(member.id) {
+                member.priority = member.priority.min(1);
+            }
+            true
+        })
+    }
+
+    /// Returns the host that should lead a log, unless nobody is to see to that.
+    fn preferred(&self, log: &Log) -> Option<NodeId> {
+        log.leader
+            .filter(|it| self.catalog.is_managed && !self.heard.is_behind(*it))
+    }
+
+    /// Returns the task that leaves only the hosts of a log as its members, with their priorities.
+    fn only_hosts(&self, log: &Log, members: &Members<'_>) -> Option<Task> {
+        let preferred = self.preferred(log);
+        members.edit(|member| {
+            // Any priority makes the configuration differ from that of the founders.
+            let least = u8::from(preferred.is_some() || log.is_in_memory());
+            member.priority = least + u8::from(Some(member.id) == preferred);
+            log.hosts.contains(&member.id)
+        })
+    }
+
+    /// Writes the members of a new log into it.
+    pub(super) fn name_members(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        if let Some(task) = self.only_hosts(log, &self.members(id, state)) {
+            self.give(id, task);
+        }
+    }
+
+    /// Takes a step towards a log whose members are its hosts, and tells the catalog once they are.
+    fn tidy(&mut self, id: CopyId, log: &Log, members: &Members<'_>, duty: &Duty) {
+        let (state, own) = (members.state, self.id());
+        let (status, configuration) = (state.status, &state.configuration);
+        let edit = self.only_hosts(log, members);
+        let is_known =
+            status.configured <= log.settled && log.leaving.is_empty() && log.heirs.is_empty();
+        if is_known && edit.is_none() && configuration.voters() == log.hosts {
+            // Primary-backup has no elections that priorities could decide.
+            let next = self
+                .preferred(log)
+                .filter(|_| !log.policy.protocol.is_consensus());
+            if let Some(next) = next.filter(|it| *it != own && self.heard.is_live(*it, id)) {
+                self.watch(id);
+                if members.is_live(next) && members.matched(next) >= status.configured {
+                    self.give(id, Task::Transfer(next));
+                }
+            }
+            return;
+        }
+        self.watch(id);
+        let has_lingered = self.now().since(duty.began) >= LINGER;
+        let step = members.step(&log.hosts);
+        let has_voters = state.is_steady() && configuration.voters() == log.hosts;
+        match edit.filter(|_| has_voters) {
+            Some(task) if has_lingered || configuration.learners().is_empty() => {
+                self.give(id, task);
+            }
+            None if self.take_step(id, log, step) => self.order(Order::Settle {
+                copy: id,
+                after: log.placed,
+                at: status.configured,
+                epoch: status.epoch,
+            }),
+            _ => {}
+        }
+    }
+
+    /// Takes a step towards a log of the catalog that has these voters, and all other hosts as learners.
+    pub(super) fn keep_members(&mut self, state: &LogState, voters: &[NodeId]) {
+        let (id, catalog) = (CopyId::CATALOG, Arc::clone(&self.catalog));
+        let members = self.members(id, state);
+        let is_removed = |id| {
+            catalog
+                .hosts
+                .get(&id)
+                .is_some_and(|it| it.state == HostState::Removed)
+        };
+        let remove = || members.edit(|it| it.standing != VotingRole::Learner || !is_removed(it.id));
+        if !state.is_steady() {
+            self.is_busy = true;
+        } else if let Some(task) =
+            remove().or_else(|| members.add(catalog.members().map(|it| it.0)))
+        {
+            self.give(id, task);
+        } else if state.configuration.voters() != voters {
+            self.watch(id);
+            if let Step::Do(task) | Step::Share(_, task) = members.step(voters) {
+                self.give(id, task);
+            }
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Work of each host that makes its logs follow the catalog.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `joining.rs` | who founds the cluster, and who may join it |
+//! | `copies.rs` | which copies are opened, serve, and are deleted |
+//! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
+//! | `follower.rs` | when a follower takes the lead |
+//! | `reports.rs` | what this host tells the others |
+
+mod copies;
+mod follower;
+mod joining;
+mod leader;
+mod members;
+mod reports;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
+
+use self::copies::Kept;
+use self::joining::Joining;
+use self::reports::Sent;
+use crate::catalog::{Catalog, CopyId, Order};
+use crate::driver::{Action, Local, LogState, Task};
+use crate::health::Health;
+use crate::heard::Heard;
+use crate::planner::{Planner, Survey};
+use crate::settings::Settings;
+
+/// Longest time between two turns while there is work, and while there is none.
+const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
+/// Time within which all running hosts are heard: they dial at least once a second.
+const LISTENING: Duration = Duration::from_secs(5);
+/// Time for which a host stays in a log that it no longer serves, so that requests under way get
+/// their answers.
+const LINGER: Duration = Duration::from_secs(1);
+/// Largest number of orders in one entry. Further ones come up again in a later turn.
+const ORDERS_MAX: usize = 64;
+
+/// Decisions of one host.
+///
+/// The driver calls [`Keeper::turn`] after [`Keeper::pause`], and sooner if an action is done or the
+/// catalog has changed. It may be cut off at any moment.
+#[derive(Debug)]
+pub struct Keeper {
+    settings: Settings,
+    began: Instant,
+    wall: Timestamp,
+    heard: Heard,
+    /// History of the catalog. `None` while this host is empty.
+    cluster: Option<u64>,
+    /// Latest catalog that this host has seen.
+    catalog: Arc<Catalog>,
+    /// Members of the log of the catalog.
+    configuration: Arc<Configuration>,
+    /// Time at which the last linearizable read that has succeeded was asked for. No later catalog
+    /// of this run is older than what was committed by then.
+    confirmed: Option<Instant>,
+    /// Time from which on a confirmation is needed.
+    needs_read: Instant,
+    pending: Pending,
+    /// Serial number of the stored catalog.
+    saved: u64,
+    joining: Joining,
+    copies: BTreeMap<CopyId, Kept>,
+    planner: Option<Planner>,
+    sent: Sent,
+    orders: Vec<Order>,
+    actions: Vec<Action>,
+    is_busy: bool,
+}
+
+/// Actions on the catalog that are under way.
+#[derive(Debug, Default)]
+struct Pending {
+    read: Option<Instant>,
+    proposal: bool,
+    save: bool,
+    /// Time before which none is begun, after a failure.
+    not_before: Instant,
+}
+
+impl Keeper {
+    /// Creates the keeper of a host that starts. `run` is a random number, and `stored` what the
+    /// last [`Action::Save`] has stored.
+    pub fn new(
+        settings: Settings,
+        now: Instant,
+        run: u64,
+        stored: Option<(u64, Arc<Catalog>)>,
+    ) -> Self {
+        let (cluster, catalog) = stored.unzip();
+        let catalog = catalog.unwrap_or_default();
+        Self {
+            settings,
+            began: now,
+            wall: Timestamp::ZERO,
+            heard: Heard::new(now),
+            cluster,
+            saved: catalog.serial,
+            catalog,
+            configuration: Arc::default(),
+            confirmed: None,
+            needs_read: now,
+            pending: Pending::default(),
+            joining: Joining::default(),
+            copies: BTreeMap::new(),
+            planner: None,
+            sent: Sent::new(run),
+            orders: Vec::new(),
+            actions: Vec::new(),
+            is_busy: true,
+        }
+    }
+
+    /// Looks at the logs of this host, and returns the next actions.
+    pub fn turn(&mut self, clock: Clock, local: &Local) -> Vec<Action> {
+        let own = local.copies.get(&CopyId::CATALOG);
+        let own = own.filter(|it| it.is_open).and_then(|it| it.log.as_ref());
+        let own = own.filter(|it| self.follows(it));
+        if let Some(catalog) = local.catalog.as_ref().filter(|_| own.is_some()) {
+            self.take(catalog);
+        }
+        self.heard.advance(clock.now, self.catalog.serial);
+        (self.wall, self.is_busy) = (clock.wall, !self.is_confirmed());
+        self.join(local);
+        self.keep_copies(local);
+        self.report(local);
+        if let Some(own) = own {
+            self.admit();
+            self.plan(own);
+            self.ask_catalog(own);
+        }
+        self.orders.clear();
+        if let Some(cluster) = self.cluster.filter(|_| self.catalog.serial > self.saved)
+            && !std::mem::replace(&mut self.pending.save, true)
+        {
+            self.saved = self.catalog.serial;
+            (self.actions).push(Action::Save(cluster, Arc::clone(&self.catalog)));
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Returns the longest time until the next turn.
+    pub const fn pause(&self) -> Duration {
+        if self.is_busy { TICK.0 } else { TICK.1 }
+    }
+
+    /// Takes the end of a task, whether it has succeeded or not.
+    pub fn on_done(&mut self, copy: CopyId) {
+        if let Some(kept) = self.copies.get_mut(&copy) {
+            kept.is_busy = false;
+        }
+    }
+
+    /// Takes the result of [`Action::Read`]: `None` if it has failed.
+    pub fn on_read(&mut self, catalog: Option<&Arc<Catalog>>) {
+        let asked = self.pending.read.take();
+        if let Some(catalog) = catalog {
+            self.take(catalog);
+            self.confirmed = asked;
+        }
+    }
+
+    /// Takes the end of [`Action::Propose`], whatever its outcome.
+    pub const fn on_proposed(&mut self) {
+        self.pending.proposal = false;
+    }
+
+    /// Takes the end of [`Action::Save`]. After a failure, the next turn tries again.
+    pub const fn on_saved(&mut self, is_stored: bool) {
+        self.pending.save = false;
+        if !is_stored {
+            self.saved = 0;
+        }
+    }
+
+    /// Returns the latest catalog that this host has seen.
+    pub const fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    /// Returns `true` once a quorum has confirmed the catalog since this start.
+    pub const fn is_confirmed(&self) -> bool {
+        self.confirmed.is_some()
+    }
+
+    /// Returns `true` if a copy may take the requests of clients.
+    pub fn serves(&self, copy: CopyId) -> bool {
+        self.copies.get(&copy).is_some_and(|it| it.serves)
+    }
+
+    /// Returns `true` if the next turn needs the [peers](LogState::peers) of a copy.
+    pub fn watches(&self, copy: CopyId) -> bool {
+        self.copies.get(&copy).is_some_and(|it| it.is_watched)
+    }
+
+    /// Returns `true` once all hosts that are heard have a catalog with this serial number, or do
+    /// not get its entries.
+    pub fn is_known_everywhere(&self, serial: u64) -> bool {
+        let mut reports = self.heard.reports().filter(|it| it.cluster.is_some());
+        reports.all(|it| it.serial >= serial || self.heard.is_behind(it.id))
+    }
+
+    /// Returns the health of the cluster, as of the last turn.
+    pub fn health(&self) -> Health {
+        let mut health = Health::of(&self.survey());
+        health.problems.extend(self.joining.waits_for.clone());
+        health
+    }
+
+    const fn id(&self) -> NodeId {
+        self.settings.id
+    }
+
+    const fn now(&self) -> Instant {
+        self.heard.now
+    }
+
+    fn survey(&self) -> Survey<'_> {
+        let since = self.planner.as_ref().map_or(self.began, Planner::began);
+        let (catalog, voters) = (&self.catalog, self.configuration.voters());
+        Survey::new(catalog, voters, &self.heard, &self.settings, since)
+    }
+
+    /// Notes the state of the catalog's log. Returns `false` while that has no history.
+    fn follows(&mut self, state: &LogState) -> bool {
+        let Some(history) = state.history else {
+            return false;
+        };
+        if self
+            .cluster
+            .replace(history)
+            .is_some_and(|it| it != history)
+        {
+            // The stored catalog is left from another cluster.
+            (self.catalog, self.saved) = (Arc::default(), 0);
+        }
+        self.configuration = Arc::clone(&state.configuration);
+        true
+    }
+
+    /// Takes a catalog, unless a later one is known: after a start or a repair, the log replays.
+    fn take(&mut self, catalog: &Arc<Catalog>) {
+        if catalog.serial >= self.catalog.serial {
+            self.catalog = Arc::clone(catalog);
+        }
+    }
+
+    /// Returns `true` if the catalog has all that was committed by `time`. Otherwise asks for it.
+    fn is_confirmed_since(&mut self, time: Instant) -> bool {
+        self.needs_read = self.needs_read.max(time);
+        self.is_busy |= self.confirmed < Some(time);
+        self.confirmed >= Some(time)
+    }
+
+    /// Runs the planner while this host leads the log of the catalog.
+    fn plan(&mut self, own: &LogState) {
+        let (now, epoch) = (self.now(), own.status.epoch);
+        let planner = self.planner.take().filter(|it| it.epoch() == epoch);
+        if !own.leads() {
+            return;
+        }
+        let mut planner = planner.unwrap_or_else(|| Planner::new(now, epoch));
+        if self.is_confirmed_since(planner.began()) {
+            let (catalog, voters) = (&self.catalog, own.configuration.voters());
+            let survey = Survey::new(
+                catalog,
+                voters,
+                &self.heard,
+                &self.settings,
+                planner.began(),
+            );
+            // Otherwise it would plan again what is under way.
+            if !self.pending.proposal {
+                let members = &own.configuration;
+                planner.plan(&survey, members, self.wall, &mut self.orders);
+            }
+            let voters = survey.next_voters();
+            self.is_busy |= self.catalog.open_changes().next().is_some();
+            self.keep_members(own, &voters);
+        }
+        self.planner = Some(planner);
+    }
+
+    /// Reads the catalog if that is needed, and proposes the orders of this turn.
+    fn ask_catalog(&mut self, own: &LogState) {
+        let now = self.now();
+        if own.status.leader.is_none() || now < self.pending.not_before {
+            return;
+        }
+        let is_needed = self.confirmed < Some(self.needs_read) && self.pending.read.is_none();
+        if is_needed && self.may_confirm(own) {
+            (self.pending.read, self.pending.not_before) = (Some(now), now + TICK.0 / 10);
+            self.actions.push(Action::Read);
+        }
+        // An older copy of a sole voter could commit anything.
+        let has_orders = !self.orders.is_empty() && self.is_confirmed();
+        if has_orders && !std::mem::replace(&mut self.pending.proposal, true) {
+            self.orders.truncate(ORDERS_MAX);
+            self.pending.not_before = now + TICK.0 / 10;
+            (self.actions).push(Action::Propose(std::mem::take(&mut self.orders)));
+        }
+    }
+
+    fn order(&mut self, order: Order) {
+        self.is_busy = true;
+        self.orders.push(order);
+    }
+
+    /// Gives a copy a task, unless it has one, or had one a moment ago.
+    fn give(&mut self, copy: CopyId, task: Task) {
+        let now = self.now();
+        let kept = self.copies.entry(copy).or_default();
+        self.is_busy = true;
+        if kept.is_busy || kept.has_just_tried(now, &task) {
+            return;
+        }
+        (kept.is_busy, kept.last_task) = (true, Some((now, task.clone())));
+        self.actions.push(Action::Copy(copy, task));
+    }
+}

@@ -1,0 +1,245 @@
+//! Reports of this host, and the arrival of those of others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId, Position};
+
+use super::copies::Kept;
+use super::{Keeper, TICK};
+use crate::catalog::HostState;
+use crate::driver::{Action, CopyState, Local};
+use crate::report::{Condition, CopyReport, Message, Report, hash_name};
+
+/// Longest time between two reports. One that differs from the last leaves sooner.
+const REPORT_EVERY: Duration = Duration::from_millis(450);
+/// Longest reason for a failure in a report, in characters. A host may have thousands.
+const REASON_MAX: usize = 160;
+
+/// Last report and addresses that have left this host.
+#[derive(Debug)]
+pub(super) struct Sent {
+    run: u64,
+    /// Number of the last report that was made. Not all are sent.
+    number: u64,
+    last: Option<(Instant, Arc<Report>)>,
+    addresses: BTreeMap<NodeId, String>,
+}
+
+impl Sent {
+    pub(super) const fn new(run: u64) -> Self {
+        Self {
+            run,
+            number: 0,
+            last: None,
+            addresses: BTreeMap::new(),
+        }
+    }
+}
+
+impl Keeper {
+    /// Takes a message from the keeper of another host. The next turn returns what follows from it.
+    pub fn receive(&mut self, now: Instant, from: NodeId, message: &[u8]) {
+        match Message::decode(message) {
+            Some(Message::Report(number, theirs)) if theirs.id == from => {
+                if self.on_report(now, number, &theirs, true) {
+                    self.relay(number, theirs);
+                }
+            }
+            Some(Message::Relay(number, theirs)) => {
+                self.on_report(now, number, &theirs, false);
+            }
+            Some(Message::Call(call)) => self.on_call(call),
+            Some(Message::Report(..)) | None => {}
+        }
+    }
+
+    /// Returns `true` if the report is that of a host of this cluster.
+    fn on_report(
+        &mut self,
+        now: Instant,
+        number: u64,
+        theirs: &Arc<Report>,
+        is_direct: bool,
+    ) -> bool {
+        let is_foreign = self
+            .cluster
+            .zip(theirs.cluster)
+            .is_some_and(|(a, b)| a != b);
+        let name = theirs.cluster_name.as_deref().map(hash_name);
+        if is_foreign || !self.shares_name(name) || theirs.id == self.id() {
+            return false;
+        }
+        self.joining.knows_of_a_cluster |= theirs.cluster.is_some();
+        let state = self.catalog.hosts.get(&theirs.id).map(|it| it.state);
+        let (is_empty, is_removed) = (theirs.cluster.is_none(), state == Some(HostState::Removed));
+        if is_direct && (is_empty || is_removed) && self.cluster.is_some() {
+            self.note_stranger(now, Arc::clone(theirs));
+        }
+        let may_be_member = self.cluster.is_none() || (state.is_some() && self.may_join(theirs));
+        let counts = !is_removed && (!is_empty || may_be_member);
+        if counts {
+            self.heard.note(now, number, Arc::clone(theirs), is_direct);
+        }
+        counts
+    }
+
+    /// Passes a report on to the hosts that do not hear its sender. So a host is silent only if no
+    /// voter of the catalog hears it.
+    fn relay(&mut self, number: u64, theirs: Arc<Report>) {
+        let (own, sender) = (self.id(), theirs.id);
+        let is_deaf = |it: &&Report| ![own, sender].contains(&it.id) && !it.hears.contains(&sender);
+        let deaf = self
+            .heard
+            .reports()
+            .filter(|it| it.cluster.is_some())
+            .filter(is_deaf);
+        let mut deaf = deaf.map(|it| it.id).peekable();
+        if self.configuration.votes(own) && deaf.peek().is_some() {
+            let message = Message::Relay(number, theirs).encode();
+            let sends = deaf.map(|to| Action::Send(to, message.clone()));
+            self.actions.extend(sends);
+        }
+    }
+
+    /// Makes the report of this turn, and sends it if that is due.
+    pub(super) fn report(&mut self, local: &Local) {
+        let (now, own) = (self.now(), Arc::new(self.own_report(local)));
+        self.sent.number += 1;
+        self.heard
+            .note(now, self.sent.number, Arc::clone(&own), true);
+        if let Some((at, last)) = &self.sent.last {
+            let has_news = *last != own;
+            self.is_busy |= has_news;
+            if now.since(*at) < if has_news { TICK.0 } else { REPORT_EVERY } {
+                return;
+            }
+        }
+        self.sent.last = Some((now, Arc::clone(&own)));
+        let (members, others) = self.receivers();
+        self.connect(members.iter().chain(&others).copied());
+        let report = Message::Report(self.sent.number, own).encode();
+        let sends = members
+            .into_iter()
+            .map(|to| Action::Send(to, report.clone()));
+        self.actions.extend(sends);
+        for to in others {
+            let call = self.call_for(to).map(|call| Message::Call(call).encode());
+            self.actions.extend(call.map(|call| Action::Send(to, call)));
+        }
+    }
+
+    /// Returns the hosts that get reports, and those that get calls.
+    ///
+    /// Seeds are called for ever, so that they found no second cluster if they come back empty.
+    fn receivers(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+        let seeds = self.settings.seeds.keys().copied();
+        let logged = self.configuration.members().iter().map(|it| it.id);
+        let logged = logged.filter(|id| !self.catalog.hosts.contains_key(id));
+        let mut members: BTreeSet<_> = self
+            .catalog
+            .members()
+            .map(|it| it.0)
+            .chain(logged)
+            .collect();
+        let called = seeds.clone().filter(|id| !members.contains(id));
+        let mut others: BTreeSet<_> = called
+            .chain(self.joining.strangers.keys().copied())
+            .collect();
+        if !self.is_confirmed() {
+            // All hosts that it knows may have been replaced since it has last run.
+            let voters = self.joining.invitation.iter().flat_map(BTreeMap::keys);
+            members.extend(seeds.chain(voters.copied()));
+        }
+        // A stranger under the id of a member gets no report either.
+        let is_refused = |id: &NodeId| {
+            let theirs = self.joining.strangers.get(id);
+            theirs.is_some_and(|(_, it)| !self.may_join(it))
+        };
+        members.retain(|id| *id != self.id() && !is_refused(id));
+        others.remove(&self.id());
+        (members, others)
+    }
+
+    /// Tells the driver the addresses of these hosts. What a host says itself counts most.
+    fn connect(&mut self, hosts: impl Iterator<Item = NodeId>) {
+        let address = |id: NodeId| {
+            let stranger = self.joining.strangers.get(&id).map(|(_, it)| &**it);
+            let reported = self.heard.report(id).or(stranger).map(|it| &it.record);
+            let record = reported.or_else(|| Some(&self.catalog.hosts.get(&id)?.record));
+            let invited = self.joining.invitation.as_ref().and_then(|it| it.get(&id));
+            let address = record.map(|it| &it.address).or(invited);
+            let address = address.or(self.settings.seeds.get(&id));
+            (id, address.cloned().unwrap_or_default())
+        };
+        let addresses: BTreeMap<_, _> = hosts.map(address).collect();
+        if addresses != self.sent.addresses {
+            self.sent.addresses.clone_from(&addresses);
+            self.actions.push(Action::Connect(addresses));
+        }
+    }
+
+    fn own_report(&self, local: &Local) -> Report {
+        let strangers = self.joining.strangers.iter();
+        let strangers = strangers.filter(|(_, (_, it))| it.cluster.is_none());
+        let waiting = strangers.filter_map(|(id, (_, it))| Some((*id, self.refusal(it)?)));
+        let open = local.copies.values().filter(|it| it.is_open);
+        let none = CopyState::default();
+        let copies = self.copies.iter().filter_map(|(id, kept)| {
+            let copy = local.copies.get(id).or(kept.held.as_ref().map(|_| &none))?;
+            Some((*id, self.copy_report(kept, copy)))
+        });
+        Report {
+            id: self.id(),
+            run: self.sent.run,
+            record: self.settings.record.clone(),
+            cluster_name: self.settings.cluster_name.clone(),
+            cluster: self.cluster,
+            founders: self.founders(),
+            serial: self.catalog.serial,
+            is_confirmed: self.is_confirmed(),
+            hears: self.heard.direct(),
+            waiting: waiting.collect(),
+            is_full: open.filter_map(|it| it.log.as_ref()).any(|it| it.is_full),
+            kinds: self.settings.kinds.clone(),
+            copies: copies.collect(),
+        }
+    }
+
+    fn copy_report(&self, kept: &Kept, copy: &CopyState) -> CopyReport {
+        let short = |why: &String| why.chars().take(REASON_MAX).collect();
+        let state = copy.log.as_ref().filter(|_| copy.is_open);
+        let failed_for = kept.failed_since.map(|since| self.now().since(since));
+        let condition = match (&copy.failure, &kept.held, state) {
+            (Some(why), ..) => Condition::Failed {
+                why: short(why),
+                is_lasting: failed_for >= Some(self.settings.replace_after),
+            },
+            (_, Some(why), _) => Condition::Held(short(why)),
+            (.., None) => Condition::Closed,
+            (.., Some(state)) => match state.fetch {
+                Some(fetch) => Condition::Fetching {
+                    stored: fetch.stored,
+                    size: fetch.snapshot.bytes,
+                    attempt: fetch.attempt,
+                },
+                None if kept.is_whole => Condition::Whole,
+                None => Condition::CatchingUp,
+            },
+        };
+        let votes_at = state.filter(|_| kept.is_of_history).filter(|state| {
+            let (members, own) = (&state.configuration, self.id());
+            members.votes(own) && (!members.is_joint() || members.outgoing().contains(&own))
+        });
+        CopyReport {
+            condition,
+            leads: kept.is_whole && state.is_some_and(crate::driver::LogState::leads),
+            votes_at: votes_at.map_or(Position::ZERO, |it| it.status.configured),
+            mebibytes: state.map_or(0, |it| it.snapshot_bytes >> 20),
+            orphan: state
+                .filter(|_| kept.is_orphan(self.now()))
+                .map(|it| it.status.last),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Decisions of a cluster: its hosts, the hosts of each log, and the steps that keep both whole.
+//!
+//! ```text
+//! catalog   hosts, logs, goals                        a value that the entries of one log change
+//! planner   catalog + reports ─► changes              at the leader of that log
+//! keeper    catalog + reports + own logs ─► actions   on every host
+//! ```
+//! This crate has no threads, sockets, files or clocks. A driver shows the [`Keeper`] the logs of
+//! its host, and carries out the [`Action`]s that it returns. So `quorate-node` and the simulator
+//! run the same code. `docs/cluster.md` gives the rules, and why they are safe.
+//!
+//! ```
+//! use quorate_cluster::{Catalog, HostRecord, LogSpec, Order};
+//! use quorate_core::{NodeId, Timestamp};
+//!
+//! let mut catalog = Catalog::default();
+//! let mut apply = |order| catalog.apply(Timestamp::ZERO, order);
+//! let create = |spec| Order::create("acme", "ledger", spec);
+//! apply(Order::Add(NodeId(1), HostRecord::at("10.0.0.1:7000")))?;
+//! assert!(apply(create(LogSpec::default().copies(3))).is_err());
+//! assert_eq!(apply(create(LogSpec::default())), Ok(1));
+//! # Ok::<(), String>(())
+//! ```
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod driver;
+mod health;
+mod heard;
+mod keeper;
+mod planner;
+mod report;
+mod settings;
+
+pub use catalog::{
+    Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
+    Order, Outcome,
+};
+pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
+pub use health::{Health, HostHealth, LogHealth};
+pub use keeper::Keeper;
+pub use planner::{Goal, UnmetGoal};
+pub use settings::Settings;

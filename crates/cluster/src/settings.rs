@@ -1,0 +1,43 @@
+//! Settings of a keeper.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_core::NodeId;
+
+use crate::catalog::HostRecord;
+
+/// Settings of the [`Keeper`](crate::Keeper) of one host.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Id of this host.
+    pub id: NodeId,
+    /// Its addresses and its zone.
+    pub record: HostRecord,
+    /// Hosts that found the cluster, or some present ones, with their addresses.
+    pub seeds: BTreeMap<NodeId, String>,
+    /// Name that lets hosts without certificates join. Hosts with different names ignore each other.
+    pub cluster_name: Option<String>,
+    /// `true` if whoever reaches this host may join: it has a certificate, or is on this machine.
+    pub trusts_peers: bool,
+    /// Kinds of state machine that the program knows.
+    pub kinds: BTreeSet<String>,
+    /// Time after which the copies of a silent host are replaced. Default: five minutes.
+    pub replace_after: Duration,
+}
+
+impl Settings {
+    /// Returns the default settings of host `id`.
+    pub const fn new(id: NodeId, record: HostRecord, seeds: BTreeMap<NodeId, String>) -> Self {
+        Self {
+            id,
+            record,
+            seeds,
+            cluster_name: None,
+            trusts_peers: false,
+            kinds: BTreeSet::new(),
+            replace_after: Duration::from_secs(300),
+        }
+    }
+}
