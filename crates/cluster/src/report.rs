@@ -79,6 +79,8 @@ pub(crate) enum Condition {
     Whole,
     /// It does not run. `is_lasting` once that has been so for as long as a dead host is silent.
     Failed { why: String, is_lasting: bool },
+    /// It has a history, which the catalog of its host does not name yet.
+    Founded,
 }
 
 /// Word of a member of a cluster to a host that may not know of it.

@@ -113,6 +113,8 @@ enum Log {
     PrimaryBackupLinked,
     /// Hosts that each run several logs of different protocols.
     Hosts,
+    /// Hosts that found a cluster, and place their logs by themselves.
+    Cluster,
 }
 
 fn main() -> ExitCode {
@@ -141,6 +143,8 @@ impl Log {
 fn protocol(name: &str) -> &'static dyn AnyProtocol {
     if name == protocols::HOSTS.name() {
         return &protocols::HOSTS;
+    } else if name == protocols::CLUSTER.name() {
+        return &protocols::CLUSTER;
     }
     protocols::named(name).expect("the library has every protocol that is offered here")
 }

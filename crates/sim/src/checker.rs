@@ -53,7 +53,7 @@ pub(crate) struct Checkers {
 impl Checkers {
     /// Creates the checkers for `hosts` hosts, each with a member of its own. `founders` has a bit
     /// for each member that votes at the start.
-    pub(crate) fn new(hosts: usize, founders: u16, rules: Rules, guarantee: Guarantee) -> Self {
+    pub(crate) fn new(hosts: usize, founders: u64, rules: Rules, guarantee: Guarantee) -> Self {
         let disk = |member| DiskView::new(member, rules.chained);
         let losses = Losses::new(hosts, guarantee);
         Self {
@@ -330,7 +330,7 @@ impl Checkers {
 
     /// Returns `true` if the hosts in `with` form a quorum of every configuration that can be in force. `running` are those
     /// that run.
-    pub(crate) fn can_decide(&self, with: u16, running: u16) -> bool {
+    pub(crate) fn can_decide(&self, with: u64, running: u64) -> bool {
         self.members.can_decide(with, running)
     }
 

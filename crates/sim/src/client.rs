@@ -11,7 +11,7 @@ use quorate_core::{Position, RequestError, Rng, SessionCall, SessionId};
 pub(crate) use self::workload::{AnyWorkload, Read, Typed};
 use crate::checker::{Verdict, fingerprint};
 use crate::linearizability::{Operation, Outcome};
-use crate::plan::Clients;
+use crate::plan::{Clients, PLACES_MAX};
 use crate::{Ended, Moment};
 
 /// All clients of a log with all their requests.
@@ -20,7 +20,7 @@ pub(crate) struct Crowd<'a> {
     pub(crate) habits: Clients,
     rng: Rng,
     /// Members that clients can reach, one bit each.
-    pub(crate) reach: u16,
+    pub(crate) reach: u64,
     /// Last request of each client.
     last: BTreeMap<u64, usize>,
     /// Number of clients that have finished.
@@ -99,7 +99,7 @@ impl<'a> Crowd<'a> {
         workload: Box<dyn AnyWorkload + 'a>,
         habits: Clients,
         rng: Rng,
-        reach: u16,
+        reach: u64,
     ) -> Self {
         Self {
             workload,
@@ -392,7 +392,7 @@ impl<'a> Crowd<'a> {
 
     fn member(&mut self) -> usize {
         let nth = self.rng.below(u64::from(self.reach.count_ones()));
-        let within = (0..u16::BITS as usize).filter(|member| self.reach >> member & 1 == 1);
+        let within = (0..PLACES_MAX).filter(|member| self.reach >> member & 1 == 1);
         within.into_iter().nth(nth as usize).unwrap_or(0)
     }
 }

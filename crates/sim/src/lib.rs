@@ -70,8 +70,9 @@ pub use diagram::space_time;
 pub use disk::{Rot, Survival};
 pub use ledger::{Entry, Key, Ledger, LedgerMachine, LedgerReply, LedgerSnapshot, Seen};
 pub use plan::{
-    Act, Around, Blow, Clients, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault, HISTORY_SEEDS,
-    HOSTS_MAX, HistoryFault, HostFault, Loss, MEMBERS_MAX, NetworkMix, Options, Plan, Planned,
+    Act, Around, Blow, Clients, ClusterFault, ExtendedPlan, ExtraFault, ExtraFaultKind, Fault,
+    HISTORY_SEEDS, HOSTS_MAX, HistoryFault, HostFault, Loss, MEMBERS_MAX, NetworkMix, Options,
+    Plan, Planned, Scene,
 };
 pub use protocol::{Claim, Cluster, Guarantee, Limits, Member, Protocol, Remembered, Rules, Run};
 pub use run::{Report, run};

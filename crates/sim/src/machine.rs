@@ -26,7 +26,7 @@ struct Constructors {
 }
 
 thread_local! {
-    /// Those of the machine that was created last. A run has one thread and one type of machine.
+    /// Those of the machine that was selected last. A run has one thread.
     static CONSTRUCTORS: Cell<Option<Constructors>> = const { Cell::new(None) };
 }
 
@@ -61,11 +61,16 @@ pub(crate) enum Damage {
 
 impl AnyMachine {
     pub(crate) fn new<S: StateMachine>(machine: S) -> Self {
+        Self::select::<S>();
+        Self::of(Box::new(machine))
+    }
+
+    /// Names the type of the machines that this thread restores from now on.
+    pub(crate) fn select<S: StateMachine>() {
         CONSTRUCTORS.set(Some(Constructors {
             restore: |chunks| Ok(Box::new(S::restore(chunks)?)),
             decode_reply: |bytes| decode_command(bytes).map(AnyReply::new::<S>),
         }));
-        Self::of(Box::new(machine))
     }
 
     fn of(machine: Box<dyn Machine>) -> Self {

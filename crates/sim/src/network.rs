@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::Rng;
 
 use crate::Moment;
-use crate::plan::{Fault, HOSTS_MAX, NetworkMix};
+use crate::plan::{Fault, HOSTS_MAX, NetworkMix, PLACES_MAX};
 
 pub(crate) struct Network {
     mix: NetworkMix,
@@ -14,15 +14,15 @@ pub(crate) struct Network {
     on: Vec<(usize, Fault)>,
     now: Conditions,
     /// Arrival time of the last message on each link, so that later ones do not overtake it.
-    last: [[Moment; HOSTS_MAX]; HOSTS_MAX],
+    last: Vec<[Moment; PLACES_MAX]>,
     /// Latest arrival time of any message on each link, also of one that is still in flight.
-    latest: [[Moment; HOSTS_MAX]; HOSTS_MAX],
+    latest: Vec<[Moment; PLACES_MAX]>,
     /// Time before which all messages of a link are lost, because their connection has failed.
-    dead: [[Moment; HOSTS_MAX]; HOSTS_MAX],
+    dead: Vec<[Moment; PLACES_MAX]>,
     /// Bytes of entries and snapshots that each host can send in a second, if that is limited.
     pub(crate) rate: Option<u64>,
     /// Time at which each host has sent those that wait for its link.
-    free: [Moment; HOSTS_MAX],
+    free: [Moment; PLACES_MAX],
 }
 
 /// Combined effect of all active faults.
@@ -44,11 +44,11 @@ impl Network {
             rng,
             on: Vec::new(),
             now: Conditions::default(),
-            last: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
-            latest: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
-            dead: [[Moment::START; HOSTS_MAX]; HOSTS_MAX],
+            last: vec![[Moment::START; PLACES_MAX]; PLACES_MAX],
+            latest: vec![[Moment::START; PLACES_MAX]; PLACES_MAX],
+            dead: vec![[Moment::START; PLACES_MAX]; PLACES_MAX],
             rate: None,
-            free: [Moment::START; HOSTS_MAX],
+            free: [Moment::START; PLACES_MAX],
         }
     }
 
@@ -101,7 +101,7 @@ impl Network {
             *blocked = if core >> member & 1 == 1 {
                 !core
             } else {
-                self.dead[member] = [now; HOSTS_MAX];
+                self.dead[member] = [now; PLACES_MAX];
                 u16::MAX
             };
         }
@@ -111,7 +111,8 @@ impl Network {
 
     /// Returns the arrival times of a message and of its duplicate. `None` if it is lost.
     pub(crate) fn fate(&mut self, now: Moment, from: usize, to: usize) -> [Option<Moment>; 2] {
-        if self.now.blocked[from] >> to & 1 == 1 || self.strikes(self.now.lost) {
+        let has_faults = from.max(to) < HOSTS_MAX;
+        if (has_faults && self.now.blocked[from] >> to & 1 == 1) || self.strikes(self.now.lost) {
             return [None, None];
         }
         let first = self.arrival(now, from, to);
@@ -142,7 +143,7 @@ impl Network {
     }
 
     /// Returns the time after which no message that was sent so far arrives on this link.
-    pub(crate) const fn silent_from(&self, from: usize, to: usize) -> Moment {
+    pub(crate) fn silent_from(&self, from: usize, to: usize) -> Moment {
         self.latest[from][to]
     }
 

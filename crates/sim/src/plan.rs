@@ -3,6 +3,7 @@
 mod bandwidth;
 mod changes;
 mod clocks;
+mod cluster;
 mod damage;
 mod deposed;
 mod dice;
@@ -34,6 +35,7 @@ use quorate_core::{NodeId, ReplicationMode};
 use crate::disk::Survival;
 use crate::{Cluster, Limits, Moment, Rot};
 
+pub use cluster::{ClusterFault, Scene};
 pub use draw::Options;
 pub use extra::{ExtendedPlan, ExtraFault, ExtraFaultKind, Loss};
 pub use histories::{HISTORY_SEEDS, HistoryFault};
@@ -45,6 +47,9 @@ pub const MEMBERS_MAX: usize = 7;
 
 /// Largest number of hosts, including those that are added later.
 pub const HOSTS_MAX: usize = 12;
+
+/// Largest number of hosts in a cluster. Faults reach only the first [`HOSTS_MAX`].
+pub(crate) const PLACES_MAX: usize = 64;
 
 /// Plan of a run.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 //! Each is a [`Protocol`], so it runs with any [`Workload`](crate::Workload). [`ALL`] has them as trait objects with the
 //! built-in workload.
 
+mod cluster;
 mod hosts;
 mod linked;
 mod member_log;
@@ -14,6 +15,7 @@ mod raft_model;
 
 use quorate_core::ReplicationMode::{Mixed, Pull, Push};
 
+pub use cluster::{CLUSTER, ManagedHosts};
 pub use hosts::{HOSTS, Hosts};
 pub use linked::LinkedProtocol;
 pub use paxos::PaxosProtocol;

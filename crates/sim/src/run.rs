@@ -60,21 +60,17 @@ impl ExtendedPlan {
         } else {
             Family::Faults
         };
-        self.run_logs(family, vec![log], readable)
+        World::new(self, family, vec![log], readable).run_to_end()
     }
+}
 
-    /// Runs the plan with these logs, to the end or to the first violation.
-    pub(crate) fn run_logs<'a>(
-        &'a self,
-        family: Family,
-        logs: Vec<LogPlan<'a>>,
-        readable: bool,
-    ) -> Report {
-        let mut world = World::new(self, family, logs, readable);
-        let outcome = catch_unwind(AssertUnwindSafe(|| world.run()));
+impl World<'_> {
+    /// Runs to the end or to the first violation.
+    pub(crate) fn run_to_end(mut self) -> Report {
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run()));
         let outcome = outcome.unwrap_or_else(|panic| Err(panicked(panic.as_ref())));
-        let violation = outcome.and_then(|()| world.check_clients()).err();
-        world.report(violation)
+        let violation = outcome.and_then(|()| self.check_clients()).err();
+        self.report(violation)
     }
 }
 

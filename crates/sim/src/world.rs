@@ -13,11 +13,13 @@
 //! | `journal.rs`, `snapshots.rs` | work of the threads that use the disk |
 //! | `messages.rs`, `connections.rs`, `admission.rs` | the ways of a message, and who may send one |
 //! | `clients.rs`, `orders.rs`, `operator.rs`, `programs.rs` | clients and operators |
+//! | `cluster/` | keepers that place the logs, with their own faults and invariants |
 //! | `faults.rs`, `phases.rs`, `checks.rs` | faults, their end, and the invariants |
 
 mod admission;
 mod checks;
 mod clients;
+mod cluster;
 mod connections;
 mod directory;
 mod engine;
@@ -42,6 +44,8 @@ use std::time::Duration;
 use quorate_core::{NodeId, RequestError, Rng};
 use quorate_host::engine::SnapshotTask;
 
+use self::cluster::KeeperEvent;
+pub(crate) use self::cluster::Managed;
 use self::connections::{Connection, Packet};
 use self::engine::Input;
 #[cfg(all(feature = "protocols", not(test)))]
@@ -116,6 +120,8 @@ pub(crate) struct World<'a> {
     places: Vec<usize>,
     logs: Vec<Log<'a>>,
     histories: Vec<History>,
+    /// Set if keepers decide which logs the hosts run.
+    managed: Option<Managed<'a>>,
     network: Network,
     connections: Vec<Connection>,
     /// Members that are healed, one bit each. The others stay down.
@@ -163,6 +169,8 @@ enum Event {
     Start(usize),
     /// A step of the journal in this process of this host.
     Journal(usize, u64, JournalStep),
+    /// An event of the keeper in this process of this host.
+    Keeper(usize, u64, KeeperEvent),
     /// The host goes on with its task for a log.
     Tend(At),
     /// An event of this run of a log.
@@ -273,6 +281,7 @@ impl<'a> World<'a> {
             places: (0..plan.hosts()).collect(),
             logs: logs.collect(),
             histories: Vec::new(),
+            managed: None,
             network: Network::new(plan.network, rng.fork()),
             connections: Vec::new(),
             core: if family == Family::Faults {
@@ -295,6 +304,13 @@ impl<'a> World<'a> {
         }
     }
 
+    /// Lets the hosts form a cluster, whose catalog is the only log so far.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    pub(crate) fn managed_by(mut self, managed: Managed<'a>) -> Self {
+        (self.managed, self.logs[0].may_have_changed) = (Some(managed), true);
+        self
+    }
+
     fn set_up(&mut self) {
         let usual = self.plan.faults.iter().map(|planned| planned.at);
         let extra = self.extra.iter().map(|fault| fault.at);
@@ -309,14 +325,15 @@ impl<'a> World<'a> {
             self.within(longest, Event::Start(host));
         }
         for log in 0..self.logs.len() {
-            self.set_up_log(log);
+            if self.managed.is_none() {
+                self.set_up_log(log);
+            }
         }
         if self.family == Family::Hosts {
             self.within(0, Event::Look);
         }
     }
 
-    /// Runs to the end or to the first violation.
     pub(crate) fn run(&mut self) -> Verdict {
         self.set_up();
         while self.phase != Phase::Done {
@@ -349,7 +366,9 @@ impl<'a> World<'a> {
     /// Returns the host whose process has to run for this event.
     fn actor(&self, event: &Event) -> Option<usize> {
         match event {
-            Event::Deliver { to: host, .. } | Event::Journal(host, ..) => Some(*host),
+            Event::Deliver { to: host, .. }
+            | Event::Journal(host, ..)
+            | Event::Keeper(host, ..) => Some(*host),
             Event::Packet(connection, packet) => {
                 Some(self.connections[*connection].receiver_of(packet))
             }
@@ -374,6 +393,9 @@ impl<'a> World<'a> {
             Event::Start(host) => self.on_start(host)?,
             Event::Journal(host, run, step) if self.hosts[host].run == run => {
                 self.attempt(At::only(host), |this| this.on_journal(host, step))?;
+            }
+            Event::Keeper(host, run, event) if self.hosts[host].run == run => {
+                self.on_keeper(host, event)?
             }
             Event::Tend(at) => self.attempt(at, |this| this.tend(at))?,
             Event::Log(at, run, event) if self[at].run == run => {
@@ -403,6 +425,7 @@ impl<'a> World<'a> {
             Event::Phase => self.on_phase()?,
             // Their process has ended, or the faults have.
             Event::Journal(..)
+            | Event::Keeper(..)
             | Event::Log(..)
             | Event::Begin(_)
             | Event::End(_)
@@ -517,7 +540,8 @@ impl<'a> World<'a> {
     /// Returns the words that tell a place from others of its member.
     fn label(&self, at: At) -> String {
         let host = (at.host >= self.places.len()).then(|| format!("directory {}: ", at.host));
-        let log = (self.logs.len() > 1).then(|| format!("log {}: ", self.logs[at.log].name));
+        let log =
+            (self.family == Family::Hosts).then(|| format!("log {}: ", self.logs[at.log].name));
         host.into_iter().chain(log).collect()
     }
 

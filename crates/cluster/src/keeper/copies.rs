@@ -124,7 +124,10 @@ impl Keeper {
         let kept = self.copies.entry(id).or_default();
         kept.is_of_history = state.history.is_some() && state.history == log.history;
         kept.serves = kept.is_of_history && !log.is_restoring;
-        kept.is_whole = kept.is_of_history && !state.is_returning && copy.failure.is_none();
+        // A copy in memory may not know that it has lost everything, but its members are gone, too.
+        let has_data = !log.is_in_memory() || state.status.configured > Position::ZERO;
+        kept.is_whole =
+            kept.is_of_history && has_data && !state.is_returning && copy.failure.is_none();
         if log.history.is_none() {
             self.give_birth(id, log, state);
         } else if state.history.is_none() && kept.founds && log.is_in_memory() {

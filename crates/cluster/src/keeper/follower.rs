@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use quorate_core::{Instant, WriteAck};
+use quorate_core::{Instant, NodeId, WriteAck};
 
 use super::Keeper;
 use super::copies::Kept;
@@ -67,13 +67,18 @@ impl Keeper {
 
     /// Takes the lead from a host that the catalog does not reach, so that no step hangs on one link.
     fn relieve(&mut self, id: CopyId, state: &LogState) {
-        let is_fit = |host: &_| self.heard.is_live(*host, id) && !self.heard.is_behind(*host);
+        let Some(leader) = state.status.leader.filter(|it| self.heard.is_behind(*it)) else {
+            return;
+        };
+        let is_fit = |host: &NodeId| {
+            let hears = self
+                .heard
+                .report(*host)
+                .is_some_and(|it| it.hears.contains(&leader));
+            hears && self.heard.is_live(*host, id) && !self.heard.is_behind(*host)
+        };
         let first = state.configuration.voters().into_iter().find(is_fit);
-        let is_behind = state
-            .status
-            .leader
-            .is_some_and(|it| self.heard.is_behind(it));
-        if is_behind && first == Some(self.id()) && self.is_confirmed() {
+        if first == Some(self.id()) && self.is_confirmed() {
             self.give(id, Task::Transfer(self.id()));
         }
     }

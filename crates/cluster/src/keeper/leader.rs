@@ -75,10 +75,15 @@ impl Keeper {
 
     fn members<'a>(&self, id: CopyId, state: &'a LogState) -> Members<'a> {
         let (own, all) = (self.id(), state.configuration.members().iter());
+        let behind = all
+            .clone()
+            .map(|it| it.id)
+            .filter(|it| self.heard.is_behind(*it));
         let whole = all.filter(|it| it.id == own || self.heard.is_live(it.id, id));
         Members {
             own,
             state,
+            behind: behind.collect(),
             whole: whole.map(|it| it.id).collect(),
         }
     }

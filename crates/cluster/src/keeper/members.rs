@@ -32,6 +32,8 @@ pub(super) struct Members<'a> {
     pub(super) state: &'a LogState,
     /// Members that say that their copies count.
     pub(super) whole: Vec<NodeId>,
+    /// Members that the catalog does not reach. They would do none of the duties of a leader.
+    pub(super) behind: Vec<NodeId>,
 }
 
 impl Members<'_> {
@@ -73,7 +75,9 @@ impl Members<'_> {
     /// Returns the next step towards a log in which only the hosts of `goal` vote.
     pub(super) fn step(&self, goal: &[NodeId]) -> Step {
         let (configuration, own) = (&self.state.configuration, self.own);
-        if !self.state.is_steady() {
+        // The driver shows the peers from the next turn on.
+        let lacks_peers = self.state.peers.is_empty() && configuration.members().len() > 1;
+        if !self.state.is_steady() || lacks_peers {
             return Step::Wait;
         } else if let Some(add) = self.add(goal.iter().copied()) {
             return Step::Do(add);
@@ -85,18 +89,21 @@ impl Members<'_> {
             return Step::WaitFor(host);
         }
         let old = voters.iter().filter(|id| **id != own && !goal.contains(id));
-        let old = old.copied().min_by_key(|id| self.is_live(*id));
+        let may_live = |id: NodeId| self.whole.contains(&id) || self.answers(id);
+        let old = old
+            .copied()
+            .min_by_key(|id| (self.is_live(*id), may_live(*id)));
         let down = goal.iter().copied().find(|id| !self.is_live(*id));
-        let is_leaving = old.map_or(!goal.contains(&own), |old| self.is_live(old));
+        let is_leaving = old.map_or(!goal.contains(&own), may_live);
         if let Some(down) = down.filter(|_| new.is_none() && is_leaving) {
             // A live copy would go, and none take its place.
             return Step::WaitFor(down);
         }
-        let mut heirs = goal
+        let heirs = goal
             .iter()
             .filter(|id| voters.contains(id) && self.is_live(**id));
         if let Some(next) = heirs
-            .next()
+            .min_by_key(|id| self.behind.contains(id))
             .filter(|_| old.is_none() && !goal.contains(&own))
         {
             // The next leader takes the vote of this one, so that the log is never without one.

@@ -268,13 +268,14 @@ impl Keeper {
         let mut planner = planner.unwrap_or_else(|| Planner::new(now, epoch));
         if self.is_confirmed_since(planner.began()) {
             let (catalog, voters) = (&self.catalog, own.configuration.voters());
-            let survey = Survey::new(
+            let mut survey = Survey::new(
                 catalog,
                 voters,
                 &self.heard,
                 &self.settings,
                 planner.began(),
             );
+            survey.braked_at = planner.braked_at();
             // Otherwise it would plan again what is under way.
             if !self.pending.proposal {
                 let members = &own.configuration;

@@ -137,12 +137,11 @@ impl Keeper {
         let seeds = self.settings.seeds.keys().copied();
         let logged = self.configuration.members().iter().map(|it| it.id);
         let logged = logged.filter(|id| !self.catalog.hosts.contains_key(id));
-        let mut members: BTreeSet<_> = self
-            .catalog
-            .members()
-            .map(|it| it.0)
-            .chain(logged)
-            .collect();
+        // This host may be empty, or its catalog too old to have those that it hears.
+        let heard = self.heard.reports().map(|it| it.id);
+        let heard = heard.filter(|id| !self.catalog.hosts.contains_key(id));
+        let known = self.catalog.members().map(|it| it.0);
+        let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect();
         let called = seeds.clone().filter(|id| !members.contains(id));
         let mut others: BTreeSet<_> = called
             .chain(self.joining.strangers.keys().copied())
@@ -225,6 +224,9 @@ impl Keeper {
                     attempt: fetch.attempt,
                 },
                 None if kept.is_whole => Condition::Whole,
+                None if !kept.is_of_history && state.history.is_some() && !state.is_returning => {
+                    Condition::Founded
+                }
                 None => Condition::CatchingUp,
             },
         };

@@ -44,13 +44,15 @@ const MOVES_MAX: u64 = 8;
 pub(crate) struct Planner {
     epoch: Epoch,
     began: Instant,
+    /// Last time at which the brake held.
+    braked_at: Instant,
     /// Serial number of the catalog at the last plan, and its time.
     planned: Option<(u64, Instant)>,
     /// State of each open change, and since when it is seen.
     watched: BTreeMap<u32, (ChangeState, Instant)>,
     attempts: BTreeMap<LogId, Attempts>,
-    /// Logs that wait for their founders, or that look lost, and since when.
-    waiting: BTreeMap<CopyId, Instant>,
+    /// Logs that wait for their founders, or with `true` look lost, and since when.
+    waiting: BTreeMap<(CopyId, bool), Instant>,
     /// Hosts that may get copies, and since when they are these.
     usable: (Vec<NodeId>, Instant),
 }
@@ -69,6 +71,7 @@ impl Planner {
         Self {
             epoch,
             began: now,
+            braked_at: now,
             planned: None,
             watched: BTreeMap::new(),
             attempts: BTreeMap::new(),
@@ -85,6 +88,10 @@ impl Planner {
         self.began
     }
 
+    pub(crate) const fn braked_at(&self) -> Instant {
+        self.braked_at
+    }
+
     /// Adds the next orders. `members` are those of the catalog's log.
     pub(crate) fn plan(
         &mut self,
@@ -99,6 +106,9 @@ impl Planner {
             return;
         }
         self.planned = Some((catalog.serial, now));
+        if survey.is_braked() {
+            self.braked_at = now;
+        }
         self.watch(survey, orders);
         keep_hosts(survey, members, orders);
         let usable: Vec<_> = catalog
@@ -165,8 +175,8 @@ impl Planner {
             if log.history.is_some() && !is_lost {
                 continue;
             }
-            let since = *before.get(&copy).unwrap_or(&now);
-            self.waiting.insert(copy, since);
+            let since = *before.get(&(copy, is_lost)).unwrap_or(&now);
+            self.waiting.insert((copy, is_lost), since);
             let mut founders = log.founders.iter();
             let is_gone = founders.any(|it| survey.heard.silent_for(*it) >= SILENCE);
             // A log without a history has taken no write, so it can as well begin on other hosts.
@@ -174,7 +184,7 @@ impl Planner {
                 _ if log.is_restoring => false,
                 Some(_) => now.since(since) >= SILENCE,
                 None if log.founders.is_empty() => true,
-                None => !log.is_pinned && (is_gone || now.since(since) >= FOUNDING_MAX),
+                None => is_gone || now.since(since) >= FOUNDING_MAX,
             };
             let attempts = self.attempts.entry(id).or_default();
             if is_due && let Ok(founders) = survey.founders(log, plan, &attempts.hosts) {

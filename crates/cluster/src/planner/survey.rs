@@ -23,8 +23,10 @@ pub(crate) struct Survey<'a> {
     pub(crate) settings: &'a Settings,
     /// The log of the catalog, described like any other.
     pub(crate) own_log: Log,
-    /// Time before which no silence counts.
+    /// Time at which the planner, or else the keeper, has begun.
     since: Instant,
+    /// Time before which no silence counts: hosts that were cut off together come back one by one.
+    pub(crate) braked_at: Instant,
     /// Hosts that hold copies or votes.
     holders: BTreeSet<NodeId>,
 }
@@ -62,6 +64,7 @@ impl<'a> Survey<'a> {
             settings,
             own_log,
             since,
+            braked_at: since,
             holders,
         }
     }
@@ -93,7 +96,7 @@ impl<'a> Survey<'a> {
     pub(crate) fn silent_for(&self, host: NodeId) -> Duration {
         self.heard
             .silent_for(host)
-            .min(self.now().since(self.since))
+            .min(self.now().since(self.braked_at))
     }
 
     /// Returns `true` if a host has been silent for so long that it counts as draining.
@@ -235,7 +238,7 @@ impl<'a> Survey<'a> {
                 && it
                     .copies
                     .get(&copy)
-                    .is_none_or(|it| it.condition != Condition::Whole)
+                    .is_none_or(|it| !matches!(it.condition, Condition::Whole | Condition::Founded))
         };
         let (heard, empty) = (reports.clone().count(), reports.filter(is_empty).count());
         2 * empty > log.hosts.len() || (heard == log.hosts.len() && 2 * empty == heard)
@@ -252,7 +255,9 @@ impl<'a> Survey<'a> {
         failures: &Failures,
     ) -> Result<Vec<NodeId>, String> {
         let mut named = log.wanted_hosts.clone();
-        if named.is_empty() && log.is_pinned && log.hosts.iter().all(|it| self.can_take(*it, log)) {
+        let stays =
+            |it: &NodeId| self.catalog.state_of(*it) == HostState::Active && !self.is_dead(*it);
+        if named.is_empty() && log.is_pinned && log.hosts.iter().all(stays) {
             named.clone_from(&log.hosts);
         }
         if let Some(host) = named.iter().find(|it| !self.can_take(**it, log)) {

@@ -54,7 +54,7 @@ struct Proposal {
     /// Epoch of the previous entry, in a chained log.
     before: Option<Epoch>,
     /// Disks that have accepted the value in this epoch, one bit each.
-    disks: u16,
+    disks: u64,
 }
 
 #[derive(Clone, Copy)]

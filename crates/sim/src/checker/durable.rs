@@ -439,9 +439,9 @@ impl DiskView {
 }
 
 /// Returns the members with a disk for which `holds` is true, one bit each.
-pub(super) fn having(disks: &[DiskView], holds: impl Fn(&DiskView) -> bool) -> u16 {
+pub(super) fn having(disks: &[DiskView], holds: impl Fn(&DiskView) -> bool) -> u64 {
     let bits = disks
         .iter()
-        .map(|disk| u16::from(holds(disk)) << disk.member);
+        .map(|disk| u64::from(holds(disk)) << disk.member);
     bits.fold(0, |all, one| all | one)
 }

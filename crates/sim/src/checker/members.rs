@@ -15,10 +15,10 @@ use crate::campaign::STOP_SIGNS;
 /// that is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Camp {
-    incoming: u16,
-    outgoing: u16,
+    incoming: u64,
+    outgoing: u64,
     /// Learners that become voters automatically once they have caught up.
-    coming: u16,
+    coming: u64,
     /// Size of a quorum, if it is not the majority.
     size: Option<usize>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Members {
     /// Position of the configuration that each host uses, as it last reported.
     acting: Vec<Position>,
     /// All hosts that are voters in any configuration.
-    voters: u16,
+    voters: u64,
     /// If commits can be lost: the configuration that each host has last written or reported.
     ///
     /// A snapshot may then contain any configuration that was ever committed at a position.
@@ -53,17 +53,17 @@ pub(super) struct Members {
     pub(super) marks: BTreeSet<&'static str>,
 }
 
-fn bits(ids: &[NodeId]) -> u16 {
+fn bits(ids: &[NodeId]) -> u64 {
     ids.iter().fold(0, |bits, id| bits | 1 << (id.0 - 1))
 }
 
-const fn majority(of: u16, yes: u16) -> bool {
+const fn majority(of: u64, yes: u64) -> bool {
     2 * (of & yes).count_ones() > of.count_ones()
 }
 
 impl Camp {
     /// Returns a configuration of these voters, one bit each, with quorums of `size`.
-    pub(super) const fn founders(voters: u16, size: usize) -> Self {
+    pub(super) const fn founders(voters: u64, size: usize) -> Self {
         Self {
             incoming: voters,
             outgoing: 0,
@@ -88,7 +88,7 @@ impl Camp {
     }
 
     /// Returns `true` if the hosts in `yes` form a quorum.
-    pub(super) fn decides(self, yes: u16) -> bool {
+    pub(super) fn decides(self, yes: u64) -> bool {
         match self.size {
             Some(size) => (self.incoming & yes).count_ones() as usize >= size,
             None => {
@@ -98,7 +98,7 @@ impl Camp {
     }
 
     /// Returns `true` if `yes` includes all voters.
-    pub(super) const fn is_unanimous(self, yes: u16) -> bool {
+    pub(super) const fn is_unanimous(self, yes: u64) -> bool {
         (self.incoming | self.outgoing) & !yes == 0
     }
 
@@ -125,7 +125,7 @@ impl Camp {
 
 impl Members {
     /// Creates the state for `hosts` hosts. `founders` has a bit for each voter at the start.
-    pub(super) fn new(hosts: usize, founders: u16, rules: Rules, is_lossy: bool) -> Self {
+    pub(super) fn new(hosts: usize, founders: u64, rules: Rules, is_lossy: bool) -> Self {
         let founders = Camp::founders(founders, rules.electing);
         Self {
             chained: rules.chained,
@@ -428,7 +428,7 @@ impl Members {
     ///
     /// If positions are decided one by one, a member that knows only an earlier configuration asks the voters of that one. A
     /// member that is down may know less after its start than it has shown.
-    pub(super) fn can_decide(&self, with: u16, running: u16) -> bool {
+    pub(super) fn can_decide(&self, with: u64, running: u64) -> bool {
         let is_quorum = |camp: Camp| camp.decides(with) && camp.coming & !with == 0;
         if self.latest.is_some() {
             // A promotion can bring back any configuration.

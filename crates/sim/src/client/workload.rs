@@ -71,6 +71,7 @@ impl<W: Workload> AnyWorkload for Typed<'_, W> {
     }
 
     fn select(&self, program: u16) {
+        AnyMachine::select::<W::Machine>();
         self.workload.select(program);
     }
 

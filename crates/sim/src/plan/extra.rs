@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Plan;
-use crate::{Cluster, HistoryFault, HostFault, Moment};
+use crate::{Cluster, ClusterFault, HistoryFault, HostFault, Moment};
 
 /// A plan with faults of later kinds.
 #[derive(Clone, Debug)]
@@ -87,6 +87,8 @@ pub enum ExtraFaultKind {
         /// Fault.
         fault: HostFault,
     },
+    /// An order or a fault in a cluster. Other runs skip it.
+    Cluster(ClusterFault),
     /// Each host can send entries and snapshots only at this rate, to all others together. Other messages overtake them.
     NarrowLinks {
         /// Rate of each host.
@@ -118,6 +120,7 @@ impl ExtraFaultKind {
             Self::OldDisk => "old disk",
             Self::History(_) => "several directories",
             Self::Host { .. } => "host with several logs",
+            Self::Cluster(_) => "cluster",
             Self::NarrowLinks { .. } => "narrow links",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
@@ -174,6 +177,7 @@ impl ExtendedPlan {
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::History(_)
             | ExtraFaultKind::Host { .. }
+            | ExtraFaultKind::Cluster(_)
             | ExtraFaultKind::NarrowLinks { .. }
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots

@@ -43,7 +43,7 @@ pub enum HostFault {
     LoseJournal,
 }
 
-enum Drawn {
+pub(super) enum Drawn {
     Usual(Fault),
     Extra(ExtraFaultKind),
 }
@@ -51,10 +51,10 @@ enum Drawn {
 use Drawn::{Extra, Usual};
 
 /// Generator of one kind of fault.
-type Class = fn(&mut Generator) -> Drawn;
+pub(super) type Class = fn(&mut Generator) -> Drawn;
 
-struct Generator {
-    draw: Draw,
+pub(super) struct Generator {
+    pub(super) draw: Draw,
     /// Host that loses most data, so that the logs keep a majority.
     victim: usize,
 }
@@ -117,22 +117,8 @@ impl ExtendedPlan {
     pub(crate) fn draw_for_hosts(seed: u64, options: &Options) -> Self {
         let mut rng = Rng::new(seed ^ 0x68_6f73_7473);
         let mut extended = Self::from(settings(&mut rng, seed, options));
-        let plan = &extended.plan;
-        let lasts = Duration::from_nanos(plan.heals.0);
-        let mut generator = Generator {
-            victim: rng.below(plan.members as u64) as usize,
-            draw: Draw {
-                rng: rng.fork(),
-                members: plan.members,
-                founders: plan.members,
-                voters: plan.members,
-                lasts,
-                election_timeout: plan.limits.election_timeout,
-                unsafe_disks: false,
-                directed: true,
-                appointed: true,
-            },
-        };
+        let lasts = Duration::from_nanos(extended.plan.heals.0);
+        let mut generator = Generator::new(&mut rng, &extended.plan, extended.plan.members);
         // Without faults, no leader may change.
         if rng.one_in(20) {
             return extended;
@@ -159,13 +145,13 @@ impl ExtendedPlan {
 }
 
 /// Draws the kinds of faults of one run. With few, they meet each other more often.
-fn some(rng: &mut Rng, all: &[Class]) -> Vec<Class> {
+pub(super) fn some(rng: &mut Rng, all: &[Class]) -> Vec<Class> {
     let rarity = 2 + rng.below(4);
     all.iter().copied().filter(|_| rng.one_in(rarity)).collect()
 }
 
 /// Draws a plan without faults.
-fn settings(rng: &mut Rng, seed: u64, options: &Options) -> Plan {
+pub(super) fn settings(rng: &mut Rng, seed: u64, options: &Options) -> Plan {
     let hosts = *pick(rng, &[3, 3, 3, 4, 4, 5]);
     let lasts = Duration::from_secs(5 + rng.below(8));
     let lasts = options.lasts.unwrap_or(lasts);
@@ -195,8 +181,25 @@ fn settings(rng: &mut Rng, seed: u64, options: &Options) -> Plan {
 }
 
 impl Generator {
+    pub(super) fn new(rng: &mut Rng, plan: &Plan, hosts: usize) -> Self {
+        Self {
+            victim: rng.below(hosts as u64) as usize,
+            draw: Draw {
+                rng: rng.fork(),
+                members: hosts,
+                founders: hosts,
+                voters: hosts,
+                lasts: Duration::from_nanos(plan.heals.0),
+                election_timeout: plan.limits.election_timeout,
+                unsafe_disks: false,
+                directed: true,
+                appointed: true,
+            },
+        }
+    }
+
     /// Adds faults of these kinds, more than one a second.
-    fn scatter(&mut self, classes: &[Class], extended: &mut ExtendedPlan) {
+    pub(super) fn scatter(&mut self, classes: &[Class], extended: &mut ExtendedPlan) {
         let mut at = Moment::START.after(millis(&mut self.draw.rng, 0, 2_000));
         while at < extended.plan.heals && !classes.is_empty() {
             let drawn = pick(&mut self.draw.rng, classes)(self);
@@ -253,7 +256,7 @@ impl Generator {
         self.anywhere(HostFault::Stall(other))
     }
 
-    fn in_call(&mut self) -> Drawn {
+    pub(super) fn in_call(&mut self) -> Drawn {
         let (member, survival) = (self.draw.member(), self.draw.survival());
         let call = 1 + self.draw.rng.below(40);
         Usual(if self.draw.rng.one_in(3) {
@@ -267,13 +270,13 @@ impl Generator {
         })
     }
 
-    fn disk_full(&mut self) -> Drawn {
+    pub(super) fn disk_full(&mut self) -> Drawn {
         let most = *pick(&mut self.draw.rng, &[2, 20_000, 100_000]);
         let (member, spare) = (self.draw.member(), self.draw.rng.below(most));
         Usual(Fault::DiskFull { member, spare })
     }
 
-    fn cut(&mut self) -> Drawn {
+    pub(super) fn cut(&mut self) -> Drawn {
         let (from, to) = (self.draw.member(), self.draw.member());
         Usual(if self.draw.rng.one_in(4) {
             Fault::HalfOpen { from, to }
@@ -282,7 +285,7 @@ impl Generator {
         })
     }
 
-    fn bad_links(&mut self) -> Drawn {
+    pub(super) fn bad_links(&mut self) -> Drawn {
         let per_mille = *pick(&mut self.draw.rng, &[50, 250]);
         Usual(Fault::Weather {
             lost: per_mille,
@@ -293,7 +296,7 @@ impl Generator {
         })
     }
 
-    fn blow(&mut self) -> Drawn {
+    pub(super) fn blow(&mut self) -> Drawn {
         let blows = [
             Blow::Kill,
             Blow::Pause,

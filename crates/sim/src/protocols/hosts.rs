@@ -10,7 +10,7 @@ use super::{
 };
 use crate::client::Typed;
 use crate::differential::Trial;
-use crate::world::{Family, Load, LogPlan, LogType};
+use crate::world::{Family, Load, LogPlan, LogType, World};
 use crate::{Campaign, Clients, Cluster, ExtendedPlan, Ledger, Options, Report, Summary};
 
 /// Hosts with logs of Raft, Multi-Paxos and primary-backup, with and without replication modes.
@@ -105,7 +105,7 @@ impl Hosts {
                 Load::Steady => (ledger, 3, 600, plan.clients.sessions),
             };
             LogPlan {
-                name,
+                name: name.to_owned(),
                 kind: self.protocols[rng.below(self.protocols.len() as u64) as usize].for_log(),
                 workload: Box::new(Typed::new(ledger)),
                 cluster: Cluster {
@@ -140,7 +140,7 @@ impl AnyProtocol for Hosts {
     }
 
     fn run_ledger(&self, plan: &ExtendedPlan, ledger: &Ledger, readable: bool) -> Report {
-        plan.run_logs(Family::Hosts, self.logs(plan, ledger), readable)
+        World::new(plan, Family::Hosts, self.logs(plan, ledger), readable).run_to_end()
     }
 
     fn shrink(&self, plan: &ExtendedPlan, report: &Report, runs_max: u32) -> Vec<usize> {

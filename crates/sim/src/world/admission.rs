@@ -132,7 +132,7 @@ impl World<'_> {
             && !running.admission.is_repaired()
         {
             shared.has_former_records = false;
-            let stream = Some(shared.stream);
+            let stream = shared.stream;
             self.directory(at.host)
                 .journal()
                 .forget(&self.logs[at.log].name, stream);

@@ -85,6 +85,7 @@ impl World<'_> {
         )?;
         self.check_reserve(at)?;
         self.follow_switch(at);
+        self[at].facts.configured = self.running(at).state.status.configured;
         let Some(history) = self[at].facts.history else {
             return Ok(());
         };
@@ -126,6 +127,9 @@ impl World<'_> {
 
     pub(super) fn check_applied(&mut self, at: At, commands: Vec<AppliedCommand>) -> Verdict {
         let now = self.now;
+        if self[at].facts.is_unchecked {
+            return Ok(());
+        }
         let Some(history) = self.history_mut(at) else {
             let what = "it applies commands outside of any history";
             return Err(self.violation(at, "no acknowledged write is contradicted (H4)", what));
@@ -204,8 +208,10 @@ impl World<'_> {
             rested_in.get_or_insert(status.epoch);
         }
         let is_deposed = rested_in.is_some_and(|epoch| status.epoch > epoch);
-        let is_calm =
-            self.family == Family::Hosts && self.plan.faults.is_empty() && self.extra.is_empty();
+        let is_calm = self.family == Family::Hosts
+            && self.managed.is_none()
+            && self.plan.faults.is_empty()
+            && self.extra.is_empty();
         self.ensure(
             !(is_deposed && is_calm),
             at,
@@ -302,7 +308,7 @@ impl World<'_> {
     /// Returns `true` if all clocks, disks and links work during the whole run, and no entry is lost.
     fn has_only_kills(&self, at: At) -> bool {
         let is_lossy = self.history(at).is_some_and(|it| it.checkers.is_lossy());
-        self.extra.is_empty() && !is_lossy && self.plan.only_kills()
+        self.extra.is_empty() && self.managed.is_none() && !is_lossy && self.plan.only_kills()
     }
 
     /// Checks that the state of a linearizable read holds nothing that had expired long before the

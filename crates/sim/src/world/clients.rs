@@ -19,7 +19,7 @@ impl World<'_> {
         let one = &mut self.logs[log];
         let goes_on = one.crowd.workload.goes_on();
         let asks = match self.phase {
-            Phase::Faults => one.load != Load::Quiet || !one.has_replied,
+            Phase::Faults | Phase::Managing => one.load != Load::Quiet || !one.has_replied,
             Phase::Healing { .. } if goes_on => {
                 return self.after(Duration::from_millis(100), Event::Client { log, client });
             }
@@ -69,7 +69,7 @@ impl World<'_> {
         if !self.logs[at.log].crowd.is_open(request) {
             return Ok(());
         }
-        if self[at].running.is_none() {
+        if self[at].running.is_none() || !self.is_served(at) {
             // No process listens, so the connection is refused.
             self.answer(at.log, request, Err(RequestError::Stopped));
             return Ok(());

@@ -45,6 +45,10 @@ impl World<'_> {
                 removed.inspect_err(|_| self.on_failed_removal(at))?;
                 self[at].facts.on_removed();
                 (self[at].task, self[at].repair) = (*next, None);
+                if self.managed.is_some() {
+                    self.end_work(at, None);
+                    return Ok(());
+                }
                 let longest = self.pick(&[1, 3_000]);
                 self.close_for(at, longest);
             }
@@ -90,6 +94,9 @@ impl World<'_> {
 
     fn open(&mut self, at: At, directory: &LogDirectory<SimDisk>) -> Step {
         self.aim(at.host, 60);
+        if self.managed.is_some() {
+            return self.open_copy(at, directory);
+        }
         let (environment, disk) = (self.environment(at.host), self.hosts[at.host].disk.clone());
         let (log, mut settings) = (&self.logs[at.log], self.settings(at.host));
         let (name, cluster) = (log.name.clone(), log.cluster.clone());
@@ -156,9 +163,12 @@ impl World<'_> {
     pub(super) fn on_refused_log(&mut self, at: At, why: &str, keep: Option<Keep>) -> Verdict {
         self.check_refusal(at, why)?;
         match keep {
-            Some(_) => self[at].repair = keep,
+            Some(_) if self[at].repair.is_none() || self.managed.is_none() => {
+                self[at].repair = keep
+            }
+            _ if self.managed.is_some() => self.fail_copy(at, why.to_owned()),
             // No repair helps, so the operator gives up this directory.
-            None => self.remove(at, Task::Run),
+            _ => self.remove(at, Task::Run),
         }
         self.close_for(at, 100);
         Ok(())

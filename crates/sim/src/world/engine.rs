@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use quorate_cluster::{LogState, Peer};
 use quorate_core::{
     AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Effect, Epoch, Instant,
     Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog,
@@ -124,6 +125,8 @@ pub(super) trait AnyEngine {
     fn matched(&self, follower: NodeId) -> Position;
     /// Returns the uncommitted batches of commands that this member has proposed in its epoch.
     fn own_batches(&self) -> Vec<Batch>;
+    /// Adds its snapshots to the state for a keeper, and its peers if the time is given.
+    fn describe(&self, state: &mut LogState, now: Option<Instant>);
 }
 
 impl<P: Protocol> LogType for P {
@@ -327,6 +330,18 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             }
         }
         batches
+    }
+
+    fn describe(&self, state: &mut LogState, now: Option<Instant>) {
+        let replica = self.engine.replica();
+        state.snapshot_bytes = replica.snapshot().map_or(0, |it| it.bytes);
+        state.fetch = replica.snapshot_fetch();
+        if let Some(now) = now {
+            let peers = replica.peers().into_iter();
+            state.peers = peers
+                .map(|it| Peer::new(it.id, it.matched, now.since(it.heard)))
+                .collect();
+        }
     }
 }
 

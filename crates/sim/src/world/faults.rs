@@ -174,7 +174,7 @@ impl World<'_> {
     /// Disconnects the members that are not healed.
     fn choose_core(&mut self) {
         let checkers = &self.histories[0].checkers;
-        self.is_stranded = self.plan.changes && !checkers.can_decide(self.core, u16::MAX);
+        self.is_stranded = self.plan.changes && !checkers.can_decide(self.core.into(), u64::MAX);
         if self.is_stranded {
             self.trace.mark("an operator left no quorum of sound disks");
         } else if self.plan.bare && !checkers.is_lossy() {

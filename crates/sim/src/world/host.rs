@@ -1,14 +1,17 @@
 //! A host: a disk, two clocks, a process if one runs, and a place for each log.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_cluster::Catalog;
 use quorate_core::{Configuration, Incarnation, Life, Mark, NodeId, Position};
 use quorate_host::engine::SnapshotWorker;
 use quorate_host::{Admission, LogPeers, Repairs, View};
 use quorate_journal::{Keep, StreamId};
 
 use super::checks::Facts;
+use super::cluster::{Copy, Driver};
 use super::directory::Task;
 use super::engine::{AnyEngine, State};
 use super::journal::Process;
@@ -17,7 +20,8 @@ use super::{Family, World};
 use crate::clock::MemberClock;
 use crate::disk::{DiskCopy, SimDisk};
 use crate::machine::AnyMachine;
-use crate::{Cluster, HOSTS_MAX, Loss, Moment, Remembered, Survival};
+use crate::plan::PLACES_MAX;
+use crate::{Cluster, Loss, Moment, Remembered, Survival};
 
 pub(super) struct Host<'a> {
     /// Index of the member whose id it uses.
@@ -28,6 +32,9 @@ pub(super) struct Host<'a> {
     /// Number of the process. It rises with each start and end, so that old events are ignored.
     pub(super) run: u64,
     pub(super) slots: Vec<Slot<'a>>,
+    /// Keeper of its process, and the catalog that one has stored, if the hosts form a cluster.
+    pub(super) driver: Option<Box<Driver>>,
+    pub(super) catalog: Option<(u64, Arc<Catalog>)>,
     /// `true` while its process is started again whenever it ends.
     pub(super) is_mounted: bool,
     /// Earliest time for the next start.
@@ -52,9 +59,9 @@ pub(super) struct Host<'a> {
     /// Incoming control connection of each peer.
     pub(super) incoming: BTreeMap<NodeId, usize>,
     /// Arrival of the last frame that it has sent to each member, on both lanes.
-    pub(super) last_frames: [[Moment; 2]; HOSTS_MAX],
+    pub(super) last_frames: [[Moment; 2]; PLACES_MAX],
     /// Latest process of each member whose frame has arrived.
-    pub(super) heard: [u64; HOSTS_MAX],
+    pub(super) heard: [u64; PLACES_MAX],
 }
 
 /// Fate of the disk of a member whose peers do not check its directory.
@@ -100,6 +107,7 @@ pub(super) struct Slot<'a> {
     /// Requests that it has to serve after the faults, once they are sent.
     pub(super) closing: Option<Vec<usize>>,
     pub(super) facts: Facts,
+    pub(super) copy: Copy,
 }
 
 /// An open log.
@@ -148,7 +156,8 @@ pub(super) struct Running<'a> {
 
 /// Parts that a log has of the journal and the connections of its host.
 pub(super) struct Shared {
-    pub(super) stream: StreamId,
+    /// `None` if it keeps nothing on disk.
+    pub(super) stream: Option<StreamId>,
     /// `true` until the journal may forget the records from before a repair.
     pub(super) has_former_records: bool,
     pub(super) peers: LogPeers<Message>,
@@ -190,6 +199,8 @@ impl World<'_> {
             process: None,
             run: 0,
             slots: self.logs.iter().map(|_| Slot::default()).collect(),
+            driver: None,
+            catalog: None,
             is_mounted: false,
             down_until: Moment::START,
             paused_until: Moment::START,
@@ -203,8 +214,8 @@ impl World<'_> {
             is_journal_damaged: false,
             outgoing: BTreeMap::new(),
             incoming: BTreeMap::new(),
-            last_frames: [[Moment::START; 2]; HOSTS_MAX],
-            heard: [0; HOSTS_MAX],
+            last_frames: [[Moment::START; 2]; PLACES_MAX],
+            heard: [0; PLACES_MAX],
         });
         for history in &mut self.histories {
             history.checkers.add_host(member);

@@ -3,9 +3,11 @@
 //! Records go to the journal at once, and reads run at once. Everything else becomes an [`Output`],
 //! which the world checks and carries out in order after the turn.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::Catalog;
 use quorate_core::{
     Clock, Committed, Epoch, Instant, Mark, NodeId, Position, ReadStamp, RequestError, SessionId,
     Ticket, Timestamp,
@@ -14,6 +16,7 @@ use quorate_host::engine::{Answer, Io, Outgoing, SnapshotTask, Update};
 use quorate_host::{LogName, Pressure};
 use quorate_journal::{JournalRecord, StreamId};
 
+use super::cluster::is_keepers;
 use super::host::CheckedRecord;
 use super::index;
 use super::journal::Process;
@@ -70,6 +73,8 @@ pub(super) enum Output {
         request: usize,
         failure: RequestError,
     },
+    /// The request of a keeper has ended, with the catalog if it has read that.
+    ForKeeper(Ticket, Option<Arc<Catalog>>),
     Snapshot(SnapshotTask<AnySnapshot>),
     Update(Update),
     /// Applying a command has panicked.
@@ -121,7 +126,7 @@ pub(super) struct TurnIo<'a> {
     /// `false` if other logs of the host have open commands.
     pub(super) is_alone: bool,
     /// Members whose disks have got another id, one bit each.
-    pub(super) replaced: u16,
+    pub(super) replaced: u64,
     pub(super) workload: &'a mut dyn AnyWorkload,
     pub(super) outputs: &'a mut Vec<Output>,
     pub(super) is_readable: bool,
@@ -146,6 +151,10 @@ impl TurnIo<'_> {
         self.outputs.push(match answer {
             // The operator does not wait for a switch.
             _ if ticket == SWITCH => return,
+            Answer::Read { state, .. } if is_keepers(ticket) => {
+                Output::ForKeeper(ticket, Some(Arc::new(state.downcast::<Catalog>().clone())))
+            }
+            _ if is_keepers(ticket) => Output::ForKeeper(ticket, None),
             Answer::Applied { position, reply } => {
                 let output = self.workload.answer(request, reply);
                 Output::Reply {

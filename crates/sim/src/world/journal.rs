@@ -124,6 +124,8 @@ impl Process {
     pub(super) fn reclaim(&mut self, stream: Option<StreamId>, below: Mark) {
         match self.directory().zip(stream) {
             Some((directory, stream)) => directory.journal().reclaim(stream, below),
+            // The log keeps nothing on disk.
+            None if self.directory().is_some() => {}
             None => self.reclaim = self.reclaim.max(Some(below)),
         }
     }
@@ -348,7 +350,7 @@ impl World<'_> {
             let Some(running) = &self[at].running else {
                 continue;
             };
-            let stream = running.shared.as_ref().map(|shared| shared.stream);
+            let stream = running.shared.as_ref().and_then(|shared| shared.stream);
             if let Some(&(_, upto)) = synced.iter().rfind(|(one, _)| *one == stream) {
                 self.on_synced(at, upto)?;
                 let late = self

@@ -19,7 +19,7 @@ use crate::{
 
 /// Settings of a log.
 pub(crate) struct LogPlan<'a> {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     pub(crate) kind: Box<dyn LogKind<'a> + 'a>,
     pub(crate) workload: Box<dyn AnyWorkload + 'a>,
     /// Settings of its founders.
@@ -48,7 +48,7 @@ impl<'a> LogPlan<'a> {
         workload: &'a W,
     ) -> Self {
         Self {
-            name: "only",
+            name: "only".to_owned(),
             kind: protocol.for_log(),
             workload: Box::new(Typed::new(workload)),
             cluster: if extended.has_histories() {
@@ -108,7 +108,7 @@ impl<'a> Log<'a> {
     }
 }
 
-fn bits(ids: &[NodeId]) -> u16 {
+fn bits(ids: &[NodeId]) -> u64 {
     ids.iter().fold(0, |bits, id| bits | 1 << index(*id))
 }
 
@@ -174,7 +174,7 @@ impl World<'_> {
         }
         let seed = one.cluster.seed ^ history as u64;
         let operator = || Operator::new(seed, one.patience, guarantee);
-        let operator = one.kind.is_appointed().then(operator);
+        let operator = (one.kind.is_appointed() && self.needs_promotions(log)).then(operator);
         if operator.is_some() {
             self.after(Duration::ZERO, Event::Operate(history));
         }

@@ -120,7 +120,10 @@ impl World<'_> {
     /// Sends a frame to the present process of a member. Each lane keeps its order.
     fn send_frame(&mut self, member: usize, message: Message) {
         let (from, to) = (&self.hosts[message.from.host], self.places[member]);
-        if from.disk.is_dead() || self.hosts[to].process.is_none() {
+        if from.disk.is_dead()
+            || self.hosts[to].process.is_none()
+            || !self.is_linked(message.from.host, member)
+        {
             return;
         }
         let [Some(at), _] = self.network.fate(self.now, from.member, member) else {

@@ -11,6 +11,7 @@ use quorate_core::{
 };
 use quorate_host::engine::Request;
 
+use super::cluster::is_keepers;
 use super::engine::Input;
 use super::orders::is_order;
 use super::phases::Phase;
@@ -322,6 +323,21 @@ impl World<'_> {
     /// Handles a report of a member.
     pub(super) fn on_report(&mut self, at: At, report: &Report) -> Verdict {
         self.line(at, |_| format!("{report:?}"));
+        if let Report::Promoted { ticket, .. }
+        | Report::Declined { ticket, .. }
+        | Report::Undecided { ticket }
+        | Report::Reconfigured { ticket, .. }
+        | Report::Transferred { ticket, .. } = report
+            && is_keepers(*ticket)
+        {
+            self.on_keeper_answer(at.host, *ticket, None);
+            if !matches!(report, Report::Promoted { .. }) {
+                return Ok(());
+            }
+        }
+        if self[at].facts.is_unchecked {
+            return Ok(());
+        }
         if let Some(operator) = self.operator(at)
             && let Report::Promoted { ticket, .. }
             | Report::Declined { ticket, .. }

@@ -353,7 +353,10 @@ impl World<'_> {
         let running = running.fold(0, |running, (host, _)| running | 1 << host);
         for host in order {
             let without = self.core & !(1 << host);
-            if self.histories[0].checkers.can_decide(without, running) {
+            if self.histories[0]
+                .checkers
+                .can_decide(without.into(), running)
+            {
                 self.core = without;
             }
         }

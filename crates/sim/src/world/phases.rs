@@ -41,6 +41,8 @@ pub(super) enum Phase {
     Serving { is_beside: bool, until: Moment },
     /// The members that have served must reach equal states until this time.
     Agreeing { until: Moment },
+    /// A cluster follows its script.
+    Managing,
     /// The run is over.
     Done,
 }
@@ -52,8 +54,11 @@ impl World<'_> {
                 self.check_old_disks()?;
                 self.heal();
                 if self.family == Family::Faults {
-                    self.logs[0].crowd.reach = self.core;
+                    self.logs[0].crowd.reach = self.core.into();
                     self.enter(Phase::Healing { again: false }, self.time_to_heal());
+                } else if self.managed.is_some() {
+                    self.begin_script();
+                    self.enter(Phase::Managing, LOOK);
                 } else {
                     self.begin_serving(self.family == Family::Hosts);
                 }
@@ -74,6 +79,14 @@ impl World<'_> {
                 Err(_) if self.now < until => self.enter(Phase::Agreeing { until }, LOOK),
                 verdict => verdict?,
             },
+            Phase::Managing => {
+                self.phase = Phase::Managing;
+                if self.follow_script()? {
+                    self.phase = Phase::Done;
+                } else {
+                    self.after(LOOK, Event::Phase);
+                }
+            }
             Phase::Done => {}
         }
         Ok(())
@@ -87,6 +100,9 @@ impl World<'_> {
     /// Checks the bounds of all hosts, and goes on with ordered foundings.
     pub(super) fn on_look(&mut self) -> Verdict {
         self.after(LOOK, Event::Look);
+        if self.managed.is_some() {
+            return self.look_at_cluster();
+        }
         for host in 0..self.hosts.len() {
             self.check_bounds(host)?;
             self.check_full_disk(host)?;
@@ -186,7 +202,7 @@ impl World<'_> {
 
     /// Returns `true` if the member of this host is healed at the end.
     pub(super) fn is_core(&self, host: usize) -> bool {
-        self.core >> self.hosts[host].member & 1 == 1
+        self.managed.is_some() || self.core >> self.hosts[host].member & 1 == 1
     }
 
     /// Returns the healed members of the leader's configuration.

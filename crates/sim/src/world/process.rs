@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ByteBudget, ClusterId, Halted, HealthConfig, Life, Mark, NodeId, Position, ReplicaConfig,
-    Retention,
+    ByteBudget, ClusterId, Durability, Halted, HealthConfig, Life, Mark, NodeId, Position,
+    ReplicaConfig, Retention,
 };
 use quorate_host::engine::{EngineConfig, Shares, SnapshotIo, SnapshotWorker};
 use quorate_host::{
@@ -32,7 +32,6 @@ pub(super) const SEGMENT_BYTES: u64 = 64 << 10;
 #[derive(Clone, Debug)]
 pub(super) enum Exit {
     /// The disk failed. It may work again after a restart.
-    #[allow(dead_code, reason = "read in traces, through Debug")]
     Disk(String),
     /// The content of the disk is corrupt, missing or outdated. The member does not start again,
     /// unless a repair keeps this part.
@@ -121,7 +120,11 @@ impl<'a> World<'a> {
 
     pub(super) fn on_start(&mut self, host: usize) -> Verdict {
         let (one, at) = (&self.hosts[host], At::only(host));
-        if one.process.is_some() || !one.is_mounted || one.down_until > self.now {
+        if one.process.is_some()
+            || !one.is_mounted
+            || one.down_until > self.now
+            || self.is_off(host)
+        {
             return Ok(());
         }
         let done = if self.family == Family::Hosts {
@@ -165,6 +168,9 @@ impl<'a> World<'a> {
             self.within(20, Event::Tend(at));
         }
         self.journal_step(host, 100, JournalStep::Tend);
+        if self.managed.is_some() {
+            self.start_keeper(host);
+        }
         Ok(())
     }
 
@@ -251,7 +257,9 @@ impl<'a> World<'a> {
         records: Vec<(Mark, Bytes)>,
         cluster: Cluster,
     ) -> Step {
-        self.check_opening(at, &store)?;
+        if !self.is_in_memory(at.log) {
+            self.check_opening(at, &store)?;
+        }
         let (life, stream) = (store.life(), store.stream());
         let records = self.decode(at, records)?;
         let start = self.prepare(at, store, cluster)?;
@@ -263,11 +271,11 @@ impl<'a> World<'a> {
         if found.has_founders && self.family == Family::Faults {
             self.hosts[at.host].losses.has_founders = true;
         }
-        let shared = stream.map(|stream| {
+        let shared = (self.family == Family::Hosts).then(|| {
             let credentials = found.admission.credentials(None).to_bytes().into();
             Shared {
                 stream,
-                has_former_records: true,
+                has_former_records: stream.is_some(),
                 peers: LogPeers::new(self.logs[at.log].name.clone(), life, credentials),
                 greeted: BTreeMap::new(),
                 accepted: BTreeMap::new(),
@@ -304,8 +312,11 @@ impl<'a> World<'a> {
         let mut engine = EngineConfig::new(replica.budget);
         engine.limits.apply_bytes_per_turn = self.plan.around.apply_bytes;
         engine.limits.snapshot_retry = Duration::from_millis(300);
-        if store.stream().is_some() {
+        if self.family == Family::Hosts {
             engine.shares = Shares::MemoryAndConnections;
+        }
+        if self.is_in_memory(at.log) {
+            engine.durability = Durability::Memory;
         }
         // Such a disk stands for a durability that the simulated journal does not have, or was put
         // back without a repair.
@@ -410,6 +421,7 @@ impl<'a> World<'a> {
 
     /// Ends a run of a log. Its queued records are still written, if the process goes on.
     pub(super) fn close(&mut self, at: At) {
+        self.on_closing(at);
         let slot = &mut self[at];
         (slot.running, slot.run, slot.closing) = (None, 0, None);
     }
@@ -418,6 +430,7 @@ impl<'a> World<'a> {
     pub(super) fn kill(&mut self, host: usize) {
         self.disconnect(host, None);
         self.logs_of(host).for_each(|at| self.close(at));
+        self.end_keeper(host);
         let one = &mut self.hosts[host];
         (one.run, one.paused_until) = (0, Moment::START);
         let Some(process) = one.process.take() else {
@@ -495,6 +508,7 @@ impl<'a> World<'a> {
             (Exit::Refused(why, keep), Family::Hosts) => {
                 return self.on_refused_log(at, &why, keep);
             }
+            (Exit::Disk(why), _) if self.managed.is_some() => self.fail_copy(at, why),
             (Exit::Disk(_) | Exit::Restart, Family::Hosts) => self.close_for(at, 1_000),
             (Exit::Restart, _) => {
                 self.trace

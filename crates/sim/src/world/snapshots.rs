@@ -50,7 +50,12 @@ impl World<'_> {
             SnapshotTask::Write { .. } => 1,
             _ => 500,
         };
-        let wait = Duration::from_micros(1 + self.rng.below(micros));
+        let slow = self
+            .managed
+            .as_ref()
+            .filter(|_| at.log > 0 && matches!(task, SnapshotTask::Load { .. }));
+        let wait = slow.map_or(Duration::ZERO, |it| it.slow)
+            + Duration::from_micros(1 + self.rng.below(micros));
         let (due, running) = (self.now.after(wait), self.running_mut(at));
         running.snapshots_until = running.snapshots_until.max(due);
         let (due, event) = (running.snapshots_until, LogEvent::Snapshot(task));

@@ -58,6 +58,9 @@ impl World<'_> {
         }
         self.check_replica(at)?;
         self.follow_replica(at);
+        if at.log == 0 && self.managed.is_some() {
+            self.follow_catalog(at.host)?;
+        }
         if is_busy {
             self.turn_after(at, Duration::from_micros(100));
         }
@@ -74,7 +77,8 @@ impl World<'_> {
         let open: usize = host.open_logs().map(|one| one.state.open_commands).sum();
         let is_alone = open == own.state.open_commands;
         let replaced = self.hosts.iter().filter(|one| one.losses.changed.is_some());
-        let replaced = replaced.fold(0, |bits, one| bits | 1 << one.member);
+        let met = self[at].facts.met_twice * u64::from(self.is_in_memory(at.log));
+        let replaced = replaced.fold(met, |bits, one| bits | 1 << one.member);
         // In most runs, all records take the longer way, on which a crash can come between.
         let syncs_inline = self.plan.seed % 3 == 1;
         let (host, log) = (&mut self.hosts[at.host], &mut self.logs[at.log]);
@@ -84,7 +88,10 @@ impl World<'_> {
             clock: host.clock.read(self.now),
             disk: &host.disk,
             process: host.process.as_mut().expect("the host runs"),
-            stream: running.shared.as_ref().map(|it| (&log.name, it.stream)),
+            stream: running
+                .shared
+                .as_ref()
+                .and_then(|it| Some((&log.name, it.stream?))),
             sync_time: syncs_inline.then(|| self.plan.around.sync.1 + host.slow),
             memory: Memory {
                 queued,
@@ -171,6 +178,9 @@ impl World<'_> {
             } => self.on_read(at, request, &stamp, output, by)?,
             Output::Opened { request, session } => self.on_opened(at, request, session),
             Output::Failed { request, failure } => self.refuse(at, request, failure),
+            Output::ForKeeper(ticket, catalog) => {
+                self.on_keeper_answer(at.host, ticket, catalog.as_ref())
+            }
             Output::Snapshot(task) => self.queue_snapshot_task(at, task),
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
@@ -185,6 +195,10 @@ impl World<'_> {
         if let Some(configuration) = run.batch.configured() {
             running.last_committed = Some((run.first, configuration));
         }
+        if self[at].facts.is_unchecked {
+            return Ok(());
+        }
+        self.note_commit(at, run);
         let Some(history) = self.history_mut(at) else {
             let what = format!("it commits {} outside of any history", run.first);
             return Err(self.violation(at, "no acknowledged write is contradicted (H4)", &what));

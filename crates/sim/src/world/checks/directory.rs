@@ -76,6 +76,14 @@ pub(in crate::world) struct Facts {
     pub copied_after: Option<Life>,
     /// Latest start of each peer that it has accepted.
     pub met: BTreeMap<NodeId, Life>,
+    /// Peers of which it has accepted several starts, one bit each.
+    pub met_twice: u64,
+    /// Log index of the configuration that it has used last.
+    pub configured: Position,
+    /// `true` if it was the only voter when it was closed.
+    pub is_alone: bool,
+    /// `true` if no checker follows it: it is in memory, or the older copy of a sole voter.
+    pub is_unchecked: bool,
 }
 
 impl Facts {

@@ -33,7 +33,12 @@ impl World<'_> {
     pub(in crate::world) fn note_accepted(&mut self, at: At, peer: At, life: Life) {
         let id = self.id_of(peer);
         self[peer].facts.is_accepted = true;
-        self[at].facts.met.insert(id, life);
+        let is_again = self[at]
+            .facts
+            .met
+            .insert(id, life)
+            .is_some_and(|it| it != life);
+        self[at].facts.met_twice |= u64::from(is_again) << self.hosts[peer.host].member;
         self[at].facts.has_met_joiner |= !self.logs[at.log].cluster.members.contains(&id);
     }
 
@@ -44,6 +49,9 @@ impl World<'_> {
         status: &HistoryStatus,
         has_founded: bool,
     ) -> Verdict {
+        if self[at].facts.is_unchecked {
+            return Ok(());
+        }
         match (self.history(at).and_then(|it| it.id), status.id) {
             (None, None) => self[at].facts.last_empty = Some(self.now),
             (None, Some(id)) => self.join_history(at, id)?,
@@ -147,6 +155,9 @@ impl World<'_> {
             })
         };
         let why = match log.cluster.members.iter().find(|id| !was_empty(id)) {
+            _ if !is_first && at.log == 0 && self.managed.is_some() => {
+                "beside its cluster".to_owned()
+            }
             _ if !is_first && !has_lost => "although no disk was lost".to_owned(),
             Some(id) if self.allows_repairs() && !is_ordered => {
                 format!("without an empty directory of member {id}")
@@ -181,7 +192,7 @@ impl World<'_> {
         }
         let what = || format!("it takes a message of directory {}", from.host);
         self.ensure(
-            origin.history == self[at].facts.history,
+            origin.history == self[at].facts.history || self[at].facts.is_unchecked,
             at,
             "histories never mix (H1)",
             what,

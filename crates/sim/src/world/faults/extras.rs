@@ -36,7 +36,10 @@ impl World<'_> {
                 let at = self.place(member, log % self.logs.len());
                 return self.begin_host_fault(at, kind, fault.lasts);
             }
-            ExtraFaultKind::Host { .. } => {}
+            ExtraFaultKind::Cluster(kind) if self.managed.is_some() => {
+                return self.begin_cluster_fault(kind, fault.lasts);
+            }
+            ExtraFaultKind::Host { .. } | ExtraFaultKind::Cluster(_) => {}
             // The other families lose data in their own ways.
             _ if self.family != Family::Faults => {}
             ExtraFaultKind::Forget { member, loss } => {

@@ -174,12 +174,19 @@ impl World<'_> {
             Task::Run => self[at].facts.is_whole() && self.logs[at.log].cluster.members.len() > 1,
             Task::Remove(_) | Task::Import(..) => false,
         };
-        if !self.logs_of(host).all(is_plain) {
-            return;
+        if self.logs_of(host).all(is_plain) {
+            let copy = self.restart_with_copy(member);
+            self.aside.insert(fault, Aside::Host(copy));
         }
+    }
+
+    /// Restarts a member. Returns a host with a copy of its disk.
+    pub(in crate::world) fn restart_with_copy(&mut self, member: usize) -> usize {
+        let host = self.places[member];
         self.kill(host);
         let copy = self.add_successor(member);
         self.hosts[copy].disk.go_back(self.hosts[host].disk.image());
+        self.hosts[copy].catalog = self.hosts[host].catalog.clone();
         self.hosts[copy].journal_id = self.hosts[host].journal_id;
         self.hosts[copy].is_journal_damaged = self.hosts[host].is_journal_damaged;
         for at in self.logs_of(host) {
@@ -190,8 +197,8 @@ impl World<'_> {
                 ..original.clone()
             };
         }
-        self.aside.insert(fault, Aside::Host(copy));
         self.after(Duration::from_millis(10), Event::Start(host));
+        copy
     }
 
     /// Returns `true` if a directory is in use, or about to be, that may lack the latest admissions.
@@ -231,11 +238,16 @@ impl World<'_> {
             self.logs_of(*host).all(|at| self.is_noticed(at)) && !self.has_outdated()
         };
         if let Some(former) = former.filter(is_safe) {
-            self.unmount(member);
-            self.places[member] = former;
-            self.line(At::only(former), |_| "is put back".to_owned());
-            self.trace.mark("a former directory was put back");
+            self.replace_disk(member, former);
         }
         self.mount(self.places[member]);
+    }
+
+    /// Stops a member, and gives it the disk of a `former` host.
+    pub(in crate::world) fn replace_disk(&mut self, member: usize, former: usize) {
+        self.unmount(member);
+        self.places[member] = former;
+        self.line(At::only(former), |_| "is put back".to_owned());
+        self.trace.mark("a former directory was put back");
     }
 }

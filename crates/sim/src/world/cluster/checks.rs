@@ -1,0 +1,300 @@
+//! Invariants of a cluster. Each is checked where the decision is made.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Task};
+use quorate_core::{Change, Committed, NodeId, RoleKind, WriteAck};
+
+use crate::checker::{Verdict, Violation};
+use crate::world::{At, World, index};
+use crate::{Fault, Moment};
+
+/// Longest age of the news on which a keeper acts, with the delays of all faults.
+const STALE: Duration = Duration::from_secs(12);
+/// Time in which keepers hear of each other if nothing hinders them.
+const FRESH: Duration = Duration::from_secs(4);
+
+fn ensure(holds: bool, invariant: &'static str, what: impl FnOnce() -> String) -> Verdict {
+    if holds {
+        return Ok(());
+    }
+    Err(Violation::new(invariant, what()))
+}
+
+impl World<'_> {
+    fn is_recent(&self, at: Moment) -> bool {
+        at.after(STALE) >= self.now
+    }
+
+    /// Returns `true` if a copy of a member has counted lately, also one that is lost since.
+    fn was_live(&self, member: NodeId, log: usize) -> bool {
+        let mut own = self.all_of(log).filter(|at| self.id_of(*at) == member);
+        own.any(|at| self[at].copy.live_at.is_some_and(|it| self.is_recent(it)))
+    }
+
+    fn is_live_for(&self, member: NodeId, log: usize, time: Duration) -> bool {
+        let since = self[self.place(index(member), log)].copy.live_since;
+        since.is_some_and(|since| since.after(time) <= self.now)
+    }
+
+    /// Notes a configuration that a log has committed.
+    pub(in crate::world) fn note_commit(&mut self, at: At, run: &Committed) {
+        if let Some((cluster, members)) = self.managed.as_mut().zip(run.batch.configured()) {
+            let known = &mut cluster.logs[at.log].committed;
+            if known.as_ref().is_none_or(|(at, _)| *at < run.first) {
+                *known = Some((run.first, members));
+            }
+        }
+    }
+
+    /// Notes the logs that may have a quorum.
+    pub(super) fn note_quorums(&mut self) {
+        for log in 1..self.logs.len() {
+            let cluster = self.cluster();
+            let has_quorum = cluster
+                .truth
+                .log_of(cluster.logs[log].copy)
+                .is_none_or(|it| {
+                    let live = it
+                        .hosts
+                        .iter()
+                        .filter(|id| self.is_live_for(**id, log, Duration::ZERO));
+                    2 * live.count() > it.hosts.len()
+                        || !it.leaving.is_empty()
+                        || it.change.is_some()
+                });
+            if has_quorum {
+                self.cluster_mut().logs[log].had_quorum = self.now;
+            }
+        }
+    }
+
+    /// Checks what a keeper relies on, and which copies it lets serve.
+    pub(super) fn check_keeper(&self, host: usize) -> Verdict {
+        let driver = self.hosts[host].driver.as_ref().expect("the host runs");
+        let (keeper, cluster) = (&driver.keeper, self.cluster());
+        let is_older = keeper.is_confirmed() && self[At::only(host)].facts.is_unchecked;
+        let invariant = "an older catalog is never the catalog (K4)";
+        self.ensure(!is_older, At::only(host), invariant, String::new)?;
+        for (copy, shown) in driver.local.copies.iter().filter(|it| keeper.serves(*it.0)) {
+            let at = self.at_of(host, *copy).expect("it was opened");
+            let state = shown.log.as_ref().expect("it serves");
+            let named = cluster.truth.log_of(*copy).map(|it| it.history);
+            let holds = named.is_none_or(|it| it.is_some() && it == state.history);
+            self.ensure(holds, at, "a log has one history (K1)", || {
+                format!(
+                    "it serves {:?}, and the catalog names {named:?}",
+                    state.history
+                )
+            })?;
+            let is_older = self[at].facts.is_unchecked && !self.is_in_memory(at.log);
+            let invariant = "an older copy of a sole voter never serves (K4)";
+            self.ensure(!is_older, at, invariant, String::new)?;
+        }
+        Ok(())
+    }
+
+    /// Checks a task that a keeper gives.
+    pub(super) fn check_task(&mut self, at: At, task: &Task) -> Verdict {
+        let began = self.driver(at.host).began;
+        let facts = &self.cluster().logs[at.log];
+        match task {
+            Task::Open(opening) => {
+                let holds = !opening.founds || facts.born.is_none_or(|born| born >= began);
+                self.ensure(holds, at, "a log is born once (K1)", String::new)
+            }
+            Task::Remove | Task::SetAside => {
+                self.check_deletion(at)?;
+                self.trace.mark(match task {
+                    Task::Remove => "a copy was deleted",
+                    _ => "a copy was set aside",
+                });
+                Ok(())
+            }
+            Task::Reconfigure(change) => self.check_step(at, change),
+            Task::Promote => {
+                let (holds, invariant) = (
+                    facts.policy.write_ack == WriteAck::Quorum,
+                    "a promotion loses nothing (K6)",
+                );
+                self.trace.mark("a keeper promoted a backup");
+                self.ensure(holds, at, invariant, String::new)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_deletion(&self, at: At) -> Verdict {
+        let (own, cluster, files) = (self.id_of(at), self.cluster(), &self[at].facts);
+        let facts = &cluster.logs[at.log];
+        let Some((log, history)) = cluster.truth.log_of(facts.copy).zip(self.history(at)) else {
+            return Ok(());
+        };
+        let is_named = log.history.is_some() && history.id.map(|it| it.get()) == log.history;
+        let has_stored = |at| files.configured >= at;
+        let votes = facts
+            .committed
+            .as_ref()
+            .is_some_and(|it| it.1.votes(own) && has_stored(it.0));
+        let is_needed = is_named && files.is_whole() && (votes || log.hosts.contains(&own));
+        self.ensure(
+            !is_needed,
+            at,
+            "no copy is deleted that its log needs (K2)",
+            || format!("{log:?}, {:?}", facts.committed),
+        )
+    }
+
+    /// Checks that a change of members swaps at most one voter, and costs no live copy.
+    fn check_step(&self, at: At, change: &Change) -> Verdict {
+        let leads = |it: &&crate::world::Running<'_>| it.state.status.role == RoleKind::Leader;
+        let Some(present) = self[at].running.as_ref().filter(leads) else {
+            return Ok(());
+        };
+        let present = present.engine.configuration();
+        let (Ok(next), Some(driver)) = (present.changed(change), &self.hosts[at.host].driver)
+        else {
+            return Ok(());
+        };
+        let (before, after, catalog) = (present.voters(), next.voters(), driver.keeper.catalog());
+        let wanted = match catalog.log_of(self.cluster().logs[at.log].copy) {
+            Some(log) => catalog.next_hosts(log).len(),
+            None => catalog.active().count().min(catalog.voters.into()),
+        };
+        let new: Vec<_> = after.iter().filter(|it| !before.contains(it)).collect();
+        let live = |all: &[NodeId], time| {
+            all.iter()
+                .filter(|it| self.is_live_for(**it, at.log, time))
+                .count()
+        };
+        let is_known = self.cluster().script.is_calm_since(self.now, FRESH);
+        let holds = new.len() <= 1
+            && new.iter().all(|it| self.was_live(**it, at.log))
+            && after.len() >= before.len().min(wanted)
+            && (!is_known || live(&after, Duration::ZERO) >= live(&before, FRESH).min(wanted));
+        let what = || format!("it goes from {present} to {next}, and {wanted} are wanted");
+        self.ensure(holds, at, "no step lowers the live copies (K3)", what)?;
+        let holds = before == after || !self.cluster().script.is_frozen;
+        self.ensure(holds, at, "an outage moves nothing (K8)", what)
+    }
+
+    /// Checks the latest catalog, and what has changed since the `former` one.
+    pub(super) fn check_catalog(&mut self, former: &Catalog) -> Verdict {
+        let (truth, now) = (Arc::clone(&self.cluster().truth), self.now);
+        if truth.serial == former.serial {
+            return Ok(());
+        }
+        for (id, host) in &truth.hosts {
+            let is_stranger = self.cluster().is_stranger(index(*id));
+            let place = &mut self.cluster_mut().places[index(*id)];
+            place.was_removed |= host.state == HostState::Removed;
+            let (holds, what) = (place.is_invited || !is_stranger, || format!("host {id}"));
+            ensure(holds, "a stranger waits for an operator (K7)", what)?;
+        }
+        for (id, log) in truth.all_logs() {
+            let all = log.hosts.iter().chain(&log.leaving);
+            let mut new = truth
+                .next_hosts(log)
+                .iter()
+                .filter(|it| !log.hosts.contains(it));
+            let holds = all
+                .into_iter()
+                .all(|it| truth.state_of(*it) != HostState::Removed)
+                && new.all(|it| truth.state_of(*it) == HostState::Active);
+            ensure(holds, "only active hosts get copies (K5)", || {
+                format!("{log:?} in {:?}", truth.hosts)
+            })?;
+            let index = self
+                .cluster()
+                .indexes
+                .get(&CopyId::new(id, log.birth))
+                .copied();
+            if let Some(index) = index.filter(|_| log.history.is_some()) {
+                self.cluster_mut().logs[index].born.get_or_insert(now);
+            }
+            if let Some(before) = former.logs.get(&id).filter(|it| ***it != *log) {
+                self.check_founding_again(id, before, log)?;
+                self.check_change(&truth, id, before, log)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_founding_again(&mut self, id: LogId, before: &Log, log: &Log) -> Verdict {
+        if before.history.is_none() || before.history == log.history {
+            if log.birth > before.birth {
+                self.trace.mark("a log got other founders");
+            }
+            return Ok(());
+        }
+        self.trace.mark("a log in memory was founded again");
+        let index = self.cluster().indexes[&CopyId::new(id, before.birth)];
+        let born = self.cluster().logs[index].born.unwrap_or(self.now);
+        let age = Duration::from_nanos(self.now.0 - born.0).min(STALE);
+        let kept = before
+            .hosts
+            .iter()
+            .filter(|it| self.is_live_for(**it, index, age));
+        let holds = log.is_in_memory() && 2 * kept.count() <= before.hosts.len();
+        ensure(holds, "only a lost log is founded again (K1)", || {
+            format!("{before:?}")
+        })
+    }
+
+    /// Checks a change of a log that has begun or ended.
+    fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
+        let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
+        let ended = truth
+            .changes
+            .get(&log.placed)
+            .filter(|_| log.placed != before.placed);
+        if let Some(change) = ended {
+            let is_done = change.state == ChangeState::Done;
+            self.trace.mark(if is_done {
+                "a log was moved"
+            } else {
+                "a move was undone"
+            });
+            let holds = is_done || !self.cluster().script.is_patient;
+            ensure(holds, "a slow move is not given up (K9)", || {
+                format!("{change:?}")
+            })?;
+        }
+        let Some((_, change)) = truth.change_of(log).filter(|_| log.change != before.change) else {
+            return Ok(());
+        };
+        let (cluster, evened) = (self.cluster(), before.evened_at.zip(log.evened_at));
+        let mut new = change.hosts.iter().filter(|it| !log.hosts.contains(it));
+        let holds = new.all(|it| self.is_recent(cluster.places[index(*it)].ran));
+        ensure(holds, "only live hosts get copies (K5)", what)?;
+        let facts = &cluster.logs[cluster.indexes[&CopyId::new(id, log.birth)]];
+        let holds = self.is_recent(facts.had_quorum);
+        ensure(holds, "a log without a quorum is not touched (K3)", what)?;
+        if let Some((first, second)) = evened.filter(|(first, second)| first != second) {
+            let jumps = self
+                .plan
+                .faults
+                .iter()
+                .any(|it| matches!(it.fault, Fault::Jump { .. }));
+            // Clocks differ by seconds.
+            let holds = jumps || first.plus_millis(590_000) <= second;
+            self.cluster_mut().script.end();
+            return ensure(
+                holds,
+                "a log rests after it has evened out hosts (K8)",
+                what,
+            );
+        }
+        if log.evened_at != before.evened_at {
+            self.trace.mark("a move evened out the hosts");
+        }
+        let script = &mut self.cluster_mut().script;
+        script.moves += change
+            .hosts
+            .iter()
+            .filter(|it| !log.hosts.contains(it))
+            .count();
+        ensure(!script.is_frozen, "an outage moves nothing (K8)", what)
+    }
+}

@@ -1,0 +1,245 @@
+//! Tasks of a keeper for the copies of its host.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_cluster::{CopyId, CopyState, LogState, Opening, Task};
+use quorate_core::{Durability, Participation, Position, SessionCall, SessionId};
+use quorate_host::engine::{Request, WriteKind};
+use quorate_host::{HistoryId, LogDirectory, Settings, Store};
+
+use super::driver::Awaited;
+use crate::checker::Verdict;
+use crate::disk::SimDisk;
+use crate::world::checks::Facts;
+use crate::world::directory::Task as Work;
+use crate::world::{At, Step, World};
+use crate::{Cluster, Moment};
+
+/// Place of a log on the host of a cluster.
+#[derive(Default)]
+pub(in crate::world) struct Copy {
+    /// Settings of its last opening.
+    opening: Option<Opening>,
+    /// `true` while the keeper waits for its opening or removal.
+    is_awaited: bool,
+    /// Time since which it runs and counts, and the last time at which it did.
+    pub(super) live_since: Option<Moment>,
+    pub(super) live_at: Option<Moment>,
+}
+
+impl World<'_> {
+    fn shown(&mut self, at: At) -> &mut CopyState {
+        let copy = self.cluster().logs[at.log].copy;
+        self.driver(at.host).local.copies.entry(copy).or_default()
+    }
+
+    fn forget_copy(&mut self, at: At) {
+        let copy = self.cluster().logs[at.log].copy;
+        self.driver(at.host).local.copies.remove(&copy);
+    }
+
+    /// Shows the keeper the files of a copy, if there are any. Returns `false` if the disk fails.
+    pub(super) fn find_files(&mut self, at: At) -> bool {
+        let found = self.directory(at.host).has(&self.logs[at.log].name);
+        if matches!(found, Ok(true)) {
+            self.shown(at).is_stored = true;
+        }
+        found.is_ok()
+    }
+
+    /// Shows the keeper the state of a copy, if that runs.
+    pub(super) fn show_copy(&mut self, at: At) {
+        let copy = self.cluster().logs[at.log].copy;
+        let is_in_memory = self.is_in_memory(at.log);
+        let (now, host) = (self.now, &mut self.hosts[at.host]);
+        let (slot, driver) = (&mut host.slots[at.log], host.driver.as_mut());
+        let Some((running, driver)) = slot.running.as_ref().zip(driver) else {
+            return;
+        };
+        let shown = driver.local.copies.entry(copy).or_default();
+        let present = running.engine.configuration();
+        let known = shown.log.take().map(|it| it.configuration);
+        let members = known.filter(|it| **it == *present);
+        let members = members.unwrap_or_else(|| Arc::new(present.clone()));
+        let mut state = LogState::new(running.state.status, members);
+        state.history = running.admission.status().id.map(HistoryId::get);
+        state.is_returning = running.state.participation == Participation::Excluded;
+        state.is_full = host.process.as_ref().is_some_and(|it| it.is_full());
+        let local = host.clock.monotonic(now);
+        (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
+        let has_data = !is_in_memory || state.status.configured > Position::ZERO;
+        let is_live = state.history.is_some() && has_data && !state.is_returning;
+        slot.copy.live_since = slot.copy.live_since.or(Some(now)).filter(|_| is_live);
+        slot.copy.live_at = is_live.then_some(now).or(slot.copy.live_at);
+        shown.log = Some(state);
+    }
+
+    pub(super) fn begin_task(&mut self, host: usize, copy: CopyId, task: Task) -> Verdict {
+        let catalog = Arc::clone(self.driver(host).keeper.catalog());
+        let at = self.at_of(host, copy).unwrap_or_else(|| {
+            let entry = catalog.log_of(copy).expect("a new copy is in the catalog");
+            let log = self.add_log(copy, entry);
+            At { host, log }
+        });
+        self.line(at, |_| format!("task: {task:?}"));
+        self.hash(at, self.events);
+        self.check_task(at, &task)?;
+        let awaited = Awaited::Task(copy);
+        match task {
+            Task::Open(opening) => {
+                self.logs[at.log].crowd.reach |= 1 << self.hosts[host].member;
+                self[at].copy.opening = Some(opening);
+                self.work_on(at, Work::Run);
+            }
+            Task::Remove | Task::SetAside => {
+                self[at].facts.is_intact = false;
+                self.shown(at).is_open = false;
+                self.work_on(at, Work::Remove(Box::default()));
+            }
+            Task::Close => {
+                (self[at].task, self[at].copy.is_awaited) = (Work::Nothing, true);
+                self.close(at);
+                self.end_work(at, None);
+            }
+            Task::Found => {
+                self.driver(host).keeper.on_done(copy);
+                if self[at].running.is_some() {
+                    return self.order_founding(at);
+                }
+            }
+            Task::Reconfigure(change) => {
+                return self.ask(at, awaited, |it| Request::Reconfigure(it, change));
+            }
+            Task::Transfer(to) => {
+                return self.ask(at, awaited, |it| Request::Transfer(it, Some(to)));
+            }
+            Task::Promote => {
+                let (round, force) = (None, false);
+                let promote = |ticket| Request::Promote {
+                    ticket,
+                    round,
+                    force,
+                };
+                return self.ask(at, awaited, promote);
+            }
+            Task::Touch => {
+                let close = WriteKind::Session(SessionCall::Close {
+                    session: SessionId::ZERO,
+                });
+                return self.ask(at, awaited, |it| Request::Write(it, close, Bytes::new()));
+            }
+            task => unreachable!("no keeper asks for {task:?}"),
+        }
+        Ok(())
+    }
+
+    fn work_on(&mut self, at: At, work: Work) {
+        (self[at].task, self[at].copy.is_awaited) = (work, true);
+        self.close_for(at, 10);
+    }
+
+    /// Opens or reopens a copy, as its keeper has asked.
+    pub(in crate::world) fn open_copy(
+        &mut self,
+        at: At,
+        directory: &LogDirectory<SimDisk>,
+    ) -> Step {
+        let opening = self[at].copy.opening.clone().expect("it has the task");
+        let (name, mut members) = (self.logs[at.log].name.clone(), opening.voters);
+        members.sort_unstable();
+        let cluster = Cluster {
+            left: members.len(),
+            members,
+            ..self.logs[at.log].cluster.clone()
+        };
+        let (mut settings, environment) = (self.settings(at.host), self.environment(at.host));
+        settings.joins = !opening.founds;
+        let store = if self.is_in_memory(at.log) {
+            settings.journal.durability = Durability::Memory;
+            settings.rests_after = Some(Settings::REST_AFTER);
+            self[at].facts = Facts::default();
+            self[at].facts.is_unchecked = true;
+            Store::open(SimDisk::new(self.rng.fork()), &settings, environment)?
+        } else {
+            if !directory.has(&name)? && self[at].facts.may_be_gone {
+                self[at].facts.on_removed();
+            }
+            if opening.founds {
+                directory.clear_mark(&name)?;
+            }
+            self[at].facts.may_be_there = true;
+            let disk = self.hosts[at.host].disk.clone();
+            directory.open_log(&name, &settings, environment, |view| disk.showing(view))?
+        };
+        let records = store.shared_records().to_vec();
+        self.recover(at, store, records, cluster)?;
+
+        let facts = &mut self[at].facts;
+        facts.is_begun = true;
+        if facts.is_alone && facts.copied_after.is_some() {
+            // It commits entries that contradict its history, and must never serve them.
+            (facts.is_unchecked, facts.history) = (true, None);
+            self.trace.mark("an older copy of a sole voter was opened");
+        }
+        self.end_work(at, None);
+        self.begin_log(at)
+    }
+
+    /// Ends the opening, closing or removal of a copy, or its run.
+    pub(in crate::world) fn end_work(&mut self, at: At, failure: Option<String>) {
+        let (is_open, is_in_memory) = (self[at].running.is_some(), self.is_in_memory(at.log));
+        let is_stored = self.directory(at.host).has(&self.logs[at.log].name);
+        let is_stored = !is_in_memory && is_stored.unwrap_or(true);
+        if !is_open && !is_stored && failure.is_none() {
+            self.forget_copy(at);
+        } else {
+            let shown = self.shown(at);
+            (shown.is_open, shown.is_stored, shown.failure) = (is_open, is_stored, failure);
+            shown.log.take_if(|_| !is_stored);
+        }
+        if std::mem::take(&mut self[at].copy.is_awaited) {
+            let copy = self.cluster().logs[at.log].copy;
+            self.driver(at.host).keeper.on_done(copy);
+        }
+        self.wake_keeper(at.host, Duration::ZERO);
+    }
+
+    /// Ends a copy that its host can neither run nor repair. The keeper decides what follows.
+    pub(in crate::world) fn fail_copy(&mut self, at: At, why: String) {
+        self.trace.mark("a copy has failed");
+        (self[at].task, self[at].repair) = (Work::Nothing, None);
+        self.close(at);
+        self.end_work(at, Some(why));
+    }
+
+    /// Keeps the last state of a copy that is about to be closed.
+    pub(in crate::world) fn on_closing(&mut self, at: At) {
+        if self[at].running.is_some() && self.hosts[at.host].driver.is_some() {
+            self.show_copy(at);
+            let is_alone = self.running(at).engine.configuration().voters() == [self.id_of(at)];
+            self[at].facts.is_alone = is_alone;
+            let is_reopened = matches!(self[at].task, Work::Run);
+            if let Some(state) = &mut self.shown(at).log {
+                state.is_returning |= is_reopened;
+            }
+        }
+        self[at].copy.live_since = None;
+    }
+
+    /// Returns `true` unless the keeper of a host keeps requests from its copy.
+    pub(in crate::world) fn is_served(&self, at: At) -> bool {
+        let driver = self.hosts[at.host].driver.as_ref();
+        driver.is_none_or(|it| it.keeper.serves(self.cluster().logs[at.log].copy))
+    }
+
+    /// Forgets the tasks of a keeper whose process ends.
+    pub(in crate::world) fn end_keeper(&mut self, host: usize) {
+        if self.hosts[host].driver.take().is_some() {
+            for slot in &mut self.hosts[host].slots {
+                (slot.task, slot.repair, slot.copy.is_awaited) = (Work::Nothing, None, false);
+            }
+        }
+    }
+}

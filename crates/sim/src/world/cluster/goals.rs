@@ -1,0 +1,259 @@
+//! Goals of a cluster, judged by the logs themselves and not by what hosts report.
+
+use quorate_cluster::{CopyId, HostState, Log, LogId};
+use quorate_core::{NodeId, RoleKind};
+
+use crate::world::{At, World, id, index};
+
+impl World<'_> {
+    pub(super) fn runs(&self, host: NodeId) -> bool {
+        self.hosts[self.places[index(host)]].driver.is_some()
+    }
+
+    /// Returns the active hosts that are not dead.
+    pub(super) fn usable(&self) -> Vec<NodeId> {
+        let (cluster, active) = (self.cluster(), self.cluster().truth.active());
+        active
+            .filter(|it| !cluster.places[index(*it)].is_off)
+            .collect()
+    }
+
+    pub(super) fn index_of(&self, id: LogId, log: &Log) -> Option<usize> {
+        self.cluster()
+            .indexes
+            .get(&CopyId::new(id, log.birth))
+            .copied()
+    }
+
+    /// Returns the copy that leads a log in the latest epoch.
+    pub(super) fn leader_of(&self, log: usize) -> Option<At> {
+        let leading = self.places_of(log).into_iter().filter_map(|at| {
+            let status = self[at].running.as_ref()?.state.status;
+            (status.role == RoleKind::Leader).then_some((status.epoch, at.host))
+        });
+        leading.max().map(|(_, host)| At { host, log })
+    }
+
+    /// Returns `true` if faults have left some member of a log without a quorum of whole copies.
+    pub(super) fn is_stranded(&self, log: usize) -> bool {
+        let (places, is_in_memory) = (self.places_of(log), self.is_in_memory(log));
+        let is_whole = |id| {
+            let (at, is_dead) = (places[index(id)], self.cluster().places[index(id)].is_dead);
+            let is_kept = self[at].copy.live_since.is_some();
+            !is_dead
+                && if is_in_memory {
+                    is_kept
+                } else {
+                    self[at].facts.is_whole()
+                }
+        };
+        let configurations = places.iter().filter_map(|at| self.configuration_of(*at));
+        let mut quorums = configurations.map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));
+        let has_copy = places.iter().any(|at| is_whole(self.id_of(*at)));
+        self.cluster().logs[log].is_hit && !(has_copy && quorums.all(|has| has))
+    }
+
+    /// Returns `true` if only an operator can bring a log to its goals.
+    fn needs_operator(&self, id: LogId, log: &Log) -> bool {
+        let is_dead = |host: &NodeId| self.cluster().places[index(*host)].is_off;
+
+        self.usable().len() < log.copies.into()
+            || log.wanted_hosts.iter().any(is_dead)
+            || self
+                .index_of(id, log)
+                .is_some_and(|it| self.is_stranded(it))
+    }
+
+    /// Returns `true` if all goals can be met without an operator.
+    pub(super) fn is_able(&self) -> bool {
+        let truth = &self.cluster().truth;
+        let voters = truth.active().count().min(truth.voters.into());
+        !self.is_stranded(0)
+            && self.usable().len() >= voters
+            && !truth
+                .all_logs()
+                .any(|(id, log)| self.needs_operator(id, log))
+    }
+
+    /// Fails with a goal that needs no operator, and is not met.
+    pub(super) fn check_goals(&self) -> Result<(), String> {
+        let (cluster, truth) = (self.cluster(), &self.cluster().truth);
+        let dead = cluster.places.iter().filter(|it| it.is_dead).count();
+        // With two, the brake may hold.
+        if self.is_stranded(0) || dead > 1 {
+            return Ok(());
+        }
+        for (id, log) in truth
+            .all_logs()
+            .filter(|(id, log)| !self.needs_operator(*id, log))
+        {
+            let checked = self.check_log(id, log);
+            checked.map_err(|why| format!("log {id} {why}: {log:?}"))?;
+        }
+        for (member, place) in cluster.places.iter().enumerate().filter(|it| !it.1.is_off) {
+            let known = truth.hosts.get(&id(member));
+            let is_due = known.map_or(!cluster.is_stranger(member), |it| {
+                it.state != HostState::Removed && it.record.address != place.address
+            });
+            if is_due {
+                return Err(format!(
+                    "host {} is not admitted at its address",
+                    id(member)
+                ));
+            }
+        }
+        if self.is_able() {
+            self.check_hosts()?;
+            self.check_balance()?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a log has these `voters` and `members`, all of them live. Returns its leader.
+    fn check_members(
+        &self,
+        log: usize,
+        voters: &[NodeId],
+        members: &[NodeId],
+    ) -> Result<NodeId, String> {
+        let leader = self.leader_of(log).ok_or("has no leader")?;
+        let (present, usable) = (self.running(leader).engine.configuration(), self.usable());
+        let logged: Vec<_> = present.members().iter().map(|it| it.id).collect();
+        if present.is_joint() || present.voters() != voters || logged != members {
+            return Err(format!("has the members {present}"));
+        }
+        let is_live = |host: &&NodeId| {
+            usable.contains(host)
+                && self[self.place(index(**host), log)]
+                    .copy
+                    .live_since
+                    .is_some()
+        };
+        match voters.iter().find(|it| !is_live(it)) {
+            Some(host) => Err(format!("has no live copy on an active host {host}")),
+            None => Ok(self.id_of(leader)),
+        }
+    }
+
+    fn in_zone_of(&self, host: NodeId, hosts: &[NodeId]) -> usize {
+        let truth = &self.cluster().truth;
+        hosts
+            .iter()
+            .filter(|it| truth.zone_of(**it) == truth.zone_of(host))
+            .count()
+    }
+
+    /// Checks that no zone has two copies more than another one that has a free host.
+    fn check_zones(&self, hosts: &[NodeId]) -> Result<(), String> {
+        let most = hosts.iter().map(|it| self.in_zone_of(*it, hosts)).max();
+        let mut free = self.usable().into_iter().filter(|it| !hosts.contains(it));
+        let better = free.find(|it| Some(self.in_zone_of(*it, hosts) + 1) < most);
+        better.map_or(Ok(()), |host| Err(format!("lacks the zone of host {host}")))
+    }
+
+    fn check_log(&self, id: LogId, log: &Log) -> Result<(), String> {
+        let index = self.index_of(id, log).filter(|_| log.history.is_some());
+        let index = index.ok_or("is not founded")?;
+        let is_placed =
+            log.change.is_none() && log.wanted_hosts.is_empty() && log.leaving.is_empty();
+        if !is_placed || log.hosts.len() != log.copies.into() {
+            return Err("is not on its hosts".to_owned());
+        }
+        let leader = self.check_members(index, &log.hosts, &log.hosts)?;
+        let truth = &self.cluster().truth;
+        let leads = |host: &NodeId| Some(truth.zone_of(*host)) == log.leader_zone.as_deref();
+        let hosts = if log.is_pinned {
+            log.hosts.clone()
+        } else {
+            self.usable()
+        };
+        let is_away = hosts.iter().any(leads) && !leads(&leader) && !log.is_leader_named;
+        if Some(leader) != log.leader || is_away {
+            return Err(format!("is led by host {leader}"));
+        }
+        if log.is_pinned {
+            return Ok(());
+        }
+        self.check_zones(&log.hosts)
+    }
+
+    /// Checks the members of the catalog, and that hosts have only the copies that it names.
+    fn check_hosts(&self) -> Result<(), String> {
+        let truth = &self.cluster().truth;
+        let (members, voters) = (
+            truth.members().map(|it| it.0).collect::<Vec<_>>(),
+            self.voters(),
+        );
+        let checked = self
+            .check_members(0, &voters, &members)
+            .and_then(|_| self.check_zones(&voters));
+        checked.map_err(|why| format!("the catalog {why}"))?;
+        if voters.len() != truth.active().count().min(truth.voters.into()) {
+            return Err(format!("the catalog has the voters {voters:?}"));
+        }
+        for (id, host) in truth.members() {
+            let driver = self.hosts[self.places[index(id)]].driver.as_ref();
+            let mut copies = driver.iter().flat_map(|it| it.local.copies.keys());
+            let is_named = |it: CopyId| truth.log_of(it).is_some_and(|it| it.hosts.contains(&id));
+            if let Some(copy) = copies.find(|it| **it != CopyId::CATALOG && !is_named(**it)) {
+                return Err(format!("host {id} keeps a copy of log {copy}"));
+            } else if host.state == HostState::Leaving {
+                return Err(format!("host {id} is not removed"));
+            } else if driver.is_some_and(|it| {
+                it.keeper.catalog().serial < truth.serial || !it.keeper.is_confirmed()
+            }) {
+                return Err(format!("host {id} lacks the catalog"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the voters of the catalog.
+    pub(super) fn voters(&self) -> Vec<NodeId> {
+        let present = self.leader_of(0).and_then(|at| self.configuration_of(at));
+        present.map(|it| it.voters()).unwrap_or_default()
+    }
+
+    /// Returns the number of copies on a host.
+    pub(super) fn load_of(&self, host: NodeId) -> usize {
+        let logs = self.cluster().truth.all_logs();
+        logs.filter(|(_, log)| log.hosts.contains(&host)).count()
+    }
+
+    /// Checks that no log could close a gap between two hosts. All logs count as equally large.
+    fn check_balance(&self) -> Result<(), String> {
+        let truth = &self.cluster().truth;
+        let loads: Vec<_> = self
+            .usable()
+            .into_iter()
+            .map(|it| (it, self.load_of(it)))
+            .collect();
+        let logs = truth
+            .all_logs()
+            .filter(|(_, it)| !it.is_pinned && it.evened_at.is_none());
+        for (id, log) in logs {
+            let hosts = &log.hosts;
+            let is_named = |host| log.is_leader_named && log.leader == Some(host);
+            let keeps_zones = |from, to| {
+                let zone = truth.zone_of(from);
+                let is_spread = self.in_zone_of(to, hosts) < self.in_zone_of(from, hosts);
+                zone == truth.zone_of(to) || (is_spread && log.leader_zone.as_deref() != Some(zone))
+            };
+            for &(from, full) in loads
+                .iter()
+                .filter(|it| hosts.contains(&it.0) && !is_named(it.0))
+            {
+                let mut free = loads.iter().filter(|it| !hosts.contains(&it.0));
+                let fits = |it: &&(NodeId, usize)| {
+                    it.1 + (full / 10).max(1) < full && keeps_zones(from, it.0)
+                };
+                if let Some((to, _)) = free.find(fits) {
+                    return Err(format!(
+                        "log {id} should go from host {from} to {to}: {loads:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

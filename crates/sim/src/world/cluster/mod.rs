@@ -1,0 +1,265 @@
+//! Hosts that each run a [`Keeper`](quorate_cluster::Keeper), which opens, moves and deletes their
+//! logs. The first log is that of the catalog. Each founding of another one adds a log to the world.
+//!
+//! | file | content |
+//! |---|---|
+//! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
+//! | `operator.rs` | orders, and faults that only a cluster has |
+//! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
+//! | `checks.rs`, `goals.rs` | the invariants, and the goals as the simulator sees them |
+
+mod checks;
+mod copies;
+mod driver;
+mod goals;
+mod operator;
+mod scenes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_cluster::{Catalog, CopyId, Outcome};
+use quorate_core::{Configuration, Durability, NodeId, Policy, Position, Rng, WriteAck};
+
+pub(super) use self::copies::Copy;
+pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
+use self::scenes::Script;
+use super::engine::LogType;
+use super::host::Slot;
+use super::log::Log;
+use super::{At, Event, Load, LogPlan, World, id};
+use crate::client::Typed;
+use crate::linearizability::Operation;
+use crate::{Clients, Cluster, Ledger, Moment, Plan, Workload};
+
+/// State of a cluster that the keepers do not know.
+pub(crate) struct Managed<'a> {
+    protocol_of: fn(Policy) -> &'static dyn LogType,
+    ledger: &'a Ledger,
+    /// Number of seeds, which are the first members, and of zones.
+    seeds: usize,
+    zones: usize,
+    replace_after: Duration,
+    /// `true` if hosts join by the name of the cluster, which the last one does not know.
+    has_name: bool,
+    places: Vec<Place>,
+    /// Latest catalog on any host, and its log index.
+    truth: Arc<Catalog>,
+    truth_at: Position,
+    /// Facts about each log of the world.
+    logs: Vec<LogFacts>,
+    indexes: BTreeMap<CopyId, usize>,
+    /// Seeds of the orders that wait for a host which takes them, with `true` for a new log.
+    wishes: Vec<(u64, bool)>,
+    /// Number of requests that keepers and the operator have made.
+    requests: u32,
+    /// Host with a copy of a disk.
+    image: Option<usize>,
+    /// Time that a host needs to load a fetched snapshot.
+    pub(super) slow: Duration,
+    script: Script,
+}
+
+/// Machine at the address of a member.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+struct Place {
+    address: String,
+    /// `true` while nobody starts its process.
+    is_off: bool,
+    is_dead: bool,
+    /// `true` once an operator has ordered to add it, and once a catalog had it as removed.
+    is_invited: bool,
+    was_removed: bool,
+    /// Time of the last turn of its keeper.
+    ran: Moment,
+}
+
+#[derive(Default)]
+struct LogFacts {
+    copy: CopyId,
+    policy: Policy,
+    /// Last configuration that is committed, with its log index.
+    committed: Option<(Position, Configuration)>,
+    /// `true` once a fault has cost it a copy.
+    is_hit: bool,
+    /// Time at which the catalog has got its history.
+    born: Option<Moment>,
+    /// Last time at which it may have had a quorum.
+    had_quorum: Moment,
+}
+
+impl<'a> Managed<'a> {
+    /// Returns the state of a cluster before its start, and the log of its catalog.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    pub(crate) fn new(
+        plan: &Plan,
+        protocol_of: fn(Policy) -> &'static dyn LogType,
+        ledger: &'a Ledger,
+    ) -> (Self, LogPlan<'a>) {
+        let mut rng = Rng::new(plan.seed ^ 0x6b65_6570);
+        let place = |member| Place {
+            address: format!("host-{}", id(member)),
+            is_off: member >= plan.members,
+            ..Place::default()
+        };
+        let seconds = if rng.one_in(100) {
+            300
+        } else {
+            4 << rng.below(3)
+        };
+        let this = Self {
+            protocol_of,
+            ledger,
+            seeds: plan.members.min(3),
+            zones: [1, 2, 3, 3, 3, 4][rng.below(6) as usize],
+            replace_after: Duration::from_secs(seconds),
+            has_name: rng.one_in(4) && plan.spares > 0,
+            places: (0..plan.hosts()).map(place).collect(),
+            truth: Arc::default(),
+            truth_at: Position::ZERO,
+            logs: vec![LogFacts::default()],
+            indexes: [(CopyId::CATALOG, 0)].into(),
+            wishes: Vec::new(),
+            requests: 0,
+            image: None,
+            slow: Duration::ZERO,
+            script: Script::default(),
+        };
+        let seeds = (0..this.seeds).map(id).collect();
+        let mut log = this.log_plan(plan, CopyId::CATALOG, Policy::default(), seeds);
+        (log.workload, log.clients.count) = (Box::new(Typed::new(&NoClients)), 0);
+        (this, log)
+    }
+
+    fn log_plan(
+        &self,
+        plan: &Plan,
+        copy: CopyId,
+        policy: Policy,
+        mut members: Vec<NodeId>,
+    ) -> LogPlan<'a> {
+        let number = u64::from(copy.log.get()) << 32 | u64::from(copy.birth);
+        let mut rng = Rng::new(plan.seed ^ number.rotate_left(16));
+        members.sort_unstable();
+        let is_quiet = rng.one_in(3) || plan.hosts() > crate::HOSTS_MAX;
+        LogPlan {
+            name: format!("log-{copy}"),
+            kind: (self.protocol_of)(policy).for_log(),
+            workload: Box::new(Typed::new(self.ledger)),
+            cluster: Cluster {
+                left: members.len(),
+                members,
+                learners: Vec::new(),
+                changes: true,
+                seed: rng.next(),
+                limits: plan.limits,
+                lease: plan.lease,
+            },
+            clients: Clients {
+                count: if is_quiet { 1 } else { 2 },
+                think: Duration::from_millis(1_500),
+                retries: 5,
+                ..plan.clients
+            },
+            load: if is_quiet { Load::Quiet } else { Load::Steady },
+        }
+    }
+
+    /// Returns `true` for the host that knows no name, until an operator adds it.
+    fn is_stranger(&self, member: usize) -> bool {
+        self.has_name && member + 1 == self.places.len()
+    }
+}
+
+impl<'a> World<'a> {
+    fn cluster(&self) -> &Managed<'a> {
+        self.managed.as_ref().expect("the hosts form a cluster")
+    }
+
+    fn cluster_mut(&mut self) -> &mut Managed<'a> {
+        self.managed.as_mut().expect("the hosts form a cluster")
+    }
+
+    /// Returns `true` if nobody starts the process of this host.
+    pub(super) fn is_off(&self, host: usize) -> bool {
+        let member = self.hosts[host].member;
+        (self.managed.as_ref()).is_some_and(|it| it.places[member].is_off)
+    }
+
+    /// Returns `true` if a log keeps nothing on disk. The checkers do not know such logs.
+    pub(super) fn is_in_memory(&self, log: usize) -> bool {
+        let is_memory = |it: &Managed<'_>| it.logs[log].policy.durability == Durability::Memory;
+        self.managed.as_ref().is_some_and(is_memory)
+    }
+
+    /// Returns `true` if no keeper may promote a backup of a log.
+    pub(super) fn needs_promotions(&self, log: usize) -> bool {
+        (self.managed.as_ref()).is_none_or(|it| it.logs[log].policy.write_ack != WriteAck::Quorum)
+    }
+
+    fn at_of(&self, host: usize, copy: CopyId) -> Option<At> {
+        let log = *self.cluster().indexes.get(&copy)?;
+        Some(At { host, log })
+    }
+
+    /// Adds the log of a founding, and starts its clients.
+    fn add_log(&mut self, copy: CopyId, entry: &quorate_cluster::Log) -> usize {
+        let (log, policy, founders) = (self.logs.len(), entry.policy, entry.founders.clone());
+        let mut settings = self.cluster().log_plan(self.plan, copy, policy, founders);
+        if entry.is_in_memory() {
+            settings.clients.count = 0;
+        }
+        for client in 0..settings.clients.count {
+            self.within(1_000, Event::Client { log, client });
+        }
+        self.logs
+            .push(Log::new(settings, self.plan, self.rng.fork()));
+        self.logs[log].may_have_changed = true;
+        for host in &mut self.hosts {
+            host.slots.push(Slot::default());
+        }
+        let (had_quorum, cluster) = (self.now, self.cluster_mut());
+        cluster.indexes.insert(copy, log);
+        cluster.logs.push(LogFacts {
+            copy,
+            policy,
+            had_quorum,
+            ..LogFacts::default()
+        });
+        log
+    }
+}
+
+/// Workload of the catalog: only keepers and the operator use it.
+struct NoClients;
+
+impl Workload for NoClients {
+    type Machine = Catalog;
+    type Input = ();
+    type Output = ();
+
+    fn machine(&self) -> Catalog {
+        Catalog::default()
+    }
+
+    fn draw(&self, _: &mut Rng, _: u64) {}
+
+    fn command(&self, (): &()) -> Option<Bytes> {
+        None
+    }
+
+    fn answer(&self, (): &(), _: Vec<Outcome>) {}
+
+    fn query(&self, _: &Catalog, (): &()) {}
+
+    fn closing(&self, _: u64) -> Vec<()> {
+        Vec::new()
+    }
+
+    fn judge(&self, _: &[Operation<(), ()>]) -> Result<(), String> {
+        Ok(())
+    }
+}

@@ -1,0 +1,208 @@
+//! Orders of an operator who does not wait for their results, and faults that only a cluster has.
+
+use std::time::Duration;
+
+use quorate_cluster::{HostState, LogSpec, Order};
+use quorate_core::{Durability, NodeId, Policy, Protocol, ReplicationMode, Rng, WriteAck};
+
+use super::driver::{Awaited, KIND};
+use crate::checker::Verdict;
+use crate::world::directory::Task;
+use crate::world::{At, Event, World, id, index};
+use crate::{ClusterFault, HOSTS_MAX};
+
+fn one_of<T: Clone>(rng: &mut Rng, all: &[T]) -> Option<T> {
+    all.get(rng.below(all.len().max(1) as u64) as usize)
+        .cloned()
+}
+
+/// Draws up to `count` different hosts.
+pub(super) fn some_of(rng: &mut Rng, mut all: Vec<NodeId>, count: usize) -> Vec<NodeId> {
+    let count = count.min(all.len());
+    let mut draw = |_| all.swap_remove(rng.below(all.len() as u64) as usize);
+    (0..count).map(&mut draw).collect()
+}
+
+impl World<'_> {
+    pub(in crate::world) fn begin_cluster_fault(
+        &mut self,
+        fault: ClusterFault,
+        lasts: Duration,
+    ) -> Verdict {
+        // Seeds that are lost before they have founded anything may as well found anew.
+        let is_founded = self.cluster().truth.serial > 0;
+        match fault {
+            ClusterFault::Create(dice) => self.cluster_mut().wishes.push((dice, true)),
+            ClusterFault::Order(dice) => self.cluster_mut().wishes.push((dice, false)),
+            ClusterFault::Join(member) => self.switch_on(member),
+            ClusterFault::Die(member) if is_founded => self.let_die(member),
+            ClusterFault::Lose(member) if is_founded => self.lose_disk(member, lasts),
+            ClusterFault::NewAddress(member) if is_founded => {
+                self.crash(self.places[member], None);
+                self.cluster_mut().places[member].address += "-moved";
+                self.trace.mark("a host got another address");
+            }
+            ClusterFault::CopyDisk(member) => self.copy_disk(member),
+            ClusterFault::Scene(scene) => self.cluster_mut().script.scene = Some(scene),
+            ClusterFault::Die(_) | ClusterFault::Lose(_) | ClusterFault::NewAddress(_) => {}
+        }
+        self.give_orders()
+    }
+
+    pub(super) fn switch_on(&mut self, member: usize) {
+        let place = &mut self.cluster_mut().places[member];
+        place.is_off = place.is_dead;
+        self.mount(self.places[member]);
+    }
+
+    pub(super) fn switch_off(&mut self, member: usize) {
+        self.cluster_mut().places[member].is_off = true;
+        let survival = self.any_survival();
+        self.lose_power(self.places[member], survival);
+    }
+
+    pub(super) fn let_die(&mut self, member: usize) {
+        self.note_loss(member);
+        self.switch_off(member);
+        self.cluster_mut().places[member].is_dead = true;
+    }
+
+    /// Gives a member an empty disk, with which it starts after `wait`.
+    pub(super) fn lose_disk(&mut self, member: usize, wait: Duration) {
+        self.note_loss(member);
+        self.lose(member);
+        let host = self.places[member];
+        (self.hosts[host].is_mounted, self.hosts[host].down_until) = (true, self.now.after(wait));
+        self.after(wait, Event::Start(host));
+    }
+
+    /// Notes the logs that may rely on the disk of a member.
+    pub(super) fn note_loss(&mut self, member: usize) {
+        for at in self.logs_of(self.places[member]) {
+            let has_copy = self[at].facts.may_be_there || self[at].copy.live_at.is_some();
+            self.cluster_mut().logs[at.log].is_hit |= has_copy;
+        }
+    }
+
+    /// Restarts a member, and copies its disk meanwhile if all its logs are whole.
+    pub(super) fn copy_disk(&mut self, member: usize) {
+        let host = self.places[member];
+        let is_plain = |at: At| match self[at].task {
+            Task::Run => self[at].facts.is_whole() || self.is_in_memory(at.log),
+            _ => !self[at].facts.may_be_there,
+        };
+        if self.cluster().image.is_none()
+            && self.runs(id(member))
+            && self.logs_of(host).all(is_plain)
+        {
+            self.cluster_mut().image = Some(self.restart_with_copy(member));
+        }
+    }
+
+    /// Lets the operator give the orders that wait, and start the hosts that were added again.
+    pub(in crate::world) fn look_at_cluster(&mut self) -> Verdict {
+        self.note_quorums();
+        let members: Vec<_> = self
+            .cluster()
+            .truth
+            .members()
+            .map(|it| index(it.0))
+            .collect();
+        for host in members
+            .into_iter()
+            .map(|it| self.places[it])
+            .collect::<Vec<_>>()
+        {
+            if !self.hosts[host].is_mounted {
+                self.mount(host);
+            }
+        }
+        self.give_orders()
+    }
+
+    fn give_orders(&mut self) -> Verdict {
+        while let Some(&(dice, creates)) = self.cluster().wishes.first()
+            && let Some(host) = self.any_confirmed()
+        {
+            self.cluster_mut().wishes.remove(0);
+            let rng = &mut Rng::new(dice);
+            let order = if creates {
+                Some(self.draw_log(rng))
+            } else {
+                self.draw_order(rng)
+            };
+            self.propose(host, Awaited::Nothing, order.into_iter().collect())?;
+        }
+        Ok(())
+    }
+
+    /// Returns a host that takes orders.
+    pub(super) fn any_confirmed(&mut self) -> Option<usize> {
+        let takes_orders = |host: &usize| {
+            let (at, driver) = (At::only(*host), self.hosts[*host].driver.as_ref());
+            let knows_hosts =
+                |it: &quorate_cluster::Keeper| it.catalog().hosts.len() >= self.cluster().seeds;
+            self.is_active(at)
+                && self.running(at).state.status.leader.is_some()
+                && driver.is_some_and(|it| it.keeper.is_confirmed() && knows_hosts(&it.keeper))
+        };
+        let hosts: Vec<_> = self.places.iter().copied().filter(takes_orders).collect();
+        one_of(&mut self.rng, &hosts)
+    }
+
+    /// Draws a log. Names repeat, so that some orders find theirs in use.
+    fn draw_log(&self, rng: &mut Rng) -> Order {
+        let (cluster, mut policy) = (self.cluster(), Policy::default());
+        policy.protocol = Protocol::ALL[rng.below(3) as usize];
+        if rng.one_in(4) {
+            policy.strategy = ReplicationMode::Auto;
+        }
+        if self.places.len() > HOSTS_MAX {
+            return Order::create(rng.next().to_string(), KIND, LogSpec::new(policy));
+        } else if rng.one_in(6) && !cluster.script.restarts_all() {
+            policy.durability = Durability::Memory;
+        } else if rng.one_in(4) && !policy.protocol.is_consensus() {
+            // Its engines still wait for a quorum, or the checkers could not follow them.
+            policy.write_ack = WriteAck::One;
+        }
+        let (spec, copies) = (
+            LogSpec::new(policy),
+            [1, 1, 2, 3, 3, 4][rng.below(6) as usize],
+        );
+        let spec = match rng.below(8) {
+            0 => spec.hosts(some_of(rng, cluster.truth.active().collect(), copies)),
+            1 => spec.leader_zone(format!("zone-{}", rng.below(3))),
+            2 | 3 => spec.copies(copies),
+            _ => spec,
+        };
+        Order::create(rng.below(12).to_string(), KIND, spec)
+    }
+
+    /// Draws an order, which the catalog may refuse.
+    pub(super) fn draw_order(&mut self, rng: &mut Rng) -> Option<Order> {
+        let truth = &self.cluster().truth;
+        let hosts: Vec<_> = truth.members().map(|it| it.0).collect();
+        let log = one_of(rng, &truth.logs.keys().copied().collect::<Vec<_>>());
+        let (host, copies) = (
+            one_of(rng, &hosts)?,
+            [1, 2, 3, 3, 3, 4][rng.below(6) as usize],
+        );
+        Some(match rng.below(16) {
+            0 => Order::Drop(log?),
+            1..=3 => Order::Copies(log?, copies as u64),
+            4..=7 => Order::Move(log?, some_of(rng, hosts, copies)),
+            8 => Order::Lead(log?, host),
+            9 | 10 => Order::Host(host, HostState::Draining),
+            11 => Order::Host(host, HostState::Leaving),
+            12 if rng.one_in(2) => Order::Host(host, HostState::Removed),
+            12 => Order::Voters([1, 3, 3, 5][rng.below(4) as usize]),
+            13 => Order::Host(host, HostState::Active),
+            _ => {
+                let member = rng.below(self.places.len() as u64) as usize;
+                let is_running = !self.cluster().places[member].is_off;
+                self.cluster_mut().places[member].is_invited |= is_running;
+                is_running.then(|| Order::Add(id(member), self.record_of(member)))?
+            }
+        })
+    }
+}

@@ -1,0 +1,504 @@
+//! The end of a run: the cluster heals, meets one [`Scene`], heals again, and serves.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_cluster::{HostState, LogId, Order};
+use quorate_core::{Epoch, NodeId, Rng};
+
+use super::driver::Awaited;
+use super::operator::some_of;
+use crate::checker::{Verdict, Violation};
+use crate::plan::cut;
+use crate::world::{At, World, id, index};
+use crate::{Fault, Moment, Scene};
+
+/// Time in which a cluster has to meet its goals, beyond that for a replacement.
+const HEALING: Duration = Duration::from_secs(240);
+/// Time after which a cluster that has met its goals has also evened out its leaders, and time for
+/// which nothing may happen after that.
+const STILL: (Duration, Duration) = (Duration::from_secs(7), Duration::from_secs(4));
+/// Number of the cut of a scene among the faults.
+const CUT: usize = usize::MAX;
+
+const fn wait(seconds: u64) -> Cue {
+    Cue::Wait(Duration::from_secs(seconds))
+}
+
+/// Step of a scene. The next one follows once it is done.
+#[derive(Clone, Debug)]
+enum Cue {
+    /// All goals are met, and then nothing moves.
+    Settle,
+    /// Draws the cues of the scene.
+    Scene,
+    Wait(Duration),
+    Stop(NodeId),
+    Start(NodeId),
+    Die(NodeId),
+    Lose(NodeId),
+    CopyDisk(NodeId),
+    /// Gives the logs that have a single copy more, or moves them from this host.
+    Spread(NodeId),
+    PutBack,
+    /// Replaces the disk of a host that has only an older catalog.
+    Rescue(NodeId),
+    Cut(Option<Fault>),
+    Order(Order),
+    /// From now on, no copy and no vote may move.
+    Freeze,
+    /// From now on, snapshots load slowly, and no move may be undone.
+    Slow,
+    /// A log is on these hosts. Then all hosts stop but a bare majority of them.
+    StopAfterMove(LogId, Vec<NodeId>),
+    /// A host has no copy of a log that has three.
+    Drained(NodeId),
+    /// No host calls the cluster healthy.
+    Unhealthy,
+    /// The moves since hosts had these numbers of copies were needed.
+    FewMoves(Vec<usize>),
+    /// Each log with a majority of running hosts serves.
+    Serve,
+}
+
+#[derive(Default)]
+pub(super) struct Script {
+    pub(super) scene: Option<Scene>,
+    cues: VecDeque<Cue>,
+    /// Time at which the first cue began.
+    began: Moment,
+    /// Serial number and epoch of the catalog while all goals are met, and since when they are.
+    met: Option<((u64, Epoch), Moment)>,
+    /// Time of the last fault, once they are over and no link is cut.
+    calm_since: Option<Moment>,
+    pub(super) is_frozen: bool,
+    pub(super) is_patient: bool,
+    /// Number of copies that were ordered since the scene began.
+    pub(super) moves: usize,
+}
+
+impl Script {
+    pub(super) fn is_calm_since(&self, now: Moment, time: Duration) -> bool {
+        self.calm_since.is_some_and(|it| it.after(time) <= now)
+    }
+
+    /// Returns `true` if all hosts will restart, and no log may move because of that.
+    pub(super) fn restarts_all(&self) -> bool {
+        self.scene == Some(Scene::Outage)
+    }
+
+    /// Skips to the last cue.
+    pub(super) fn end(&mut self) {
+        self.cues.drain(..self.cues.len().saturating_sub(1));
+        (self.is_frozen, self.is_patient) = (false, false);
+    }
+}
+
+impl World<'_> {
+    fn script(&mut self) -> &mut Script {
+        &mut self.cluster_mut().script
+    }
+
+    pub(in crate::world) fn begin_script(&mut self) {
+        let (now, script) = (self.now, self.script());
+        script.cues = [Cue::Settle, Cue::Scene, Cue::Serve].into();
+        (script.began, script.calm_since) = (now, Some(now.after(Duration::from_secs(8))));
+    }
+
+    /// Takes the cues that are due. Returns `true` after the last one.
+    pub(in crate::world) fn follow_script(&mut self) -> Result<bool, Violation> {
+        while let Some(cue) = self.script().cues.pop_front() {
+            if let Err(why) = self.take_cue(&cue)? {
+                let limit = HEALING + self.cluster().replace_after;
+                if self.script().began.after(limit) < self.now {
+                    let invariant = match cue {
+                        Cue::Serve => "a log with a quorum serves (K10)",
+                        _ => "all goals are met that need no operator (K9)",
+                    };
+                    return Err(Violation::new(invariant, why + &self.all_healths()));
+                }
+                self.script().cues.push_front(cue);
+                return Ok(false);
+            }
+            self.trace.line(self.now, None, || format!("done: {cue:?}"));
+            (self.script().began, self.script().met) = (self.now, None);
+        }
+        Ok(true)
+    }
+
+    fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_cluster::Health)> {
+        self.cluster().truth.members().filter_map(|(id, _)| {
+            let driver = self.hosts[self.places[index(id)]].driver.as_ref()?;
+            Some((id, driver.keeper.health()))
+        })
+    }
+
+    fn all_healths(&self) -> String {
+        let lines = self
+            .healths()
+            .map(|(id, it)| format!("\n  host {id}: {it}"));
+        lines.collect::<Vec<_>>().concat()
+    }
+
+    /// Takes a cue. The inner error tells what it waits for.
+    fn take_cue(&mut self, cue: &Cue) -> Result<Result<(), String>, Violation> {
+        let now = self.now;
+        match cue {
+            Cue::Settle => return self.settle_cluster(),
+            Cue::Scene => {
+                let cues = self.script().scene.map(|scene| self.draw_scene(scene));
+                self.add_cues(cues.unwrap_or_default());
+            }
+            Cue::Wait(time) if self.script().began.after(*time) > now => {
+                return Ok(Err(String::new()));
+            }
+            Cue::Wait(_) => return Ok(Ok(())),
+            Cue::Stop(host) => self.switch_off(index(*host)),
+            Cue::Start(host) => self.switch_on(index(*host)),
+            Cue::Die(host) => self.let_die(index(*host)),
+            Cue::Lose(host) => self.lose_disk(index(*host), Duration::ZERO),
+            Cue::CopyDisk(host) => self.copy_disk(index(*host)),
+            Cue::Spread(host) => self.spread_from(*host),
+            Cue::PutBack => self.put_back_image(),
+            Cue::Rescue(host) if self[self.place(index(*host), 0)].facts.is_unchecked => {
+                self.trace.mark("an older copy of the catalog waited");
+                self.lose_disk(index(*host), Duration::ZERO);
+            }
+            Cue::Cut(Some(cut)) => self.network.begin(now, CUT, cut),
+            Cue::Cut(None) => self.network.end(CUT),
+            Cue::Order(order) => match self.any_confirmed() {
+                Some(host) => self.propose(host, Awaited::Nothing, vec![order.clone()])?,
+                None => return Ok(Err("no host takes orders".to_owned())),
+            },
+            Cue::Freeze => self.script().is_frozen = true,
+            Cue::Slow => (self.cluster_mut().slow, self.script().is_patient) = (STILL.0, true),
+            Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
+            Cue::Drained(host) => return Ok(self.check_drained(*host)),
+            Cue::Unhealthy => self.check_healths(false)?,
+            Cue::FewMoves(before) => self.check_moves(before)?,
+            Cue::Serve => return Ok(self.serve_logs()),
+            Cue::Rescue(_) => {}
+        }
+        let calm_since = &mut self.script().calm_since;
+        match cue {
+            Cue::Cut(cut) => *calm_since = cut.is_none().then_some(now),
+            Cue::Order(_) | Cue::Unhealthy => {}
+            _ => *calm_since = calm_since.map(|it| it.max(now)),
+        }
+        Ok(Ok(()))
+    }
+
+    fn add_cues(&mut self, cues: Vec<Cue>) {
+        for cue in cues.into_iter().rev() {
+            self.script().cues.push_front(cue);
+        }
+    }
+
+    fn settle_cluster(&mut self) -> Result<Result<(), String>, Violation> {
+        let epoch = self
+            .leader_of(0)
+            .map(|at| self.running(at).state.status.epoch);
+        let state = (self.cluster().truth.serial, epoch.unwrap_or_default());
+        let (goals, now, is_able) = (self.check_goals(), self.now, self.is_able());
+        let met = self.script().met.take();
+        let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
+        let met = met.filter(|it| it.0 == state && goals.is_ok());
+        if was_still && !is_able {
+            self.trace.mark("a cluster needed an operator");
+            self.script().end();
+            return Ok(Ok(()));
+        } else if was_still && met.is_none() {
+            let what = format!("{goals:?} at {state:?}");
+            return Err(Violation::new("then nothing moves (K8)", what));
+        } else if met.is_some_and(|(_, since)| since.after(STILL.0 + STILL.1) <= now) {
+            self.trace.mark("a cluster met all its goals");
+            return self.check_healths(true).map(Ok);
+        }
+        self.script().met = met.or(Some((state, now))).filter(|_| goals.is_ok());
+        Ok(goals.and(Err("the catalog goes on changing".to_owned())))
+    }
+
+    fn check_healths(&self, is_ok: bool) -> Verdict {
+        let (cluster, last) = (self.cluster(), self.places.len() - 1);
+        let waits = cluster.is_stranger(last) && self.runs(id(last));
+        let is_true = |health: &quorate_cluster::Health| {
+            let mut logs = health.logs.iter().chain([&health.catalog]);
+            logs.all(|it| it.unmet.is_empty()) == is_ok && (!is_ok || waits || health.is_ok())
+        };
+        if self.healths().all(|(_, health)| is_true(&health)) {
+            return Ok(());
+        }
+        Err(Violation::new(
+            "the health is true (K11)",
+            self.all_healths(),
+        ))
+    }
+
+    fn check_drained(&self, host: NodeId) -> Result<(), String> {
+        let truth = &self.cluster().truth;
+        let mut logs = truth
+            .all_logs()
+            .filter(|(_, it)| it.copies == 3 && it.hosts.contains(&host));
+        logs.next()
+            .map_or(Ok(()), |it| Err(format!("host {host} keeps {it:?}")))
+    }
+
+    fn check_moves(&mut self, before: &[usize]) -> Verdict {
+        let gained = before
+            .iter()
+            .enumerate()
+            .map(|(it, had)| self.load_of(id(it)).saturating_sub(*had));
+        let needed: usize = gained.sum();
+        let moves = self.script().moves;
+        self.trace.line(self.now, None, || {
+            format!("{moves} copies moved, {needed} had to")
+        });
+        if 5 * moves <= 6 * needed {
+            return Ok(());
+        }
+        let what = format!("{moves} have moved, where {needed} had to");
+        Err(Violation::new(
+            "new hosts get their share with few moves (K8)",
+            what,
+        ))
+    }
+
+    fn stop_after_move(&mut self, log: LogId, hosts: &[NodeId]) -> Result<(), String> {
+        let present = &self.cluster().truth.logs[&log].hosts;
+        if present.len() != hosts.len() || !hosts.iter().all(|it| present.contains(it)) {
+            return Err(format!("log {log} is not on {hosts:?}"));
+        }
+        self.trace.mark("hosts stopped right after a move");
+        let all: Vec<_> = (0..self.places.len())
+            .map(id)
+            .filter(|it| self.runs(*it))
+            .collect();
+        let stops = all.iter().copied().map(Cue::Stop);
+        let starts = hosts[..=hosts.len() / 2]
+            .iter()
+            .chain(&all)
+            .copied()
+            .map(Cue::Start);
+        let mut cues: Vec<_> = stops.chain(starts).collect();
+        cues.insert(all.len() + hosts.len() / 2 + 1, Cue::Serve);
+        self.add_cues(cues);
+        Ok(())
+    }
+
+    fn serve_logs(&mut self) -> Result<(), String> {
+        let (truth, mut owing) = (Arc::clone(&self.cluster().truth), Vec::new());
+        let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
+        let has_catalog = !self.is_stranded(0) && !truth.members().any(|it| is_off(&it.0));
+        for (id, log) in truth
+            .all_logs()
+            .filter(|(_, it)| it.history.is_some() && !it.is_in_memory())
+        {
+            let index = self.index_of(id, log).expect("it has a history");
+            let running: Vec<_> = log.hosts.iter().filter(|it| !is_off(it)).collect();
+            let is_steady = log.change.is_none();
+            let has_quorum = 2 * running.len() > log.hosts.len() && !self.is_stranded(index);
+            let places = running
+                .iter()
+                .map(|it| self.place(crate::world::index(**it), index));
+            let mut whole = places.filter(|at| self[*at].facts.is_whole());
+            if is_steady && has_quorum && (has_catalog || log.hosts.len() > 1) {
+                owing.extend(whole.next());
+            }
+        }
+        owing.retain(|at: &At| !self.has_served(*at));
+        if let Some(at) = owing.first() {
+            return Err(format!(
+                "{}host {} does not serve",
+                self.label(*at),
+                self.id_of(*at)
+            ));
+        }
+        let slots = self.hosts.iter_mut().flat_map(|it| &mut it.slots);
+        slots.for_each(|slot| slot.closing = None);
+        Ok(())
+    }
+
+    fn spread_from(&mut self, host: NodeId) {
+        let mut others = self.usable();
+        others.retain(|it| *it != host);
+        let truth = Arc::clone(&self.cluster().truth);
+        let few = truth
+            .all_logs()
+            .filter(|(_, it)| it.copies < 3 && it.hosts.contains(&host));
+        let orders = few.map(|(id, _)| match self.rng.below(3) {
+            0 => Order::Move(id, some_of(&mut self.rng, others.clone(), 3)),
+            _ => Order::Copies(id, 3),
+        });
+        let cues = orders.chain([Order::Voters(3)]).map(Cue::Order).collect();
+        self.add_cues(cues);
+    }
+
+    /// Starts a host on the copy of its disk, unless a log has no other voter to tell it from the
+    /// present one. That is a stated limit.
+    fn put_back_image(&mut self) {
+        let Some(image) = self.cluster_mut().image.take() else {
+            return;
+        };
+        let (member, truth) = (self.hosts[image].member, &self.cluster().truth);
+        let (alone, is_member) = (
+            [id(member)],
+            truth.state_of(id(member)) != HostState::Removed,
+        );
+        if is_member && self.voters() != alone && truth.all_logs().all(|it| it.1.hosts != alone) {
+            self.note_loss(member);
+            self.replace_disk(member, image);
+            self.mount(image);
+        }
+    }
+
+    fn draw_scene(&mut self, scene: Scene) -> Vec<Cue> {
+        let (mut rng, usable) = (self.rng.fork(), self.usable());
+        let (host, truth) = (self.pick(&usable), Arc::clone(&self.cluster().truth));
+        let all = (0..self.places.len()).map(id);
+        let (running, spares): (Vec<_>, Vec<_>) = all.clone().partition(|it| self.runs(*it));
+        let (joins, voters) = (spares.into_iter().map(Cue::Start), self.voters());
+        self.script().moves = 0;
+        let mut cues = match scene {
+            Scene::Outage => self.outage(&mut rng, &running),
+            Scene::Death => [Cue::Die(host)].into_iter().chain(joins.take(1)).collect(),
+            Scene::HostDown => self.host_down(&mut rng, host),
+            Scene::NoCatalog => {
+                let count = voters.len().div_ceil(2);
+                let lost = some_of(&mut rng, voters, count);
+                let (stops, starts) = (running.iter().copied().map(Cue::Stop), running.iter());
+                let starts = starts
+                    .filter(|it| !lost.contains(it))
+                    .copied()
+                    .map(Cue::Start);
+                let rest = [Cue::Serve]
+                    .into_iter()
+                    .chain(lost.iter().copied().map(Cue::Start));
+                self.trace.mark("logs served without the catalog");
+                stops.chain(starts).chain(rest).collect()
+            }
+            Scene::LostSeeds => self.lost_seeds(&mut rng, &usable),
+            Scene::CutLink if usable.len() >= 5 => {
+                let leader = self
+                    .leader_of(0)
+                    .map(|at| self.id_of(at))
+                    .filter(|_| rng.one_in(2));
+                let mut ends = some_of(&mut rng, usable, 2);
+                ends[0] = leader.filter(|it| *it != ends[1]).unwrap_or(ends[0]);
+                let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
+                let drain = Cue::Order(Order::Host(host, HostState::Draining));
+                let fits = truth.all_logs().all(|it| it.1.copies <= 3);
+                let cues = vec![
+                    link,
+                    wait(rng.below(5)),
+                    drain,
+                    Cue::Drained(host),
+                    Cue::Cut(None),
+                ];
+                if fits { cues } else { Vec::new() }
+            }
+            Scene::CutLink => Vec::new(),
+            Scene::SlowMove | Scene::StopAfterMove => self.one_move(&mut rng, scene, usable),
+            Scene::OlderCopy => {
+                let host = self
+                    .cluster()
+                    .image
+                    .map_or(host, |it| id(self.hosts[it].member));
+                let grown = [Cue::Settle, Cue::Spread(host), Cue::Settle];
+                let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
+                [Cue::CopyDisk(host)]
+                    .into_iter()
+                    .chain(joins)
+                    .chain(grown)
+                    .chain(back)
+                    .collect()
+            }
+            Scene::Growth => {
+                let before = Cue::FewMoves(all.map(|it| self.load_of(it)).collect());
+                let counted = self.places.len() > crate::HOSTS_MAX;
+                return joins
+                    .chain([Cue::Settle])
+                    .chain(counted.then_some(before))
+                    .collect();
+            }
+        };
+        cues.extend(cues.first().map(|_| Cue::Settle));
+        cues
+    }
+
+    /// Restarts all hosts in turn, and then cuts a third of them off for long.
+    fn outage(&mut self, rng: &mut Rng, running: &[NodeId]) -> Vec<Cue> {
+        let restart = |it: &NodeId| [Cue::Stop(*it), wait(1), Cue::Start(*it), wait(2)];
+        let mut cues: Vec<_> = [Cue::Freeze]
+            .into_iter()
+            .chain(running.iter().flat_map(restart))
+            .collect();
+        let voters = self.voters();
+        let holds = |it: &&NodeId| voters.contains(it) || self.load_of(**it) > 0;
+        let holders: Vec<_> = running.iter().filter(holds).copied().collect();
+        let count = holders.len().div_ceil(3).max(2);
+        if holders.len() > count {
+            let far = some_of(rng, holders, count);
+            let (far, near): (Vec<_>, Vec<_>) =
+                (0..self.places.len()).partition(|it| far.contains(&id(*it)));
+            let lasts = self.cluster().replace_after + Duration::from_secs(6);
+            cues.extend([
+                wait(3),
+                Cue::Cut(Some(cut(&far, &near))),
+                Cue::Wait(lasts),
+                Cue::Cut(None),
+            ]);
+            self.trace.mark("a third of the hosts was cut off");
+        }
+        cues
+    }
+
+    /// Gives orders while a host is down.
+    fn host_down(&mut self, rng: &mut Rng, host: NodeId) -> Vec<Cue> {
+        let mut cues = vec![Cue::Stop(host), Cue::Wait(Duration::from_millis(3_750))];
+        cues.extend((self.load_of(host) > 0).then_some(Cue::Unhealthy));
+        let (voters, truth) = (self.voters(), Arc::clone(&self.cluster().truth));
+        if voters.len() >= 3 || !voters.contains(&host) {
+            let held = truth.all_logs().filter(|(_, it)| it.hosts.contains(&host));
+            let orders = held.map(|(id, log)| match rng.below(3) {
+                0 => Order::Copies(id, 1 + rng.below(4)),
+                _ => Order::Move(id, some_of(rng, log.hosts.clone(), 2)),
+            });
+            cues.extend([wait(1)].into_iter().chain(orders.map(Cue::Order)));
+        }
+        cues.extend([wait(15), Cue::Start(host)]);
+        cues
+    }
+
+    /// Gives all seeds empty disks, in some runs after they were removed.
+    fn lost_seeds(&mut self, rng: &mut Rng, usable: &[NodeId]) -> Vec<Cue> {
+        let seeds = (0..self.cluster().seeds).map(id);
+        if usable.iter().all(|it| index(*it) < self.cluster().seeds) {
+            return Vec::new();
+        }
+        let mut cues = Vec::new();
+        if rng.one_in(2) {
+            let leave = |it| Cue::Order(Order::Host(it, HostState::Leaving));
+            cues.extend(seeds.clone().map(leave).chain([Cue::Settle]));
+        }
+        self.trace.mark("all seeds came back empty");
+        cues.extend(seeds.map(Cue::Lose).chain([wait(15)]));
+        cues
+    }
+
+    fn one_move(&self, rng: &mut Rng, scene: Scene, mut hosts: Vec<NodeId>) -> Vec<Cue> {
+        let logs = self.cluster().truth.all_logs();
+        let logs: Vec<_> = logs.filter(|(_, it)| !it.is_in_memory()).collect();
+        let Some(&(id, log)) = logs.get(rng.below(logs.len().max(1) as u64) as usize) else {
+            return Vec::new();
+        };
+        // The new hosts come first.
+        hosts.sort_by_key(|it| log.hosts.contains(it));
+        hosts.truncate(3);
+        let order = Cue::Order(Order::Move(id, hosts.clone()));
+        match scene {
+            Scene::SlowMove => vec![Cue::Slow, order],
+            _ => vec![order, Cue::StopAfterMove(id, hosts)],
+        }
+    }
+}
