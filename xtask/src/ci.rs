@@ -207,6 +207,7 @@ fn clusters() -> Result<Vec<Step>> {
     for step in &mut steps {
         step.arguments.push(server.to_string_lossy().into_owned());
     }
+    steps.push(step("a cluster that heals", "xtask demo --heal").slow());
     let upgrade = step("upgrade", "xtask upgrade").needs(&[needs::RELEASES]);
     steps.push(upgrade.slow());
     Ok(steps)

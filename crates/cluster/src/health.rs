@@ -100,6 +100,13 @@ impl Health {
         self.problems.is_empty() && self.all().all(|log| log.unmet.is_empty())
     }
 
+    /// Returns `true` if all goals are met, apart from the preferred leaders. A host that was slow
+    /// may get the lead back only after minutes.
+    pub fn is_settled(&self) -> bool {
+        let mut unmet = self.all().flat_map(|log| &log.unmet);
+        self.problems.is_empty() && unmet.all(|it| it.goal == Goal::Leader)
+    }
+
     /// Returns the health of the log with this name.
     pub fn log(&self, name: &str) -> Option<&LogHealth> {
         self.logs.iter().find(|log| log.name == name)

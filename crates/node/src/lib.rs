@@ -1,5 +1,7 @@
 //! Runtime of replicated logs, on tokio.
 //!
+//! A `Cluster` (feature `policy`) places logs on its hosts, and replaces the copies that it loses.
+//!
 //! A [`Host`] runs many logs with one directory, one port and one memory budget, and repairs them. Each is a [`Node`], which can
 //! also run alone.
 //!
@@ -91,6 +93,8 @@
 #![forbid(unsafe_code)]
 
 mod builder;
+#[cfg(feature = "policy")]
+mod cluster;
 mod config;
 mod error;
 mod host;
@@ -103,6 +107,8 @@ mod repair;
 mod runtime;
 
 pub use builder::NodeBuilder;
+#[cfg(feature = "policy")]
+pub use cluster::{Cluster, ClusterConfig, ClusterEnd, ClusterError};
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
@@ -122,6 +128,10 @@ pub use metrics::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };
+#[cfg(feature = "policy")]
+pub use quorate_cluster::{
+    Catalog, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec, UnmetGoal,
+};
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 pub use quorate_host::engine::{JournalStatus, RuntimeLimits};
 pub use quorate_host::{
@@ -129,6 +139,8 @@ pub use quorate_host::{
 };
 pub use quorate_journal::Keep;
 pub use remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
-pub use remote::{Client, ClientConfig, ClientError, PortConfig, Queryable, serve_clients};
+pub use remote::{
+    Client, ClientConfig, ClientError, ClusterClient, PortConfig, Queryable, serve_clients,
+};
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;

@@ -12,7 +12,8 @@
 #![cfg_attr(not(all(feature = "raft", feature = "node")), doc = "```ignore")]
 #![doc = include_str!("../examples/counter.rs")]
 //! ```
-//! The folder `examples` answers the next questions: many logs and a new host (`hosts`), a leader that stops (`embed`), new members (`members`), clients in other
+//! The folder `examples` answers the next questions: a cluster that places and heals its logs (`ledger`, `heal`),
+//! many logs and a new host (`hosts`), a leader that stops (`embed`), new members (`members`), clients in other
 //! processes (`client`), a feed of changes and a rolling upgrade (`jobs`), HTTP (`http`), a state in a database (`on_disk`), a copy of a cluster (`new_cluster`), and a protocol of your
 //! own (`protocol`).
 //!
@@ -26,7 +27,8 @@
 //! | use primary-backup replication without consensus | `primary_backup` | `primary-backup` | `quorate-primary-backup` |
 //! | choose how entries reach the other members | `replication` | `replication` | `quorate-replication` |
 //! | run logs in a program | `node` | `node` | `quorate-node` |
-//! | choose their protocols at run time | `node` | `policy` | `quorate-node` |
+//! | choose their protocols at run time, or let a `Cluster` place them | `node` | `policy` | `quorate-node` |
+//! | read the catalog of a cluster | `cluster` | `policy` | `quorate-cluster` |
 //! | serve its metrics to Prometheus | `node` | `metrics` | `quorate-node` |
 //! | use the journal and snapshots alone | `journal` | `node` | `quorate-journal` |
 //! | use the links between members alone | `transport` | `node` | `quorate-transport` |
@@ -36,6 +38,8 @@
 //! `node` and `policy`, and with it all protocols, are enabled by default. The main names stand at the root. This crate only re-exports the others, which can also be used directly.
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "policy")]
+pub use quorate_cluster as cluster;
 pub use quorate_core as core;
 #[cfg(feature = "node")]
 pub use quorate_journal as journal;
@@ -58,6 +62,10 @@ pub use quorate_core::{
     ApplyContext, Change, ClusterId, Member, NodeId, Policy, ReadLevel, RequestError, StateMachine,
     TypedStateMachine,
 };
+#[cfg(feature = "node")]
+pub use quorate_node::{Client, ClusterClient, Queryable};
+#[cfg(feature = "policy")]
+pub use quorate_node::{Cluster, ClusterConfig, ClusterEnd, ClusterError, Health, LogSpec};
 #[cfg(feature = "node")]
 pub use quorate_node::{Host, HostConfig, HostError, LogConfig, Node, NodeConfig};
 #[cfg(feature = "paxos")]

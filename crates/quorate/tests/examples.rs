@@ -3,9 +3,9 @@
 #![allow(clippy::result_large_err, reason = "the errors of redb are large")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitCode, Stdio};
 
 use quorate::core::{ReadLevel, encode_command};
 
@@ -17,12 +17,16 @@ mod hosts;
 mod http;
 #[path = "../examples/jobs/main.rs"]
 mod jobs;
+#[path = "../examples/ledger.rs"]
+mod ledger;
 #[path = "../examples/members.rs"]
 mod members;
 #[path = "../examples/new_cluster.rs"]
 mod new_cluster;
 #[path = "../examples/on_disk.rs"]
 mod on_disk;
+#[path = "../examples/heal/ports.rs"]
+mod ports;
 #[path = "../examples/protocol.rs"]
 mod protocol;
 #[path = "../examples/shards.rs"]
@@ -71,6 +75,68 @@ fn a_protocol_of_ones_own_replicates() {
 #[test]
 fn a_state_in_a_database_survives_a_restart() {
     on_disk::main().unwrap();
+}
+
+/// Set for the processes that are hosts of the ledger.
+const LEDGER: &str = "QUORATE_TEST_LEDGER";
+
+/// Runs a host until it is removed. Does nothing unless the next test asks for it.
+#[test]
+fn ledger_host() {
+    if std::env::var_os(LEDGER).is_some() {
+        assert_eq!(ledger::main().unwrap(), ExitCode::from(77));
+    }
+}
+
+/// Process of the ledger, which ends with the test.
+struct Ledger(Child);
+
+impl Ledger {
+    /// Types a line, and returns the answer.
+    fn ask(&mut self, line: &str) -> String {
+        writeln!(self.0.stdin.as_mut().unwrap(), "{line}").unwrap();
+        let lines = BufReader::new(self.0.stdout.as_mut().unwrap()).lines();
+        let is_answer = |it: &String| !it.is_empty() && !it.starts_with("running ");
+        lines.map(Result::unwrap).find(is_answer).unwrap()
+    }
+}
+
+impl Drop for Ledger {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_ledger_outlives_a_host_and_a_removed_host_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let seeds = [(); 4].map(|()| ports::free_address()).join(",");
+    let mut hosts = Vec::from([1, 2, 3, 4].map(|id| {
+        let mut host = Command::new(std::env::current_exe().unwrap());
+        host.args(["ledger_host", "--exact", "--nocapture", "--quiet"]);
+        host.envs([
+            (LEDGER, "1"),
+            ("ZONE", "a"),
+            ("SEEDS", &seeds),
+            ("ID", &id.to_string()),
+        ]);
+        host.env("DIR", dir.path().join(id.to_string()));
+        Ledger(
+            host.stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        )
+    }));
+    assert_eq!(hosts[0].ask("acme 5"), "acme has 5");
+    assert_eq!(hosts[1].ask("initech 1"), "initech has 1");
+    assert_eq!(hosts[3].ask("acme -2"), "acme has 3");
+    assert_eq!(hosts[2].ask("drop initech"), "done");
+    assert_eq!(hosts[0].ask("remove 4"), "done");
+    assert!(hosts[3].0.wait().unwrap().success());
+    hosts.remove(0);
+    assert_eq!(hosts[0].ask("acme 4"), "acme has 7");
+    assert_eq!(hosts[1].ask("initech 2"), "initech has 2");
 }
 
 /// Directory for the process that is killed.

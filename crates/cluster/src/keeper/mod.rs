@@ -184,6 +184,14 @@ impl Keeper {
         &self.catalog
     }
 
+    /// Returns the address of a host for clients. What it reports counts more than the catalog,
+    /// which cannot change without a quorum.
+    pub fn client_address(&self, host: NodeId) -> Option<&str> {
+        let reported = self.heard.report(host).map(|it| &it.record);
+        let record = reported.or_else(|| Some(&self.catalog.hosts.get(&host)?.record))?;
+        Some(record.client_address.as_str()).filter(|it| !it.is_empty())
+    }
+
     /// Returns `true` once a quorum has confirmed the catalog since this start.
     pub const fn is_confirmed(&self) -> bool {
         self.confirmed.is_some()

@@ -22,6 +22,11 @@ const SESSIONS: u64 = 1 << 52;
 pub struct HistoryId(pub(super) u64);
 
 impl HistoryId {
+    /// Returns the id for which [`Self::get`] has returned this number.
+    pub const fn new(number: u64) -> Self {
+        Self(number)
+    }
+
     /// Returns its number.
     pub const fn get(self) -> u64 {
         self.0

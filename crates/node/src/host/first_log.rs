@@ -76,6 +76,7 @@ impl Root {
             peers: Box::new(OwnTransport(port)),
             memory: None,
             shares: Shares::Nothing,
+            bandwidth: None,
             clocks: Clocks::new(),
             supervision,
         }

@@ -6,6 +6,8 @@
 mod config;
 mod first_log;
 mod log_config;
+#[cfg(feature = "policy")]
+pub(crate) mod mailbox;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod named_log;

@@ -53,6 +53,7 @@ impl NamedLog {
             config,
             settings,
             clocks: this.shared.clocks,
+            bandwidth: this.shared.bandwidth.clone(),
             records: Box::new(this.clone()),
             peers: Box::new(this),
             memory: Some(memory),

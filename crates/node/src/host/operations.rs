@@ -107,7 +107,7 @@ impl State {
     }
 
     /// Returns the shared parts. Starts them if this is the first named log.
-    async fn shared(&self) -> Result<Arc<SharedParts>, HostError> {
+    pub(super) async fn shared(&self) -> Result<Arc<SharedParts>, HostError> {
         if let Some(parts) = lock(&self.shared).clone() {
             return Ok(parts);
         }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_core::{Life, NodeId};
 use quorate_host::{Greeting, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
@@ -28,9 +28,14 @@ use crate::runtime::park::lock;
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
 const DECISIONS_MAX: usize = 4;
 
+/// First byte of a frame that is for the host itself. Those of logs begin with lower ones.
+pub(super) const FOR_HOST: u8 = 128;
+
 /// Receiver of all frames on the shared connections.
 pub(crate) struct Router {
     routes: RwLock<HashMap<LogName, Arc<Route>>>,
+    /// Queue of the frames for the host itself, once somebody reads them.
+    pub(super) mailbox: OnceLock<mpsc::Sender<(NodeId, Bytes)>>,
     pub(crate) dropped: AtomicU64,
     gather: Gather,
     decisions: Semaphore,
@@ -60,6 +65,7 @@ impl Router {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             routes: RwLock::default(),
+            mailbox: OnceLock::new(),
             dropped: AtomicU64::new(0),
             gather: Gather::default(),
             decisions: Semaphore::new(DECISIONS_MAX),
@@ -113,6 +119,11 @@ impl Sink for Router {
             ..
         }) = slot.take()
         {
+            if let (Some(&FOR_HOST), Some(mailbox)) = (payload.first(), self.mailbox.get()) {
+                // Such messages are repeated.
+                let _ = mailbox.try_send((from, payload.slice(1..)));
+                return Poll::Ready(ControlFlow::Continue(()));
+            }
             // A frame never creates a log.
             let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner);
             match LogFrame::decode(&payload)

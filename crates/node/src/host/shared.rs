@@ -20,6 +20,7 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::host::route::Router;
 use crate::host::shared_journal::{Copying, Failure, SharedWriter};
+use crate::log::snapshot_bandwidth::Bandwidth;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
 use crate::runtime::clock::Clocks;
@@ -47,6 +48,7 @@ pub(crate) struct SharedParts {
     pub(crate) router: Arc<Router>,
     pub(crate) links: Arc<Links>,
     pub(crate) repeater: Arc<Repeater>,
+    pub(crate) bandwidth: Option<Arc<Bandwidth>>,
     tending: (oneshot::Sender<()>, JoinHandle<()>),
 }
 
@@ -105,6 +107,7 @@ impl SharedParts {
         Ok(Self {
             journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
             tending: (stop, tokio::spawn(tending.in_current_span())),
+            bandwidth: Bandwidth::new(config.replica.snapshot_bytes_per_second),
             cluster,
             clocks,
             journal,

@@ -1,6 +1,7 @@
 //! Life of a log from its opening to its end: its runs, and the repairs between them.
 
 use std::future::poll_fn;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -144,6 +145,8 @@ impl<S: StateMachine> Supervisor<S> {
             } else {
                 self.next(&stopped, &last, &mut failure)
             };
+            last.is_restarting
+                .store(next != Next::End, Ordering::Relaxed);
             let mut disk_timeout = Duration::MAX;
             if next == Next::End {
                 refuse_all(&mut ended.queues.clients);

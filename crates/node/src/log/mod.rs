@@ -25,6 +25,7 @@ pub(crate) mod pending;
 pub(crate) mod request;
 pub(crate) mod retries;
 pub(crate) mod session;
+pub(crate) mod snapshot_bandwidth;
 pub(crate) mod snapshot_loading;
 pub(crate) mod snapshot_pace;
 pub(crate) mod snapshot_thread;

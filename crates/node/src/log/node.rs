@@ -1,7 +1,7 @@
 //! Handle to a running member.
 
 use std::fmt;
-use std::sync::atomic::AtomicU16;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -70,6 +70,8 @@ pub(crate) struct Run {
     pub(crate) links: Arc<Links>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) file_check: LastCheck,
+    /// Set once this run has ended, and the host prepares the next one.
+    pub(crate) is_restarting: AtomicBool,
 }
 
 impl Run {

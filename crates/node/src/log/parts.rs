@@ -15,6 +15,7 @@ use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
 use crate::log::admission::Verifier;
 use crate::log::peer_inbox::Inbox;
+use crate::log::snapshot_bandwidth::Bandwidth;
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
@@ -32,6 +33,8 @@ pub(crate) struct LogParts {
     /// `None` if the log has its own budget.
     pub(crate) memory: Option<Counted>,
     pub(crate) shares: Shares,
+    /// Limit for sending snapshots that it shares with other logs.
+    pub(crate) bandwidth: Option<Arc<Bandwidth>>,
     pub(crate) clocks: Clocks,
     pub(crate) supervision: Supervision,
 }

@@ -29,6 +29,11 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(crate) trait Endpoint: Sync {
     type Reply;
 
+    /// Returns `false` for a place in the list that no member takes at present.
+    fn is_present(&self) -> bool {
+        true
+    }
+
     fn open(&self, ttl: Duration) -> impl Future<Output = Result<SessionId, RequestError>> + Send;
 
     fn close(&self, session: SessionId) -> impl Future<Output = Result<(), RequestError>> + Send;
@@ -253,7 +258,8 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
 
     /// Prepares the next attempt after `failure`, or returns the final error.
     async fn after(&mut self, failure: RequestError) -> Result<(), RequestError> {
-        let count = self.of.members.len();
+        let members = &self.of.members;
+        let count = members.iter().filter(|it| it.is_present()).count();
         self.stopped = match failure {
             RequestError::Stopped => self.stopped + 1,
             _ => 0,
@@ -278,7 +284,8 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 failure
             });
         };
-        self.next = (self.next + 1) % count;
+        let mut later = self.next + 1..members.len();
+        self.next = later.find(|at| members[*at].is_present()).unwrap_or(0);
         sleep(wait).await;
         Ok(())
     }

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use crate::error::StopReason;
 use crate::log::inputs::News;
 use crate::log::parts::Alert;
+use crate::log::snapshot_bandwidth::{Bandwidth, HeldReads};
 use crate::log::snapshot_loading::{ArrivingState, Loader, load};
 use crate::log::snapshot_pace::Pace;
 use crate::runtime::any_disk::AnyDisk;
@@ -101,6 +102,7 @@ impl<P: SnapshotSource> SnapshotThread<P> {
         store: SnapshotStore<AnyDisk>,
         loader: Loader<S>,
         news: BatchSender<News<S>>,
+        bandwidth: Option<Arc<Bandwidth>>,
     ) -> Self {
         let (tasks, receiver) = batch_queue(usize::MAX);
         let backlog = Arc::<Backlog>::default();
@@ -115,6 +117,7 @@ impl<P: SnapshotSource> SnapshotThread<P> {
                 stopping: Arc::clone(&stopping.0),
             },
             tasks: receiver,
+            held: HeldReads::new(bandwidth),
             news,
             backlog: Arc::clone(&backlog),
             waker: Waker::noop().clone(),
@@ -167,6 +170,7 @@ struct SnapshotWork<S: StateMachine> {
     worker: SnapshotWorker<AnyDisk, S>,
     io: ThreadIo<S>,
     tasks: BatchReceiver<SnapshotTask<S::Snapshot>>,
+    held: HeldReads<S::Snapshot>,
     news: BatchSender<News<S>>,
     backlog: Arc<Backlog>,
     waker: Waker,
@@ -188,6 +192,13 @@ impl<S: StateMachine> SnapshotWork<S> {
         let weight = news.weight();
         // Fails only if the event loop has ended.
         let _ = park::block_on(self.news.push_when_room(news, weight), &self.waker);
+    }
+
+    fn execute(&mut self, task: SnapshotTask<S::Snapshot>) {
+        let weight = Weight::of(&task);
+        let outcome = self.worker.execute(task, &mut self.io);
+        self.backlog.remove(weight);
+        self.report(outcome);
     }
 
     /// Reports the outcome of a step. A failure ends the member.
@@ -215,19 +226,24 @@ impl<S: StateMachine> Work for SnapshotWork<S> {
         self.waker = park::waker();
         while !self.io.stopping.load(Ordering::Acquire) {
             if !self.worker.is_writing() {
-                match park::wait(&mut self.tasks, &self.waker, Some(LINGER)) {
+                let due = self.held.due_in(Instant::now());
+                match park::wait(&mut self.tasks, &self.waker, due.or(Some(LINGER))) {
                     Err(_) => break,
-                    Ok(false) if self.io.arriving.is_none() => return true,
+                    Ok(false) if self.io.arriving.is_none() && due.is_none() => return true,
                     Ok(_) => {}
                 }
             }
             self.io.arriving.take_if(|state| state.is_abandoned());
             self.tasks.take(&mut tasks);
             for task in tasks.drain(..) {
-                let weight = Weight::of(&task);
-                let outcome = self.worker.execute(task, &mut self.io);
-                self.backlog.remove(weight);
-                self.report(outcome);
+                if self.held.repeats(&task) {
+                    self.backlog.remove(Weight::of(&task));
+                } else if let Some(task) = self.held.hold(task) {
+                    self.execute(task);
+                }
+            }
+            while let Some(read) = self.held.take_due(Instant::now()) {
+                self.execute(read);
             }
             let outcome = self.worker.write_on(CHUNK_BYTES, &mut self.io);
             self.report(outcome);

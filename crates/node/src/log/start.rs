@@ -68,7 +68,9 @@ impl<S: StateMachine> Log<S> {
         let found = blocking(move || this.recover().map_err(|error| failed(error, &this))).await?;
         let (identity, member) = (found.identity, found.member);
         let (sender, news) = batch_queue(lane_limits::bytes(config.replica.budget.notices));
-        let snapshots = SnapshotThread::start(member.snapshots, found.loader, sender.clone());
+        let bandwidth = parts.bandwidth.clone();
+        let snapshots =
+            SnapshotThread::start(member.snapshots, found.loader, sender.clone(), bandwidth);
         let alerts: Alerts = Arc::new(move |alert| {
             let news = News::Alert(alert);
             let weight = news.weight();
@@ -178,6 +180,7 @@ impl Connected {
             links: Arc::clone(&self.links),
             verifier: Arc::clone(verifier),
             file_check: LastCheck::default(),
+            is_restarting: false.into(),
         }
     }
 }

@@ -16,46 +16,61 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Queryable;
-use super::messages::{Answer, Call, WITH_TIMES, write_commands, write_history, write_times};
+use super::messages::{
+    Answer, Call, Request, WITH_TIMES, write_commands, write_history, write_times,
+};
 use super::nesting::is_too_deep;
 use crate::log::retries::Endpoint;
+use crate::runtime::BoxFuture;
 use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
 const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// Receiver of the requests of a port: one member, or a host of a cluster.
+pub(crate) trait Service: Send + Sync {
+    /// Returns the cluster, and the body of the answer to [`Call::Hello`].
+    fn hello(&self) -> (ClusterId, Bytes);
+
+    /// Returns the shortest time after which a rejected request may succeed.
+    fn retry_after(&self) -> Duration;
+
+    fn answer(&self, request: Request) -> BoxFuture<'_, Answer>;
+}
+
+impl<S: Queryable> Service for Calls<S> {
+    fn hello(&self) -> (ClusterId, Bytes) {
+        let run = self.node.handle.run();
+        let cluster = run.verifier.status.borrow().cluster;
+        (cluster, write_history(run.history()))
+    }
+
+    fn retry_after(&self) -> Duration {
+        self.node.retry_after()
+    }
+
+    fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {
+        Box::pin(self.call(request.call, request.body))
+    }
+}
+
 /// Member that answers calls.
-pub(super) struct Calls<S: Queryable> {
+pub(crate) struct Calls<S: Queryable> {
     node: Node<S>,
     /// Held while the state is copied for a client, so that there is one copy at most.
     copying: Arc<Semaphore>,
 }
 
 impl<S: Queryable> Calls<S> {
-    pub(super) fn new(node: Node<S>) -> Self {
+    pub(crate) fn new(node: Node<S>) -> Self {
         let copying = Semaphore::new(1).into();
         Self { node, copying }
     }
 
-    pub(super) fn cluster(&self) -> ClusterId {
-        self.node.handle.run().verifier.status.borrow().cluster
-    }
-
-    /// Returns the body of the answer to [`Call::Hello`].
-    pub(super) fn history(&self) -> Bytes {
-        write_history(self.node.handle.run().history())
-    }
-
-    /// Returns the error that lets a client try again after at least `wait`.
-    pub(super) fn overloaded(&self, wait: Duration) -> RequestError {
-        let retry_after = wait.max(self.node.retry_after());
-        RequestError::Overloaded { retry_after }
-    }
-
-    pub(super) async fn answer(&self, call: Call, body: Bytes) -> Answer {
+    async fn call(&self, call: Call, body: Bytes) -> Answer {
         let node = &self.node;
         match call {
-            Call::Hello { .. } => Err(RequestError::UNDECODABLE),
+            Call::Hello { .. } | Call::To(_) | Call::Find => Err(RequestError::UNDECODABLE),
             Call::Open { ttl } => Ok((node.open_session(ttl).await?.0, Bytes::new())),
             Call::Close { session } => {
                 node.close_session(session).await?;
@@ -94,7 +109,8 @@ impl<S: Queryable> Calls<S> {
 
     async fn state(&self, options: ReadOptions) -> Answer {
         let copying = Arc::clone(&self.copying).try_acquire_owned();
-        let copying = copying.map_err(|_| self.overloaded(Duration::ZERO))?;
+        let retry_after = self.retry_after();
+        let copying = copying.map_err(|_| RequestError::Overloaded { retry_after })?;
         let copy = |state: &S, stamp: ReadStamp| (stamp.applied, StateMachine::snapshot(state));
         let (position, mut snapshot) = self.node.read(options, copy).await?;
         let encoded = spawn_blocking(move || {

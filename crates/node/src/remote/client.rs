@@ -15,8 +15,9 @@ use serde::de::DeserializeOwned;
 
 use super::Queryable;
 use super::connection::Remote;
+use super::member::Member;
 use super::messages::{Answer, Call, WITH_TIMES, read_page};
-use crate::log::retries::{NO_ANSWER, Retrying};
+use crate::log::retries::{Endpoint, NO_ANSWER, Retrying};
 use crate::remote::feed::{Feed, FeedCursor, Page};
 use crate::{Applied, SessionConfig};
 
@@ -89,9 +90,17 @@ pub enum ClientError {
          install the version that the members run"
     )]
     Answer(Position),
+    /// The cluster has no log with this name.
+    #[error("the cluster has no log {0:?}: create it first")]
+    NotFound(String),
+    /// The log was dropped from its cluster, or was in memory and has begun anew. The request had
+    /// no effect.
+    #[error("the log was dropped, or has begun anew: look its name up again")]
+    Gone,
 }
 
-/// Client of a cluster whose members [serve clients](crate::serve_clients).
+/// Client of one log: of members that [serve clients](crate::serve_clients), or of a log of a
+/// [cluster](crate::ClusterClient), which it follows from host to host.
 ///
 /// It connects when it is first used, stays with a member that answers, and turns to the next one
 /// after a failure. Clones share the connections and the session. Concurrent commands are applied
@@ -116,7 +125,7 @@ pub struct Client<S> {
 
 /// The part of a client that does not depend on the state machine.
 pub(crate) struct Members {
-    retrying: Retrying<Remote>,
+    retrying: Retrying<Member>,
     history: Arc<OnceLock<HistoryId>>,
 }
 
@@ -126,11 +135,16 @@ impl<S: TypedStateMachine> Client<S> {
         let config = Arc::new(config);
         let history = Arc::new(config.history.map_or_else(OnceLock::new, OnceLock::from));
         let remote = |address: &String| {
-            Remote::new(address.clone(), Arc::clone(&config), Arc::clone(&history))
+            let remote = Remote::new(address.clone(), Arc::clone(&config), Arc::clone(&history));
+            Member::At(Arc::new(remote))
         };
         let retrying = Retrying::new(config.members.iter().map(remote).collect(), config.timeouts);
+        Self::of(Members { retrying, history })
+    }
+
+    pub(crate) fn of(members: Members) -> Self {
         Self {
-            members: Arc::new(Members { retrying, history }),
+            members: Arc::new(members),
             machine: PhantomData,
         }
     }
@@ -218,13 +232,33 @@ fn decode<T: DeserializeOwned>(answer: &Applied<Bytes>) -> Result<Applied<T>, Cl
     Ok(Applied { position, reply })
 }
 
+/// Decodes the snapshot of a state.
+pub(crate) fn decode_state<S: TypedStateMachine>(bytes: Bytes) -> Option<S> {
+    // `upgrade` may take a later version for a former one.
+    let version = bytes.first_chunk().copied().map(u16::from_le_bytes);
+    let known = Some(bytes).filter(|_| version <= Some(S::VERSION))?;
+    S::restore(&mut std::iter::once(known)).ok()
+}
+
 impl Members {
+    /// Returns members that belong to `history`, or to no log.
+    pub(super) fn new(
+        members: Vec<Member>,
+        timeouts: SessionConfig,
+        history: Option<HistoryId>,
+    ) -> Self {
+        Self {
+            retrying: Retrying::new(members, timeouts),
+            history: Arc::new(history.map_or_else(OnceLock::new, OnceLock::from)),
+        }
+    }
+
     pub(crate) fn history(&self) -> Option<HistoryId> {
         self.history.get().copied()
     }
 
     /// Sends a request that changes nothing, and waits `patience` for each member.
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         call: Call,
         body: Bytes,
@@ -238,21 +272,25 @@ impl Members {
         Ok(Applied { position, reply })
     }
 
-    pub(crate) async fn state<S: TypedStateMachine>(
+    /// Returns the snapshot of the state.
+    pub(crate) async fn state_bytes(
         &self,
         options: ReadOptions,
-    ) -> Result<Applied<S>, ClientError> {
+    ) -> Result<Applied<Bytes>, ClientError> {
         let ReadOptions { level, after } = sendable(options);
         // A large state takes longer than a command.
         let config = self.retrying.config();
         let patience = config.patience.max(config.deadline / 3);
-        let copy = self.ask(Call::State { level, after }, Bytes::new(), patience);
-        let Applied { position, reply } = copy.await?;
-        // `upgrade` may take a later version for a former one.
-        let version = reply.first_chunk().copied().map(u16::from_le_bytes);
-        let known = Some(reply).filter(|_| version <= Some(S::VERSION));
-        let reply = known.and_then(|reply| S::restore(&mut std::iter::once(reply)).ok());
-        let reply = reply.ok_or(ClientError::Answer(position))?;
+        self.ask(Call::State { level, after }, Bytes::new(), patience)
+            .await
+    }
+
+    pub(crate) async fn state<S: TypedStateMachine>(
+        &self,
+        options: ReadOptions,
+    ) -> Result<Applied<S>, ClientError> {
+        let Applied { position, reply } = self.state_bytes(options).await?;
+        let reply = decode_state(reply).ok_or(ClientError::Answer(position))?;
         Ok(Applied { position, reply })
     }
 
@@ -263,7 +301,7 @@ impl Members {
         let call = Call::Feed { from, wait };
         let mut answer = self.ask(call, WITH_TIMES, patience).await?;
         // Members drop their entries at different times.
-        for member in self.retrying.members() {
+        for member in self.retrying.members().iter().filter(|it| it.is_present()) {
             if answer.position != Position::ZERO {
                 break;
             }
@@ -290,13 +328,19 @@ impl Members {
     /// Adds the reasons to an error that comes from failed connections.
     fn explain(&self, error: RequestError) -> ClientError {
         let members = self.retrying.members();
-        let others: Option<Vec<_>> = members.iter().map(Remote::other_history).collect();
+        if matches!(members, [Member::Of(route, _), ..] if route.is_gone())
+            && error != RequestError::Unknown
+        {
+            return ClientError::Gone;
+        }
+        let members: Vec<_> = members.iter().filter_map(Member::remote).collect();
+        let others: Option<Vec<_>> = members.iter().map(|it| it.other_history()).collect();
         if let Some(other) = others.and_then(|mut all| all.pop())
             && error != RequestError::Unknown
         {
             return other;
         }
-        let problems: Option<Vec<_>> = members.iter().map(Remote::problem).collect();
+        let problems: Option<Vec<_>> = members.iter().map(|it| it.problem()).collect();
         match problems.filter(|_| error != RequestError::Unknown) {
             Some(_) if members.is_empty() => ClientError::Unreachable("no address is given".into()),
             Some(problems) => ClientError::Unreachable(problems.join("; ")),

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Position, RequestError, SessionId};
+use quorate_core::RequestError;
 use quorate_host::HistoryId;
 use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
 use tokio::net::TcpStream;
@@ -14,17 +13,21 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, read_history, split};
+use super::calls::Service;
+use super::messages::{
+    ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, read_history, split,
+};
 use super::{ClientConfig, ClientError};
-use crate::Applied;
-use crate::log::retries::{Endpoint, NO_ANSWER, lock};
+use crate::log::retries::{NO_ANSWER, lock};
 
 /// Number of requests that wait for the socket. Further callers wait for them.
 const QUEUED_MAX: usize = 64;
 
-/// A member in another process.
+/// Port of a member or a host.
 pub(crate) struct Remote {
-    address: String,
+    pub(super) address: String,
+    /// Receiver of that port, if it is in this process. No connection is needed then.
+    pub(super) local: Option<Arc<dyn Service>>,
     config: Arc<ClientConfig>,
     /// History to which the client belongs. The first member that names one decides it.
     history: Arc<OnceLock<HistoryId>>,
@@ -68,6 +71,7 @@ impl Remote {
     ) -> Self {
         Self {
             address,
+            local: None,
             config,
             history,
             connection: tokio::sync::Mutex::default(),
@@ -87,13 +91,16 @@ impl Remote {
         problem.as_ref()?.get_ref()?.downcast_ref().cloned()
     }
 
-    pub(super) async fn call(&self, call: Call, body: Bytes) -> Answer {
+    pub(super) async fn call(&self, request: Request) -> Answer {
+        if let Some(local) = &self.local {
+            return local.answer(request).await;
+        }
         let connection = self.connection().await?;
-        let (bytes, limit) = (body.len() as u64, connection.limit);
+        let (bytes, limit) = (request.body.len() as u64, connection.limit);
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }
-        connection.call(call, body).await
+        connection.call(request).await
     }
 
     async fn connection(&self) -> Result<Arc<Connection>, RequestError> {
@@ -103,7 +110,8 @@ impl Remote {
             return Ok(Arc::clone(connection));
         }
         // The caller gives up after all of this time, and could not tell that nothing was sent.
-        let dialled = timeout(self.config.timeouts.patience * 3 / 4, self.dial()).await;
+        let patience = self.config.timeouts.patience * 3 / 4;
+        let dialled = timeout(patience, Box::pin(self.dial())).await;
         let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let mut problem = lock(&self.problem);
         *problem = None;
@@ -118,8 +126,12 @@ impl Remote {
     async fn dial(&self) -> io::Result<Connection> {
         let mut connection = Connection::new(self.connect().await?);
         let cluster = self.config.cluster;
-        let Ok((limit, history)) = connection.call(Call::Hello { cluster }, Bytes::new()).await
-        else {
+        let hello = Request {
+            to: None,
+            call: Call::Hello { cluster },
+            body: Bytes::new(),
+        };
+        let Ok((limit, history)) = connection.call(hello).await else {
             let ended = lock(&connection.pending).ended.take();
             return Err(ended.unwrap_or_else(|| ErrorKind::InvalidData.into()));
         };
@@ -189,7 +201,7 @@ impl Connection {
         }
     }
 
-    async fn call(&self, call: Call, body: Bytes) -> Answer {
+    async fn call(&self, request: Request) -> Answer {
         let (sender, answer) = oneshot::channel();
         let waiting = {
             let mut pending = lock(&self.pending);
@@ -203,7 +215,7 @@ impl Connection {
             Waiting(&self.pending, id)
         };
         // If the connection has ended, its task drops the sender of the answer.
-        let _ = self.frames.send(frame(waiting.1, &call, body)).await;
+        let _ = self.frames.send(request.into_frame(waiting.1)).await;
         answer.await.unwrap_or(Err(RequestError::Unknown))
     }
 }
@@ -217,30 +229,5 @@ async fn receive(mut reader: ChannelReader, pending: &Mutex<Pending>) -> io::Res
             // The caller may just have given up.
             let _ = answer.send(head.map(|number| (number, body)));
         }
-    }
-}
-
-impl Endpoint for Remote {
-    type Reply = Bytes;
-
-    async fn open(&self, ttl: Duration) -> Result<SessionId, RequestError> {
-        let (session, _) = self.call(Call::Open { ttl }, Bytes::new()).await?;
-        Ok(SessionId(session))
-    }
-
-    async fn close(&self, session: SessionId) -> Result<(), RequestError> {
-        let closed = self.call(Call::Close { session }, Bytes::new()).await;
-        closed.map(drop)
-    }
-
-    async fn apply(
-        &self,
-        place: (SessionId, u64, u64),
-        version: u16,
-        command: Bytes,
-    ) -> Result<Applied<Bytes>, RequestError> {
-        let (position, reply) = self.call(Call::Apply { place, version }, command).await?;
-        let position = Position(position);
-        Ok(Applied { position, reply })
     }
 }

@@ -13,7 +13,7 @@ use crate::log::retries::NO_ANSWER;
 use crate::remote::feed::Page;
 
 /// Largest head of a message, in bytes.
-pub(super) const HEAD_BYTES_MAX: u32 = 64;
+pub(super) const HEAD_BYTES_MAX: u32 = 96;
 /// Largest body of an answer, in bytes.
 pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
 
@@ -22,7 +22,7 @@ pub(super) const WITH_TIMES: Bytes = Bytes::from_static(&[1]);
 
 /// Request of a client. New ones go to the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Call {
+pub(crate) enum Call {
     /// Must come first. The answer is the largest body of a request, or zero for another cluster,
     /// and the [history](write_history).
     Hello { cluster: ClusterId },
@@ -43,10 +43,80 @@ pub(super) enum Call {
     /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
     /// commands. It comes at the latest after `wait`. The body is empty or [`WITH_TIMES`].
     Feed { from: Position, wait: Duration },
+    /// Another call follows, which is for this log of a cluster.
+    To(Target),
+    /// The body is a [`Lookup`]. The answer is zero and a [`Found`].
+    Find,
+}
+
+/// One history of one log of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub(crate) log: u32,
+    /// Number of the foundings of the log before this one.
+    pub(crate) birth: u32,
+    pub(crate) history: HistoryId,
+}
+
+/// Question to a host of a cluster. New ones go to the end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Lookup {
+    /// Asks only for the hosts.
+    Hosts,
+    /// Asks for the log that has this name now.
+    Name(String),
+    /// Asks for the hosts of a log in the cluster whose catalog has this history.
+    Log(u64, Target),
+}
+
+/// Answer to a [`Lookup`]. Hosts are given by their addresses for clients.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Found {
+    /// History of the catalog.
+    pub(crate) cluster: u64,
+    /// Serial number of the catalog.
+    pub(crate) serial: u64,
+    /// All hosts. The one that answers is the first.
+    pub(crate) hosts: Vec<String>,
+    /// The log and its hosts, of which the first should lead. `None` if there is no such log.
+    pub(crate) log: Option<(Target, Vec<String>)>,
+}
+
+/// Request as a port has received it.
+pub(crate) struct Request {
+    pub(crate) to: Option<Target>,
+    pub(crate) call: Call,
+    pub(crate) body: Bytes,
+}
+
+impl Request {
+    /// Takes a call and the bytes behind it. Returns `None` if they are of a later version.
+    pub(super) fn read((call, body): (Call, Bytes)) -> Option<Self> {
+        let Call::To(target) = call else {
+            return Some(Self {
+                to: None,
+                call,
+                body,
+            });
+        };
+        let (call, rest) = postcard::take_from_bytes(&body).ok()?;
+        Some(Self {
+            to: Some(target),
+            call,
+            body: body.slice_ref(rest),
+        })
+    }
+
+    pub(super) fn into_frame(self, id: u64) -> Frame {
+        match self.to {
+            Some(target) => frame(id, &(Call::To(target), self.call), self.body),
+            None => frame(id, &self.call, self.body),
+        }
+    }
 }
 
 /// Answer of a member: a number, whose meaning depends on the [`Call`], and a body.
-pub(super) type Answer = Result<(u64, Bytes), RequestError>;
+pub(crate) type Answer = Result<(u64, Bytes), RequestError>;
 
 /// Encodes a message. `id` relates an answer to its request.
 pub(super) fn frame(id: u64, head: &impl Serialize, body: Bytes) -> Frame {
@@ -62,10 +132,10 @@ pub(super) fn split<H: DeserializeOwned>(payload: &Bytes) -> Option<(u64, Option
 }
 
 /// History of a member, or the error that it has none yet. `Ok(None)` if it is older than such ids.
-pub(super) type History = Result<Option<HistoryId>, RequestError>;
+pub(crate) type History = Result<Option<HistoryId>, RequestError>;
 
 /// Encodes the history of a member.
-pub(super) fn write_history(history: History) -> Bytes {
+pub(crate) fn write_history(history: History) -> Bytes {
     let bytes = postcard::to_extend(&history.ok(), Vec::new());
     bytes.expect("numbers always serialize").into()
 }
@@ -119,6 +189,53 @@ fn read_commands(list: &Bytes) -> Option<Vec<(Position, Bytes)>> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn messages_of_a_cluster_have_these_bytes() -> postcard::Result<()> {
+        let target = Target {
+            log: 2,
+            birth: 3,
+            history: HistoryId::new(4),
+        };
+        let close = Call::Close {
+            session: SessionId(8),
+        };
+        for (to, call, golden) in [
+            (Some(target), close, &b"\x05\x07\x02\x03\x04\x02\x08"[..]),
+            (None, Call::Find, b"\x05\x08"),
+        ] {
+            let body = Bytes::new();
+            assert_eq!(Request { to, call, body }.into_frame(5).head, golden);
+            let read = split(&[golden, b"body"].concat().into());
+            let read = read.and_then(|(_, request)| Request::read(request?));
+            assert_eq!(
+                read.map(|it| (it.to, it.call, it.body)),
+                Some((to, call, "body".into()))
+            );
+        }
+        let lookups = [
+            Lookup::Hosts,
+            Lookup::Name("a".into()),
+            Lookup::Log(9, target),
+        ];
+        assert_eq!(
+            postcard::to_extend(&lookups, Vec::new())?,
+            b"\0\x01\x01a\x02\x09\x02\x03\x04"
+        );
+        let hosts = vec!["a".to_owned()];
+        let log = Some((target, hosts.clone()));
+        let found = Found {
+            cluster: 9,
+            serial: 7,
+            hosts,
+            log,
+        };
+        assert_eq!(
+            postcard::to_extend(&found, Vec::new())?,
+            b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a"
+        );
+        Ok(())
+    }
+
     /// Clients and members of all later versions must read these.
     #[test]
     fn messages_have_these_bytes() {
@@ -145,7 +262,7 @@ mod tests {
             let read = split(&[golden, b"body"].concat().into());
             assert_eq!(read, Some((5, Some((call, "body".into())))));
         }
-        assert_eq!(split::<Call>(&"\x05\x07".into()), Some((5, None)));
+        assert_eq!(split::<Call>(&"\x05\x7f".into()), Some((5, None)));
         let answer = |head: Result<u64, RequestError>| frame(5, &head, Bytes::new()).head;
         assert_eq!(answer(Ok(9)), "\x05\x00\x09");
         assert_eq!(answer(Err(RequestError::Unknown)), "\x05\x01\x04");

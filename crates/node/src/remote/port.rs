@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Queryable;
-use super::calls::Calls;
+use super::calls::{Calls, Service};
 use super::limits::RateLimit;
-use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, frame, split};
+use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, frame, split};
 use crate::Node;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
@@ -67,60 +67,70 @@ impl Default for PortConfig {
 /// request may take 256 KiB of stack, and with CBOR also 256 levels. Inside untagged, internally
 /// tagged and flattened types, which serde decodes from a buffer, only the levels count. So such a
 /// type must not contain itself without a level between, as `struct A(Option<Box<A>>)` does.
-pub async fn serve_clients<S: Queryable>(
-    node: Node<S>,
+pub async fn serve_clients<S: Queryable>(node: Node<S>, listener: TcpListener, config: PortConfig) {
+    tokio::select! {
+        _ = node.stopped() => {}
+        () = serve(Arc::new(Calls::new(node.clone())), listener, config) => {}
+    }
+}
+
+/// Passes the requests of clients to `service`, until the future is dropped.
+pub(crate) async fn serve(
+    service: Arc<dyn Service>,
     listener: TcpListener,
     mut config: PortConfig,
 ) {
     config.request_bytes_max = config.request_bytes_max.clamp(1, ANSWER_BYTES_MAX);
     let port = Arc::new(Port {
-        calls: Calls::new(node.clone()),
+        service,
         rate: RateLimit::new(config.requests_per_second),
         memory: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX as usize)),
         config,
     });
-    let accept = async {
-        let mut connections = JoinSet::new();
-        loop {
-            let Ok((stream, client)) = listener.accept().await else {
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            while connections.try_join_next().is_some() {}
-            if connections.len() < port.config.connections_max {
-                let connection = Arc::new(Connection {
-                    port: Arc::clone(&port),
-                    memory: Arc::new(Semaphore::new(SHARE_BYTES as usize)),
-                });
-                connections.spawn(async move {
-                    if let Err(error) = connection.serve(stream).await {
-                        tracing::debug!(%client, %error, "connection of a client ended");
-                    }
-                });
-            }
+    let mut connections = JoinSet::new();
+    loop {
+        let Ok((stream, client)) = listener.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        if connections.len() < port.config.connections_max {
+            let connection = Arc::new(Connection {
+                port: Arc::clone(&port),
+                memory: Arc::new(Semaphore::new(SHARE_BYTES as usize)),
+            });
+            connections.spawn(async move {
+                if let Err(error) = connection.serve(stream).await {
+                    tracing::debug!(%client, %error, "connection of a client ended");
+                }
+            });
         }
-    };
-    tokio::select! {
-        _ = node.stopped() => {}
-        () = accept => {}
     }
 }
 
 /// State that the connections of a port share.
-struct Port<S: Queryable> {
-    calls: Calls<S>,
+struct Port {
+    service: Arc<dyn Service>,
     config: PortConfig,
     rate: RateLimit,
     /// One permit for each byte.
     memory: Arc<Semaphore>,
 }
 
+impl Port {
+    /// Returns the error that lets a client try again after at least `wait`.
+    fn overloaded(&self, wait: Duration) -> RequestError {
+        let retry_after = wait.max(self.service.retry_after());
+        RequestError::Overloaded { retry_after }
+    }
+}
+
 /// Memory of a message, in the budgets of the port and of its connection.
 type Memory = [OwnedSemaphorePermit; 2];
 
 /// One connection to a port.
-struct Connection<S: Queryable> {
-    port: Arc<Port<S>>,
+struct Connection {
+    port: Arc<Port>,
     /// One permit for each byte of its share.
     memory: Arc<Semaphore>,
 }
@@ -137,7 +147,7 @@ impl AsRef<Frame> for Outgoing {
     }
 }
 
-impl<S: Queryable> Connection<S> {
+impl Connection {
     async fn serve(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
         let (answers, queue) = mpsc::channel(PENDING_MAX);
@@ -171,9 +181,10 @@ impl<S: Queryable> Connection<S> {
         let Some((id, Some((Call::Hello { cluster }, _)))) = split(&reader.recv().await?) else {
             return Err(ErrorKind::InvalidData.into());
         };
-        let is_right = cluster == self.port.calls.cluster();
+        let (own, history) = self.port.service.hello();
+        let is_right = cluster == own;
         let limit = u64::from(is_right) * u64::from(self.port.config.request_bytes_max);
-        let answer = self.outgoing(id, None, Ok((limit, self.port.calls.history())));
+        let answer = self.outgoing(id, None, Ok((limit, history)));
         answers.send(answer).await.map_err(io::Error::other)?;
         if !is_right {
             // The client ends the connection once it has the answer.
@@ -195,13 +206,14 @@ impl<S: Queryable> Connection<S> {
             let slot = slot.map_err(io::Error::other)?;
             let payload = reader.recv().await?;
             let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
-            let accepted = self.accept(request);
+            let accepted = self.accept(request.and_then(Request::read));
             let this = Arc::clone(self);
             while requests.try_join_next().is_some() {}
             requests.spawn(async move {
                 let outgoing = match accepted {
-                    Ok((call, body, _memory)) => {
-                        this.outgoing(id, Some(call), this.port.calls.answer(call, body).await)
+                    Ok((request, _memory)) => {
+                        let call = Some(request.call);
+                        this.outgoing(id, call, this.port.service.answer(request).await)
                     }
                     Err(error) => this.outgoing(id, None, Err(error)),
                 };
@@ -211,15 +223,12 @@ impl<S: Queryable> Connection<S> {
     }
 
     /// Checks the limits, and reserves the memory of a request.
-    fn accept(
-        &self,
-        request: Option<(Call, Bytes)>,
-    ) -> Result<(Call, Bytes, Memory), RequestError> {
+    fn accept(&self, request: Option<Request>) -> Result<(Request, Memory), RequestError> {
         let accepted = self.port.rate.accept(Instant::now());
-        accepted.map_err(|wait| self.port.calls.overloaded(wait))?;
-        let (call, body) = request.ok_or(RequestError::UNDECODABLE)?;
-        let memory = self.reserve(&body, self.port.config.request_bytes_max)?;
-        Ok((call, body, memory))
+        accepted.map_err(|wait| self.port.overloaded(wait))?;
+        let request = request.ok_or(RequestError::UNDECODABLE)?;
+        let memory = self.reserve(&request.body, self.port.config.request_bytes_max)?;
+        Ok((request, memory))
     }
 
     fn reserve(&self, body: &Bytes, limit: u32) -> Result<Memory, RequestError> {
@@ -229,7 +238,7 @@ impl<S: Queryable> Connection<S> {
         }
         let take = |budget: &Arc<Semaphore>, bytes| {
             let permit = Arc::clone(budget).try_acquire_many_owned(bytes);
-            permit.map_err(|_| self.port.calls.overloaded(Duration::ZERO))
+            permit.map_err(|_| self.port.overloaded(Duration::ZERO))
         };
         let own = take(&self.memory, (bytes as u32).min(SHARE_BYTES / 2))?;
         Ok([own, take(&self.port.memory, bytes as u32)?])

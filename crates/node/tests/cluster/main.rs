@@ -10,6 +10,8 @@ mod histories;
 mod hooked;
 mod hosts;
 mod limits;
+#[cfg(feature = "policy")]
+mod managed;
 mod membership;
 mod on_disk;
 mod panics;

@@ -46,6 +46,7 @@ const FAULTS: [(Fault, &str); 8] = [
 
 /// Run a cluster under load, inject faults, and check that no acknowledged write is lost and no read is stale.
 #[derive(Clone, Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Args {
     /// Number of members.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=layout::MAX_NODES.into()))]
@@ -67,6 +68,10 @@ pub(crate) struct Args {
     /// until that is done. Up to three faults hit the change of policy, the rebalance and the splits [default: three kills].
     #[arg(long, conflicts_with_all = ["nodes", "network", "member"])]
     grow: bool,
+    /// Run 64 typed logs on six hosts of a `Cluster` in three zones. Lose a host, add one, restart
+    /// all, and cut a zone off, without any order. Takes no other option.
+    #[arg(long, exclusive = true)]
+    heal: bool,
     /// Number of kills in a row for `kill` [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: Option<u32>,
@@ -144,6 +149,9 @@ impl Args {
 
 /// Runs a demo. Returns `true` if every check holds.
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
+    if args.heal {
+        bail!("this demo is a program of its own: run `cargo xtask demo --heal`");
+    }
     let args = &args.clone().completed();
     if let Some(member) = args.member
         && !(1..=args.nodes).contains(&member)

@@ -1,0 +1,180 @@
+//! Backups of logs, and logs that begin from one.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use quorate_cluster::{CopyId, LogId, LogSpec, Order};
+use quorate_core::{NodeId, Position, Protocol, ReadLevel, Restored, TypedStateMachine};
+use quorate_paxos::{Paxos, PaxosConfig};
+use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
+use quorate_raft::{Raft, RaftConfig};
+use tokio::task::spawn_blocking;
+
+use super::files::BackupFile;
+use super::{Cluster, ClusterError, copy};
+use crate::remote::client::decode_state;
+use crate::remote::route::CLUSTER;
+use crate::runtime::system::random;
+use crate::{Client, Queryable, StartError, create_from_state};
+
+/// Folder in which the first copy of a restored log is made.
+const RESTORING: &str = "restoring";
+
+/// Deletes what an earlier process has left of its restores. Blocks.
+pub(super) fn clear(dir: &Path) {
+    // It is mostly absent, and otherwise only takes space.
+    let _ = fs::remove_dir_all(dir.join(RESTORING));
+}
+
+impl Cluster {
+    /// Writes the state of a log to a file on this host, and returns the last log index in it.
+    ///
+    /// It needs no quorum of the catalog. [`ReadLevel::Linearizable`] includes every acknowledged
+    /// write. [`ReadLevel::Local`] needs no quorum of the log either, and takes what one copy has
+    /// applied. A state above 128 MiB has to be backed up on a host that has a copy.
+    ///
+    /// # Errors
+    /// [`ClusterError`]. A former file at `path` is replaced only by a complete one.
+    pub async fn backup(
+        &self,
+        name: &str,
+        level: ReadLevel,
+        path: impl Into<PathBuf>,
+    ) -> Result<Position, ClusterError> {
+        let ((id, log), path) = (self.find(name).await?, path.into());
+        let members = self.members(name, id, Some(self.deadline())).await?;
+        let copy = members.state_bytes(level.into()).await?;
+        let backup = BackupFile {
+            kind: log.kind.clone(),
+            position: copy.position,
+            state: copy.reply,
+        };
+        off_thread(move || {
+            backup
+                .write(&path)
+                .map_err(|source| ClusterError::Backup { path, source })
+        })
+        .await?;
+        Ok(copy.position)
+    }
+
+    /// Creates a log that begins with the state in a [backup](Self::backup), also one of another
+    /// cluster or policy. It has a new history, and no sessions.
+    ///
+    /// Returns once the log has all its copies and serves, however long that takes. If this host
+    /// ends before it has its own copy, the log is dropped.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if the name is taken, the policy is `memory`, or this host is
+    /// drained. Otherwise as [`Self::create`], or [`ClusterError::Backup`].
+    pub async fn restore<S: Queryable>(
+        &self,
+        name: &str,
+        spec: LogSpec,
+        path: impl Into<PathBuf>,
+    ) -> Result<Client<S>, ClusterError> {
+        let (this, own, path) = (self.clone(), name.to_owned(), path.into());
+        // In a task of its own, so that a caller that gives up leaves nothing half done.
+        let imported = tokio::spawn(async move {
+            let dir = this.0.dir.join(RESTORING).join(random().to_string());
+            let imported = this.import::<S>(own, spec, path, &dir).await;
+            let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
+            imported
+        });
+        let id = imported.await.map_err(|_| ClusterError::Stopped)??;
+        self.once_it_serves(name, id, None).await
+    }
+
+    /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
+    async fn import<S: Queryable>(
+        &self,
+        name: String,
+        spec: LogSpec,
+        path: PathBuf,
+        dir: &Path,
+    ) -> Result<LogId, ClusterError> {
+        let kind = self.kind_of::<S>()?;
+        let (own, protocol) = (self.id(), spec.policy().protocol);
+        let (to, wanted) = (dir.to_owned(), kind.clone());
+        off_thread(move || {
+            let state = read::<S>(&path, &wanted);
+            let state = state.map_err(|source| ClusterError::Backup { path, source })?;
+            Ok(make_founder(&to, own, protocol, state)?)
+        })
+        .await?;
+        // The keeper drops a restored log that has neither files nor an import under way.
+        let entry = name.clone();
+        if !self
+            .ask(|driver| driver.local.imports.insert(entry))
+            .await?
+        {
+            return Err(ClusterError::Refused(format!(
+                "log {name:?} is being restored"
+            )));
+        }
+        let create = Order::Create {
+            name: name.clone(),
+            kind,
+            spec,
+            restorer: Some(own),
+        };
+        let imported = async {
+            let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
+            self.0.host.import(&copy::name_of(id), dir).await?;
+            Ok::<_, ClusterError>(id)
+        };
+        let imported = imported.await;
+        let stored = imported.as_ref().ok().copied();
+        let ended = self.ask(move |driver| {
+            driver.local.imports.remove(&name);
+            if let Some(id) = stored {
+                driver.local.copies.entry(id).or_default().is_stored = true;
+            }
+        });
+        ended.await?;
+        Ok(imported?.log)
+    }
+}
+
+async fn off_thread(
+    work: impl FnOnce() -> Result<(), ClusterError> + Send + 'static,
+) -> Result<(), ClusterError> {
+    let done = spawn_blocking(work).await;
+    done.map_err(|error| StartError::Panicked(error.to_string()))?
+}
+
+fn read<S: TypedStateMachine>(path: &Path, kind: &str) -> io::Result<(Position, Restored<S>)> {
+    let invalid = |why| io::Error::new(ErrorKind::InvalidData, why);
+    let backup = BackupFile::read(path)?;
+    if backup.kind != kind {
+        return Err(invalid(format!(
+            "it is of a {:?}, not of a {kind:?}",
+            backup.kind
+        )));
+    }
+    let state = decode_state(backup.state);
+    let state = state.ok_or_else(|| invalid("this program cannot decode its state".to_owned()))?;
+    Ok((backup.position, Restored::empty(state)))
+}
+
+fn make_founder<S: TypedStateMachine>(
+    dir: &Path,
+    id: NodeId,
+    protocol: Protocol,
+    state: (Position, Restored<S>),
+) -> Result<(), StartError> {
+    let (member, voters) = ((CLUSTER, id), &[id]);
+    match protocol {
+        Protocol::Raft => {
+            create_from_state::<Raft, S>(dir, member, &RaftConfig::for_voters(voters), state)
+        }
+        Protocol::Paxos => {
+            create_from_state::<Paxos, S>(dir, member, &PaxosConfig::for_voters(voters), state)
+        }
+        Protocol::PrimaryBackup => {
+            let config = PrimaryBackupConfig::for_voters(voters);
+            create_from_state::<PrimaryBackup, S>(dir, member, &config, state)
+        }
+    }
+}

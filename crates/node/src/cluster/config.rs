@@ -1,0 +1,249 @@
+//! Settings of one host of a cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_cluster::{Catalog, HostRecord, Settings};
+use quorate_core::NodeId;
+use tokio::net::TcpListener;
+
+use super::ClusterError;
+use super::copy::Machine;
+use crate::host::HostConfig;
+use crate::remote::route::CLUSTER;
+use crate::remote::{ClientConfig, ClusterClient, PortConfig, Queryable};
+use crate::{SessionConfig, StartError};
+
+/// Settings of a [`Cluster`](crate::Cluster). They are the same on all hosts, apart from the id, the
+/// zone and the addresses.
+#[must_use]
+pub struct ClusterConfig {
+    pub(super) host: HostConfig,
+    pub(super) settings: Settings,
+    pub(super) machines: BTreeMap<String, Machine>,
+    pub(super) port: PortConfig,
+    /// Settings with which this host calls the others.
+    pub(super) client: ClientConfig,
+    listen_on: Option<IpAddr>,
+}
+
+impl ClusterConfig {
+    /// Creates the config of host `id`, which writes to `dir`.
+    ///
+    /// The `seeds` are hosts with their addresses for other hosts, `host:port`. They found the
+    /// cluster once all of them run, are empty and name the same seeds. For a host that joins,
+    /// they may be any present hosts.
+    pub fn new(
+        id: NodeId,
+        dir: impl Into<PathBuf>,
+        seeds: impl IntoIterator<Item = (NodeId, impl Into<String>)>,
+    ) -> Self {
+        let seeds = seeds.into_iter().map(|(id, address)| (id, address.into()));
+        let seeds: BTreeMap<_, String> = seeds.collect();
+        let record = HostRecord::at(seeds.get(&id).map_or("127.0.0.1:0", String::as_str));
+        let mut host = HostConfig::new(CLUSTER, id, dir)
+            .peers(seeds.clone())
+            .repair(true);
+        // All hosts may call one that is empty, and as many may wait to be added.
+        host.node.links.strangers_max = 2 * Catalog::HOSTS_MAX;
+        Self {
+            host,
+            settings: Settings::new(id, record, seeds),
+            machines: BTreeMap::new(),
+            port: PortConfig::default(),
+            client: ClusterClient::config::<String>([]),
+            listen_on: None,
+        }
+    }
+
+    /// Names the group of hosts that can fail together with this one. The copies of a log go to as
+    /// many zones as possible. Default: one zone for all.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.settings.record.zone = zone.into();
+        self
+    }
+
+    /// Adds a kind of state machine. `empty` creates the state before the first command.
+    ///
+    /// The catalog stores the name `kind` with each log, so it must never change.
+    pub fn machine<S: Queryable>(
+        mut self,
+        kind: impl Into<String>,
+        empty: impl Fn() -> S + Send + Sync + 'static,
+    ) -> Self {
+        let kind = kind.into();
+        self.settings.kinds.insert(kind.clone());
+        self.machines.insert(kind, Machine::new(empty));
+        self
+    }
+
+    /// Sets the address at which other hosts reach this one, `host:port`. Port 0 picks a free port.
+    /// Default: its address among the seeds, or else a free port of 127.0.0.1.
+    pub fn address(mut self, address: impl Into<String>) -> Self {
+        self.settings.record.address = address.into();
+        self
+    }
+
+    /// Sets the address for clients, `host:port`. Other hosts use it, too, for logs of which they
+    /// have no copy. Default: a free port beside the [address](Self::address) for hosts.
+    ///
+    /// Without TLS, whoever reaches it may read and write all logs.
+    pub fn client_address(mut self, address: impl Into<String>) -> Self {
+        self.settings.record.client_address = address.into();
+        self
+    }
+
+    /// Listens on `ip`, such as 0.0.0.0, with the ports of both addresses. Default: on those
+    /// addresses themselves.
+    pub const fn listen_on(mut self, ip: IpAddr) -> Self {
+        self.listen_on = Some(ip);
+        self
+    }
+
+    /// Lets an empty host join if it has the same name, and ignores hosts with another one.
+    ///
+    /// Without a name or TLS, a host waits for [`Cluster::add`](crate::Cluster::add), unless the
+    /// cluster listens only on loopback. The name prevents mistakes, and is no secret.
+    pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
+        self.settings.cluster_name = Some(name.into());
+        self
+    }
+
+    /// Sets the time after which the copies of a silent host are replaced. Default: five minutes.
+    pub const fn replace_after(mut self, time: Duration) -> Self {
+        self.settings.replace_after = time;
+        self
+    }
+
+    /// Limits the snapshots that all logs of this host send together. Default: 0, for no limit.
+    pub const fn snapshot_bytes_per_second(mut self, bytes: u64) -> Self {
+        self.host.node.replica.snapshot_bytes_per_second = bytes;
+        self
+    }
+
+    /// Sets the memory for entries and queues, as [`HostConfig::budget`] does.
+    pub fn budget(mut self, bytes: u64) -> Self {
+        self.host = self.host.budget(bytes);
+        self
+    }
+
+    /// Sets the timeouts of orders, and of the clients that this host returns.
+    pub const fn timeouts(mut self, timeouts: SessionConfig) -> Self {
+        self.client.timeouts = timeouts;
+        self
+    }
+
+    /// Sets the limits of the port for clients. If it names no TLS, that of the hosts stays.
+    pub fn port(mut self, port: PortConfig) -> Self {
+        #[cfg(feature = "tls")]
+        let port = PortConfig {
+            tls: port.tls.or(self.port.tls),
+            ..port
+        };
+        self.port = port;
+        self
+    }
+
+    /// Encrypts both ports with this host's certificate. Hosts and clients have to show one that
+    /// the `authorities` have signed. An empty host with such a certificate joins by itself.
+    ///
+    /// # Errors
+    /// [`TlsError`](quorate_transport::TlsError) if a file is unreadable, or the other hosts would
+    /// reject the certificate.
+    #[cfg(feature = "tls")]
+    pub fn tls(
+        mut self,
+        files: quorate_transport::TlsFiles,
+        authorities: impl Into<PathBuf>,
+    ) -> Result<Self, quorate_transport::TlsError> {
+        use quorate_transport::{ClientTls, Network, PeerTls, ServerTls};
+
+        let authorities = authorities.into();
+        self.client.tls = Some(ClientTls::open(&authorities, Some(&files))?);
+        self.port.tls = Some(ServerTls::open(files.clone(), Some(authorities.clone()))?);
+        self.host.node.network = Network::Tls(PeerTls::open(files, authorities)?);
+        self.settings.trusts_peers = true;
+        Ok(self)
+    }
+
+    /// Checks the settings, and opens the port for clients.
+    pub(super) async fn bind(&mut self) -> Result<TcpListener, ClusterError> {
+        self.check().map_err(ClusterError::Config)?;
+        let record = &mut self.settings.record;
+        if record.client_address.is_empty() {
+            record.client_address = with_port(&record.address, 0);
+        }
+        let listen = |address: &String| match self.listen_on.zip(port_of(address)) {
+            Some(socket) => SocketAddr::from(socket).to_string(),
+            None => address.clone(),
+        };
+        self.host.node.listen = listen(&record.address);
+        if port_of(&record.address) != Some(0) {
+            self.host.node.advertise.clone_from(&record.address);
+        }
+        let address = listen(&record.client_address);
+        let bound = TcpListener::bind(&address).await;
+        let bound = bound.and_then(|it| Ok((it.local_addr()?.port(), it)));
+        let (port, listener) = bound.map_err(|source| {
+            StartError::Bind(quorate_transport::BindError::Listen { address, source })
+        })?;
+        record.client_address = with_port(&record.client_address, port);
+        self.client.members = vec![record.client_address.clone()];
+        Ok(listener)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let Settings { record, seeds, .. } = &self.settings;
+        record.check()?;
+        if !(1..=Catalog::COPIES_MAX).contains(&seeds.len()) || seeds.contains_key(&NodeId::ZERO) {
+            return Err(format!(
+                "name 1 to {} seeds, with ids from 1 on",
+                Catalog::COPIES_MAX
+            ));
+        } else if self.machines.contains_key("") {
+            return Err("give each kind of machine a name".to_owned());
+        }
+        let client = Some(&record.client_address).filter(|it| !it.is_empty());
+        for address in seeds.values().chain([&record.address]).chain(client) {
+            if port_of(address).is_none() {
+                return Err(format!("{address:?} is no address: write host:port"));
+            } else if address
+                .parse::<SocketAddr>()
+                .is_ok_and(|it| it.ip().is_unspecified())
+            {
+                return Err(format!(
+                    "others cannot dial {address}: name the host, and use `listen_on`"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Notes the socket on which the host listens for others.
+pub(super) fn on_listening(settings: &mut Settings, socket: &str) {
+    if let Ok(socket) = socket.parse::<SocketAddr>() {
+        settings.record.address = with_port(&settings.record.address, socket.port());
+        settings.trusts_peers |= socket.ip().is_loopback();
+    }
+}
+
+fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse().ok()
+}
+
+fn with_port(address: &str, port: u16) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    format!("{host}:{port}")
+}
+
+impl fmt::Debug for ClusterConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterConfig")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}

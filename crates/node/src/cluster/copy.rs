@@ -1,0 +1,156 @@
+//! Copies of logs on this host, whatever their state machines are.
+
+use std::any::TypeId;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_cluster::{CopyId, LogState, Opening, Peer, Task};
+use quorate_core::{SessionId, StateMachine};
+use quorate_host::HistoryId;
+
+use crate::remote::Queryable;
+use crate::remote::calls::{Calls, Service};
+use crate::runtime::BoxFuture;
+use crate::{Host, HostError, LogConfig, Node, OrderError};
+
+/// Start of the names that the copies have on their [`Host`].
+pub(super) const PREFIX: &str = "log-";
+
+pub(super) fn name_of(id: CopyId) -> String {
+    format!("{PREFIX}{id}")
+}
+
+/// A [`Node`] without its type.
+pub(super) trait AnyNode: Send + Sync {
+    /// Returns its state, without the peers.
+    fn state(&self) -> LogState;
+    fn has_ended(&self) -> bool;
+    /// Returns the reason for which it has ended by itself, or applies no more commands.
+    fn problem(&self) -> Option<String>;
+    /// Asks for the progress of the other members. The question is queued by this call.
+    fn progress(&self) -> BoxFuture<'static, Vec<Peer>>;
+    /// Gives it an order. The keeper sees the outcome in its state.
+    fn perform(&self, task: Task) -> BoxFuture<'_, ()>;
+    fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>>;
+    fn close(&self) -> BoxFuture<'_, ()>;
+}
+
+impl<S: StateMachine> AnyNode for Node<S> {
+    fn state(&self) -> LogState {
+        let (status, history) = (self.handle.status.borrow().clone(), self.history());
+        let space = self.disk_space();
+        let mut state = LogState::new(status.log, status.configuration);
+        state.history = history.id.map(HistoryId::get);
+        let is_restarting = self.handle.run().is_restarting.load(Ordering::Relaxed);
+        state.is_returning =
+            self.state_comparison().returning || (is_restarting && !self.has_ended());
+        state.snapshot_bytes = status.snapshot.map_or(0, |it| it.bytes);
+        state.fetch = self.snapshot_fetch();
+        state.is_full = space.is_full || space.is_memory_full;
+        state
+    }
+
+    fn has_ended(&self) -> bool {
+        self.handle.ended.borrow().is_some()
+    }
+
+    fn problem(&self) -> Option<String> {
+        let failure = self.failure().map(|it| it.to_string());
+        failure.or_else(|| self.halted().map(|it| it.to_string()))
+    }
+
+    fn progress(&self) -> BoxFuture<'static, Vec<Peer>> {
+        let asked = self.peers();
+        Box::pin(async {
+            let peers = asked.await.unwrap_or_default().into_iter();
+            peers
+                .map(|it| Peer::new(it.id, it.matched, it.silent_for))
+                .collect()
+        })
+    }
+
+    fn perform(&self, task: Task) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match task {
+                Task::Found => drop(self.found().await),
+                Task::Reconfigure(change) => drop(self.reconfigure(change).await),
+                Task::Transfer(to) => drop(self.transfer(Some(to)).await),
+                Task::Promote => drop(self.promote(None, false).await),
+                Task::Touch => drop(self.close_session(SessionId::ZERO).await),
+                task => unreachable!("{task:?} is no order to a log"),
+            }
+            // The status follows the answer, at the end of that iteration of the event loop.
+            self.progress().await;
+        })
+    }
+
+    fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>> {
+        Box::pin(async move { self.promote(None, force).await.map(drop) })
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.stop())
+    }
+}
+
+/// Copy that is open.
+#[derive(Clone)]
+pub(super) struct OpenCopy {
+    pub(super) node: Arc<dyn AnyNode>,
+    /// Receiver of the requests of clients. The catalog has none.
+    pub(super) calls: Option<Arc<dyn Service>>,
+}
+
+type Open =
+    dyn Fn(Host, CopyId, Opening) -> BoxFuture<'static, Result<OpenCopy, HostError>> + Send + Sync;
+
+/// Kind of state machine that the program knows.
+#[derive(Clone)]
+pub(super) struct Machine {
+    pub(super) type_id: TypeId,
+    pub(super) open: Arc<Open>,
+}
+
+impl Machine {
+    pub(super) fn new<S: Queryable>(empty: impl Fn() -> S + Send + Sync + 'static) -> Self {
+        let empty = Arc::new(empty);
+        let open: Arc<Open> = Arc::new(move |host, id, opening: Opening| {
+            let empty = Arc::clone(&empty);
+            let log = LogConfig::with_policy(opening.policy, &opening.voters, move || empty());
+            Box::pin(async move {
+                let node = open(&host, id, log, opening.founds).await?;
+                Ok(OpenCopy {
+                    calls: Some(Arc::new(Calls::new(node.clone()))),
+                    node: Arc::new(node),
+                })
+            })
+        });
+        Self {
+            type_id: TypeId::of::<S>(),
+            open,
+        }
+    }
+}
+
+/// Opens a copy. If the host does not have it, it founds or joins the log.
+pub(super) async fn open<S: StateMachine>(
+    host: &Host,
+    id: CopyId,
+    log: LogConfig<S>,
+    founds: bool,
+) -> Result<Node<S>, HostError> {
+    let name = name_of(id);
+    if !founds {
+        return host.join(&name, log).await;
+    }
+    host.clear_mark(&name).await?;
+    host.found(&name, log).await
+}
+
+/// Stops and deletes a copy. No mark stays, because the catalog says who may found a log.
+pub(super) async fn remove(host: &Host, id: CopyId) -> Result<(), HostError> {
+    match host.remove(&name_of(id)).await {
+        Ok(()) | Err(HostError::NotFound(_)) => host.clear_mark(&name_of(id)).await,
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,83 @@
+//! Errors of a cluster, and reasons for the end of one of its hosts.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::{ClientError, HostError, OrderError, StartError, StopReason};
+
+/// Error of a call of a [`Cluster`](crate::Cluster).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ClusterError {
+    /// The config is invalid, or lacks the state machine. The text says what to change.
+    #[error("{0}")]
+    Config(String),
+    /// The order was refused for this reason, and has changed nothing.
+    #[error("{0}")]
+    Refused(String),
+    /// The cluster has no log with this name.
+    #[error("the cluster has no log {0:?}")]
+    NotFound(String),
+    /// The deadline has passed. The text says what the cluster waits for. A log that was being
+    /// created may serve later; any other order had no effect.
+    #[error("the cluster has not answered in time: {0}")]
+    TimedOut(String),
+    /// The catalog has lost its quorum while it had the order.
+    #[error("it is not known whether the order was or will be carried out: look at the catalog")]
+    Unknown,
+    /// This host has ended.
+    #[error("this host of the cluster has ended")]
+    Stopped,
+    /// The file of a backup cannot be written or read.
+    #[error("cannot use the backup {}: {source}", path.display())]
+    Backup {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The log has not answered.
+    #[error(transparent)]
+    Log(#[from] ClientError),
+    /// The log has refused a promotion.
+    #[error(transparent)]
+    Promotion(#[from] OrderError),
+    /// The directory or a port of this host cannot be used.
+    #[error(transparent)]
+    Host(#[from] HostError),
+}
+
+impl From<StartError> for ClusterError {
+    fn from(error: StartError) -> Self {
+        Self::Host(error.into())
+    }
+}
+
+/// Reason for the end of a host of a [`Cluster`](crate::Cluster).
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ClusterEnd {
+    /// It was shut down, or its last handle was dropped.
+    #[error("stopped as asked")]
+    Asked,
+    /// It was removed from the cluster.
+    #[error("this host was removed from the cluster: add it again, or give an empty one a new id")]
+    Removed,
+    /// Its journal has failed, or its task has panicked. A single log that fails ends no host.
+    #[error(transparent)]
+    Failed(StopReason),
+}
+
+impl ClusterEnd {
+    /// Exit code of a removed host. A supervisor should not start it again.
+    pub const REMOVED: u8 = 77;
+
+    /// Returns the exit code for the process: 0, [`Self::REMOVED`], or that of the [`StopReason`].
+    pub const fn exit_code(&self) -> u8 {
+        match self {
+            Self::Asked => 0,
+            Self::Removed => Self::REMOVED,
+            Self::Failed(reason) => reason.exit_code(),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Files that are written as a whole: the stored catalog, and backups. All calls block.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_cluster::Catalog;
+use quorate_core::Position;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Name of the stored catalog in the directory of a host.
+const CATALOG: &str = "catalog";
+const VERSION: u8 = 1;
+
+/// Kind of file: these magic bytes, the version, a head in postcard, a body, and the CRC-32C of all.
+struct Format(&'static [u8; 8]);
+
+const STORED_CATALOG: Format = Format(b"QRTCATLG");
+const BACKUP: Format = Format(b"QRTLOGBK");
+
+impl Format {
+    /// Replaces a file durably. After a crash, it is the old one or the new one.
+    fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
+        let head = postcard::to_extend(&(self.0, VERSION, head), Vec::new());
+        let head = head.expect("numbers, texts and lists always serialize");
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), body);
+        let mut temp = path.as_os_str().to_owned();
+        temp.push(".tmp");
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(&temp)?;
+        for part in [&head, body, &checksum.to_le_bytes()] {
+            file.write_all(part)?;
+        }
+        file.sync_all()?;
+        drop(file);
+        fs::rename(temp, path)?;
+        let dir = path.parent().filter(|it| *it != Path::new(""));
+        if cfg!(unix) {
+            File::open(dir.unwrap_or(Path::new(".")))?.sync_all()?;
+        }
+        Ok(())
+    }
+
+    fn read<H: DeserializeOwned>(&self, path: &Path) -> io::Result<(H, Bytes)> {
+        let invalid = |why| io::Error::new(ErrorKind::InvalidData, why);
+        let bytes = Bytes::from(fs::read(path)?);
+        let parts = bytes
+            .split_last_chunk()
+            .filter(|(all, _)| all.starts_with(self.0));
+        let (all, checksum) = parts.ok_or_else(|| invalid("it is another kind of file"))?;
+        if crc32c::crc32c(all) != u32::from_le_bytes(*checksum) {
+            return Err(invalid("it is damaged or incomplete"));
+        }
+        let rest = all[self.0.len()..].strip_prefix(&[VERSION]);
+        let decoded = rest.and_then(|rest| postcard::take_from_bytes(rest).ok());
+        let (head, body) = decoded.ok_or_else(|| invalid("a later version has written it"))?;
+        Ok((head, bytes.slice_ref(body)))
+    }
+}
+
+/// Stores the catalog of the cluster with this history.
+pub(super) fn save_catalog(dir: &Path, history: u64, catalog: &Catalog) -> io::Result<()> {
+    STORED_CATALOG.write(&dir.join(CATALOG), &(history, catalog), &[])
+}
+
+/// Returns the stored catalog. One that cannot be read is left out, because its log has it, too.
+pub(super) fn load_catalog(dir: &Path) -> Option<(u64, Arc<Catalog>)> {
+    match STORED_CATALOG.read(&dir.join(CATALOG)) {
+        Ok((stored, _)) => Some(stored),
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the file `{CATALOG}`: logs may wait for the catalog's quorum");
+            None
+        }
+    }
+}
+
+/// State of a log at one log index.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct BackupFile {
+    pub(super) kind: String,
+    pub(super) position: Position,
+    /// Snapshot of the state machine.
+    pub(super) state: Bytes,
+}
+
+impl BackupFile {
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        BACKUP.write(path, &(&self.kind, self.position), &self.state)
+    }
+
+    pub(super) fn read(path: &Path) -> io::Result<Self> {
+        let ((kind, position), state) = BACKUP.read(path)?;
+        Ok(Self {
+            kind,
+            position,
+            state,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sealed(bytes: &[u8]) -> Vec<u8> {
+        [bytes, &crc32c::crc32c(bytes).to_le_bytes()].concat()
+    }
+
+    #[test]
+    fn a_stored_catalog_has_these_bytes_and_any_damage_is_found() -> io::Result<()> {
+        let (dir, catalog) = (tempfile::tempdir()?, Catalog::default());
+        let path = dir.path().join(CATALOG);
+        assert_eq!(load_catalog(dir.path()), None);
+        save_catalog(dir.path(), 258, &catalog)?;
+        let bytes = sealed(b"QRTCATLG\x01\x82\x02\0\0\0\0\0\0\x01\x03");
+        assert_eq!(fs::read(&path)?, bytes);
+        assert_eq!(load_catalog(dir.path()), Some((258, Arc::new(catalog))));
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            for damaged in [&flipped, &bytes[..at]] {
+                fs::write(&path, damaged)?;
+                assert_eq!(load_catalog(dir.path()), None);
+            }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_backup_has_these_bytes_and_a_later_version_is_refused() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("backup");
+        let backup = BackupFile {
+            kind: "ab".into(),
+            position: Position(7),
+            state: "xy".into(),
+        };
+        backup.write(&path)?;
+        assert_eq!(fs::read(&path)?, sealed(b"QRTLOGBK\x01\x02ab\x07xy"));
+        assert_eq!(BackupFile::read(&path)?, backup);
+        fs::write(&path, sealed(b"QRTLOGBK\x02\x02ab\x07xy"))?;
+        let refused = BackupFile::read(&path).map_err(|it| it.to_string());
+        assert_eq!(refused, Err("a later version has written it".to_owned()));
+        Ok(())
+    }
+}

@@ -1,0 +1,261 @@
+//! Host of a cluster that places its logs, and replaces the copies that it loses.
+//!
+//! `quorate-cluster` makes all decisions. `driver.rs` carries them out on a [`Host`], and publishes
+//! a `view.rs` for clients and for `orders.rs`.
+
+mod backup;
+mod config;
+mod copy;
+mod driver;
+mod error;
+mod files;
+mod orders;
+mod view;
+
+use std::any::TypeId;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_cluster::{Catalog, Health, HostRecord};
+use quorate_core::NodeId;
+use quorate_transport::{Faults, Transport};
+use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Instrument;
+
+pub use self::config::ClusterConfig;
+use self::driver::{Driver, Event, Setup};
+pub use self::error::{ClusterEnd, ClusterError};
+use self::view::{Front, View};
+use crate::remote::calls::Service;
+use crate::remote::port;
+use crate::remote::route::Hosts;
+use crate::{Host, SessionConfig, StopReason};
+
+/// Number of questions that wait for the driver. Further callers wait for them.
+const EVENTS_MAX: usize = 64;
+
+/// One host of a cluster of replicated logs, and a handle to the whole cluster.
+///
+/// Every host starts with the same call. The cluster admits new hosts, spreads the copies of each
+/// log over hosts and zones, and replaces those of dead hosts. Any host takes any order, and
+/// reaches any log. Calls wait for elections and moves, up to their
+/// [deadline](ClusterConfig::timeouts). `docs/cluster.md` has the rules and the limits.
+///
+/// Clones are cheap. Dropping the last one stops the host, as [`Cluster::shutdown`] does.
+///
+/// ```no_run
+/// # use quorate_core::NodeId;
+/// # use quorate_node::{Cluster, ClusterConfig, LogSpec, Queryable};
+/// # async fn run<Ledger: Queryable + Default>(pay: Ledger::Command) -> Result<(), Box<dyn std::error::Error>> {
+/// let seeds = (1..).map(NodeId).zip(["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"]);
+/// let config = ClusterConfig::new(NodeId(1), "data", seeds).zone("a");
+/// let cluster = Cluster::start(config.machine("ledger", Ledger::default)).await?;
+/// let acme = cluster.create::<Ledger>("acme", LogSpec::default()).await?;
+/// acme.execute(&pay).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Cluster(Arc<Handle>);
+
+struct Handle {
+    host: Host,
+    dir: PathBuf,
+    record: HostRecord,
+    kinds: BTreeMap<String, TypeId>,
+    timeouts: SessionConfig,
+    front: Arc<Front>,
+    hosts: Arc<Hosts>,
+    transport: Transport,
+    events: mpsc::Sender<Event>,
+    /// A change or its drop ends the host.
+    stop: watch::Sender<()>,
+    ended: watch::Receiver<Option<ClusterEnd>>,
+}
+
+impl Cluster {
+    /// Locks the directory, opens both ports, and returns. The host then founds the cluster, joins
+    /// it, or opens its logs again, and repairs them if needed.
+    ///
+    /// Must be called within a tokio runtime with time and I/O enabled. Give it several threads.
+    ///
+    /// # Errors
+    /// [`ClusterError::Config`] or [`ClusterError::Host`]. Nothing is left running then.
+    pub async fn start(config: ClusterConfig) -> Result<Self, ClusterError> {
+        let span = tracing::info_span!("host", id = %config.settings.id);
+        // Boxed, because the future is large and would enlarge every future around it.
+        Box::pin(Self::begin(config).instrument(span)).await
+    }
+
+    async fn begin(mut config: ClusterConfig) -> Result<Self, ClusterError> {
+        let listener = config.bind().await?;
+        let (dir, timeouts) = (config.host.node.data_dir.clone(), config.client.timeouts);
+        let host = Host::start(config.host).await?;
+        config::on_listening(&mut config.settings, host.address());
+        let (id, record) = (config.settings.id, config.settings.record.clone());
+        let kinds = config
+            .machines
+            .iter()
+            .map(|(kind, it)| (kind.clone(), it.type_id))
+            .collect();
+        let (view, views) = watch::channel(View::default());
+        let setup = Setup {
+            dir: dir.clone(),
+            machines: config.machines,
+            timeouts,
+            view,
+        };
+        let mut driver = match Driver::new(host.clone(), config.settings, setup).await {
+            Ok(driver) => driver,
+            Err(error) => {
+                host.stop().await;
+                return Err(error.into());
+            }
+        };
+        let request_bytes_max = config.port.request_bytes_max.into();
+        let front = Arc::new(Front {
+            id,
+            view: views,
+            request_bytes_max,
+        });
+        let service: Arc<dyn Service> = front.clone();
+        let ((events, mut asked), (stop, mut stopping)) =
+            (mpsc::channel(EVENTS_MAX), watch::channel(()));
+        let (end, ended) = watch::channel(None);
+        let handle = Handle {
+            host: host.clone(),
+            dir,
+            record,
+            kinds,
+            timeouts,
+            front,
+            hosts: Hosts::new(config.client, Some(&service)),
+            transport: driver.transport(),
+            events,
+            stop,
+            ended,
+        };
+        let run = async move {
+            let end = tokio::select! {
+                end = driver.run(&mut asked) => end,
+                () = port::serve(service, listener, config.port) => ClusterEnd::Asked,
+                _ = stopping.changed() => ClusterEnd::Asked,
+            };
+            driver.stop().await;
+            end
+        };
+        // A task of its own, so that the logs are also stopped after its panic.
+        let running = tokio::spawn(run.in_current_span());
+        tokio::spawn(async move {
+            let reason = running.await;
+            host.stop().await;
+            end.send_replace(Some(
+                reason.unwrap_or(ClusterEnd::Failed(StopReason::Aborted)),
+            ));
+        });
+        Ok(Self(Arc::new(handle)))
+    }
+
+    /// Returns the id of this host.
+    pub fn id(&self) -> NodeId {
+        self.0.front.id
+    }
+
+    /// Returns the address of this host for other hosts. Port 0 is replaced by the actual port.
+    pub fn address(&self) -> &str {
+        &self.0.record.address
+    }
+
+    /// Returns its address for a [`ClusterClient`](crate::ClusterClient), with the actual port.
+    pub fn client_address(&self) -> &str {
+        &self.0.record.client_address
+    }
+
+    /// Returns the last catalog that this host has seen: hosts, logs and moves.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.0.front.view.borrow().catalog)
+    }
+
+    /// Returns the health of the cluster, as this host sees it. It needs no quorum.
+    pub async fn health(&self) -> Health {
+        self.ask(|driver| driver.keeper.health())
+            .await
+            .unwrap_or_else(|ended| {
+                let mut health = Health::default();
+                health.problems.push(ended.to_string());
+                health
+            })
+    }
+
+    /// Waits until all logs serve and [are in place](Health::is_settled), however long that takes.
+    ///
+    /// # Errors
+    /// [`ClusterError::Stopped`].
+    pub async fn until_settled(&self) -> Result<Health, ClusterError> {
+        let mut views = self.0.front.view.clone();
+        loop {
+            views.changed().await.map_err(|_| ClusterError::Stopped)?;
+            let health = self.health().await;
+            if health.is_settled() {
+                return Ok(health);
+            }
+        }
+    }
+
+    /// Returns the [health](Health::metrics) and the [metrics of this host](Host::metrics), in the
+    /// text format of Prometheus. In the latter, a log is labelled with `log-` and its number.
+    #[cfg(feature = "metrics")]
+    pub async fn metrics(&self) -> String {
+        self.health().await.metrics() + &self.0.host.metrics().await
+    }
+
+    /// Returns the handle for injecting faults into the links to other hosts, for tests and demos.
+    pub fn faults(&self) -> &Faults {
+        self.0.transport.faults()
+    }
+
+    /// Waits for the end of this host. The process should then end with
+    /// [`ClusterEnd::exit_code`].
+    pub async fn stopped(&self) -> ClusterEnd {
+        let mut ended = self.0.ended.clone();
+        let end = ended
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|it| it.clone());
+        end.unwrap_or(ClusterEnd::Failed(StopReason::Aborted))
+    }
+
+    /// Stops this host, which stays in the cluster. Afterwards another process may use the
+    /// directory and the ports. Clients that it has returned go on through the other hosts.
+    pub async fn shutdown(&self) {
+        self.0.stop.send_replace(());
+        self.stopped().await;
+    }
+
+    /// Runs `look` between two turns of the keeper.
+    async fn ask<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&mut Driver) -> T + Send + 'static,
+    ) -> Result<T, ClusterError> {
+        let (answer, seen) = oneshot::channel();
+        let event: Event = Box::new(move |driver| drop(answer.send(look(driver))));
+        self.0
+            .events
+            .send(event)
+            .await
+            .map_err(|_| ClusterError::Stopped)?;
+        seen.await.map_err(|_| ClusterError::Stopped)
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut all = f.debug_struct("Cluster");
+        all.field("id", &self.id())
+            .field("address", &self.address())
+            .finish_non_exhaustive()
+    }
+}
