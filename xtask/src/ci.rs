@@ -84,6 +84,10 @@ const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-
 const HOSTS: &str = "xtask sim --log hosts --seeds 350 --coverage";
 /// New seeds of hosts.
 const FRESH_HOSTS: u64 = 120;
+/// Clusters, on seeds that reach every rare state.
+const CLUSTERS: &str = "xtask sim --log cluster --seeds 150 --coverage";
+/// New seeds of clusters.
+const FRESH_CLUSTERS: u64 = 50;
 /// First of the seeds that all lose directories, and the number of new ones for each log.
 const LOST_DIRECTORIES: (u64, u64) = (1_000_000_000_000, 40);
 /// The logs whose traces are compared between builds.
@@ -147,13 +151,16 @@ fn simulations(seed: u32) -> Vec<Step> {
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
         ("simulation of hosts", HOSTS),
+        ("simulation of clusters", CLUSTERS),
         ("logs and a model", "xtask sim --differential --seeds 40"),
     ];
     let (first, count) = LOST_DIRECTORIES;
     let from = first + u64::from(seed);
     let lost = format!("xtask sim --log {all} --from {from} --seeds {count}");
     let hosts = format!("xtask sim --log hosts --from {seed} --seeds {FRESH_HOSTS}");
+    let clusters = format!("xtask sim --log cluster --from {seed} --seeds {FRESH_CLUSTERS}");
     let fresh = [
+        ("simulation of clusters, fresh", clusters),
         ("simulation of lost directories, fresh", lost),
         ("simulation of hosts, fresh", hosts),
     ];

@@ -1,1 +1,191 @@
 //! Tests of the orders, and of the stored forms.
+
+use super::*;
+
+const fn host(id: u64) -> NodeId {
+    NodeId(id)
+}
+
+const LOG: LogId = LogId(1);
+const COPY: CopyId = CopyId::new(LOG, 0);
+
+impl Catalog {
+    fn order(&mut self, order: Order) -> Outcome {
+        let before = self.clone();
+        let outcome = self.apply(Timestamp::ZERO, order);
+        assert!(outcome.is_ok() || *self == before, "{outcome:?}");
+        outcome
+    }
+}
+
+fn found(birth: u32, lost: Option<u64>) -> Order {
+    Order::Found {
+        copy: CopyId::new(LOG, birth),
+        lost,
+        founders: vec![host(1), host(2)],
+    }
+}
+
+fn change(after: u32, hosts: [u64; 2]) -> Order {
+    Order::Change {
+        log: LOG,
+        after,
+        hosts: hosts.map(host).into(),
+        why: "w".to_owned(),
+        evens: false,
+    }
+}
+
+/// Returns the orders for four hosts, and a log with history 7 on the first two.
+fn first_orders() -> Vec<Order> {
+    let hosts = (1..=4).map(|id| Order::Add(host(id), HostRecord::at("a")));
+    let create = Order::create("n", "k", LogSpec::default().copies(2));
+    let log = [create, found(0, None), Order::Born(COPY, 7)];
+    hosts.chain(log).collect()
+}
+
+fn with_a_log() -> Catalog {
+    let mut catalog = Catalog::default();
+    for order in first_orders() {
+        catalog.order(order).expect("a valid order");
+    }
+    catalog
+}
+
+#[test]
+fn a_log_on_disk_is_born_once() {
+    let mut catalog = with_a_log();
+    assert_eq!(catalog.order(Order::Born(COPY, 8)), Ok(0));
+    for late in [found(0, None), found(1, None), found(1, Some(7))] {
+        assert!(catalog.order(late).is_err());
+    }
+    assert_eq!(catalog.logs[&LOG].history, Some(7));
+}
+
+#[test]
+fn a_name_finds_its_log_until_that_is_dropped() {
+    let mut catalog = with_a_log();
+    let create = |kind| Order::create("n", kind, LogSpec::default());
+    assert_eq!(catalog.order(create("k")), Ok(1));
+    assert!(catalog.order(create("other")).is_err());
+    assert_eq!(catalog.order(Order::Drop(LOG)), Ok(0));
+    assert_eq!(catalog.order(create("other")), Ok(2));
+    assert!(catalog.order(Order::Drop(LOG)).is_err());
+}
+
+#[test]
+fn a_drain_wins_the_race_with_a_move_in_either_order() {
+    let drain = || Order::Host(host(3), HostState::Draining);
+    let mut catalog = with_a_log();
+    assert_eq!(catalog.order(drain()), Ok(0));
+    assert!(catalog.order(change(0, [1, 3])).is_err());
+
+    let mut catalog = with_a_log();
+    assert_eq!(catalog.order(change(0, [1, 3])), Ok(1));
+    assert_eq!(catalog.order(drain()), Ok(0));
+    assert!(catalog.order(Order::Finish(1, Position(9))).is_err());
+    let log = &catalog.logs[&LOG];
+    assert_eq!(
+        (&*log.hosts, &*log.leaving),
+        (&[1, 2].map(host)[..], &[host(3)][..])
+    );
+}
+
+#[test]
+fn a_host_is_removed_only_once_it_has_left_all_logs() {
+    let mut catalog = with_a_log();
+    let remove = || Order::Host(host(2), HostState::Removed);
+    let settle = |after| Order::Settle {
+        copy: COPY,
+        after,
+        at: Position(9),
+        epoch: Epoch::default(),
+    };
+    assert!(catalog.order(remove()).is_err());
+    assert_eq!(catalog.order(change(0, [1, 3])), Ok(1));
+    assert_eq!(catalog.order(Order::Finish(1, Position(5))), Ok(0));
+    assert!(catalog.order(change(0, [1, 4])).is_err(), "planned before");
+    assert!(catalog.order(settle(0)).is_err(), "of the move before");
+    assert!(catalog.order(remove()).is_err());
+    assert_eq!(catalog.order(settle(1)), Ok(0));
+    assert_eq!(catalog.order(remove()), Ok(0));
+    assert!(
+        catalog
+            .order(Order::Admit(host(2), HostRecord::at("a")))
+            .is_err()
+    );
+    assert_eq!(
+        catalog.order(Order::Add(host(2), HostRecord::at("a"))),
+        Ok(0)
+    );
+    assert_eq!(catalog.state_of(host(2)), HostState::Active);
+}
+
+#[test]
+fn orders_beyond_a_limit_are_refused() {
+    let mut catalog = Catalog::default();
+    let mut add = |id| catalog.order(Order::Add(host(id), HostRecord::at("a")));
+    assert!((1..=64).all(|id| add(id).is_ok()));
+    assert_eq!(add(65), Err("a cluster has at most 64 hosts".to_owned()));
+    let create = |name: &str, copies| Order::create(name, "k", LogSpec::default().copies(copies));
+    let long = "n".repeat(129);
+    for (name, copies) in [("", 1), (&long, 1), ("a\nb", 1), ("n", 0), ("n", 17)] {
+        assert!(catalog.order(create(name, copies)).is_err(), "{name:?}");
+    }
+    let mut next = |number: u32| catalog.apply(Timestamp::ZERO, create(&number.to_string(), 16));
+    assert!((1..=4000).all(|number| next(number) == Ok(number)));
+    assert_eq!(
+        next(4001),
+        Err("a cluster has at most 4000 logs".to_owned())
+    );
+}
+
+/// All later versions must read these.
+#[test]
+fn orders_and_catalogs_have_these_bytes() {
+    let later = [
+        change(0, [1, 3]),
+        Order::Progress(1, host(1), 50),
+        Order::Inherit(COPY, host(3)),
+        Order::Host(host(4), HostState::Leaving),
+        Order::Lead(LOG, host(2)),
+    ];
+    let mut catalog = with_a_log();
+    assert!(later.iter().all(|it| catalog.order(it.clone()).is_ok()));
+    let others = [
+        Order::Drop(LOG),
+        Order::Copies(LOG, 2),
+        Order::Move(LOG, vec![host(3)]),
+        Order::Manage(false),
+        Order::Voters(5),
+        Order::Admit(host(5), HostRecord::at("b")),
+        Order::Remove(host(4)),
+        Order::Release(LOG),
+        Order::Prefer(LOG, host(1)),
+        Order::Finish(1, Position(6)),
+        Order::Undo(1, "u".to_owned()),
+        Order::Abandon(1, ChangeState::Waiting),
+        Order::Settle {
+            copy: COPY,
+            after: 1,
+            at: Position(8),
+            epoch: Epoch::default(),
+        },
+    ];
+    let orders = [&first_orders()[3..], &later, &others].concat();
+    let hex = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .map(|it| format!("{it:02x}"))
+            .collect::<Vec<_>>()
+            .concat()
+    };
+    let stored = [
+        quorate_core::encode_command(&orders),
+        quorate_core::encode_command(&catalog),
+    ];
+    let golden: Vec<_> = include_str!("golden.txt").lines().collect();
+    assert_eq!(golden, stored.each_ref().map(|it| hex(it)));
+    assert_eq!(quorate_core::decode_command(&stored[0]), Some(orders));
+    assert_eq!(quorate_core::decode_command(&stored[1]), Some(catalog));
+}

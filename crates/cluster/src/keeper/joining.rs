@@ -12,7 +12,7 @@ use crate::heard::SILENCE;
 use crate::report::{Call, Report, Verdict, hash_name};
 
 /// Largest number of hosts that wait to be added. Further ones get no answer until some have gone.
-const STRANGERS_MAX: usize = 2 * Catalog::HOSTS_MAX;
+const OUTSIDERS_MAX: usize = 2 * Catalog::HOSTS_MAX;
 
 /// Knowledge about the hosts that are not in the cluster yet, which may include this one.
 #[derive(Debug, Default)]
@@ -28,14 +28,14 @@ pub(super) struct Joining {
     /// Reason for which this host has no confirmed catalog.
     pub(super) waits_for: Option<String>,
     /// Hosts that are empty or removed, with the time and content of their last reports.
-    pub(super) strangers: BTreeMap<NodeId, (Instant, Arc<Report>)>,
+    pub(super) outsiders: BTreeMap<NodeId, (Instant, Arc<Report>)>,
 }
 
 impl Keeper {
     /// Opens the log of the catalog, once it is clear whether that founds a cluster or joins one.
     pub(super) fn join(&mut self, local: &Local) {
         let (own, now) = (local.copies.get(&CopyId::CATALOG), self.now());
-        (self.joining.strangers).retain(|_, (at, _)| now.since(*at) < SILENCE);
+        (self.joining.outsiders).retain(|_, (at, _)| now.since(*at) < SILENCE);
         let waits_for = self.explain_wait(own.and_then(|it| it.failure.as_deref()));
         let is_news = waits_for != self.joining.waits_for;
         if let Some(why) = waits_for.as_ref().filter(|_| is_news)
@@ -146,17 +146,17 @@ impl Keeper {
     }
 
     /// Notes the report of a host that is empty or removed.
-    pub(super) fn note_stranger(&mut self, now: Instant, theirs: Arc<Report>) {
-        let strangers = &mut self.joining.strangers;
-        if strangers.len() < STRANGERS_MAX || strangers.contains_key(&theirs.id) {
-            strangers.insert(theirs.id, (now, theirs));
+    pub(super) fn note_outsider(&mut self, now: Instant, theirs: Arc<Report>) {
+        let outsiders = &mut self.joining.outsiders;
+        if outsiders.len() < OUTSIDERS_MAX || outsiders.contains_key(&theirs.id) {
+            outsiders.insert(theirs.id, (now, theirs));
         }
     }
 
     /// Proposes to add the empty hosts that may join.
     pub(super) fn admit(&mut self) {
         let is_new = |theirs: &&Report| !self.catalog.hosts.contains_key(&theirs.id);
-        let new = self.joining.strangers.values().map(|(_, it)| &**it);
+        let new = self.joining.outsiders.values().map(|(_, it)| &**it);
         let new = new.filter(is_new).filter(|it| self.refusal(it).is_none());
         let admit = |it: &Report| Order::Admit(it.id, it.record.clone());
         let orders: Vec<_> = new.filter(|_| self.is_confirmed()).map(admit).collect();
@@ -184,7 +184,7 @@ impl Keeper {
 
     /// Returns the word for a host that is empty or no member. `None` while this one is empty.
     pub(super) fn call_for(&self, host: NodeId) -> Option<Call> {
-        let theirs = self.joining.strangers.get(&host).map(|(_, it)| it);
+        let theirs = self.joining.outsiders.get(&host).map(|(_, it)| it);
         let address = |id| Some((id, self.catalog.hosts.get(&id)?.record.address.clone()));
         let waiting = |why: &str| Verdict::Waiting(why.to_owned());
         let verdict = match self.catalog.hosts.get(&host).map(|it| it.state) {

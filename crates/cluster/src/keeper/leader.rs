@@ -10,7 +10,7 @@ use super::members::{Members, Step};
 use super::{Keeper, LINGER};
 use crate::catalog::{Change, CopyId, HostState, Log, Order};
 use crate::driver::{LogState, Task};
-use crate::planner::PATIENCE;
+use crate::planner::CHANGE_TIMEOUT;
 use crate::report::Condition;
 
 /// Time between the signs of life of a host that runs a change.
@@ -131,7 +131,7 @@ impl Keeper {
         if silent.is_none() && state.is_steady() {
             duty.fit_at = now;
         }
-        let lasts = now.since(duty.fit_at) >= PATIENCE;
+        let lasts = now.since(duty.fit_at) >= CHANGE_TIMEOUT;
         let stuck = silent.map_or_else(
             || "a change of its members does not end".to_owned(),
             |host| format!("host {host} does not answer"),

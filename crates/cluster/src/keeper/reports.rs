@@ -75,7 +75,7 @@ impl Keeper {
         let state = self.catalog.hosts.get(&theirs.id).map(|it| it.state);
         let (is_empty, is_removed) = (theirs.cluster.is_none(), state == Some(HostState::Removed));
         if is_direct && (is_empty || is_removed) && self.cluster.is_some() {
-            self.note_stranger(now, Arc::clone(theirs));
+            self.note_outsider(now, Arc::clone(theirs));
         }
         let may_be_member = self.cluster.is_none() || (state.is_some() && self.may_join(theirs));
         let counts = !is_removed && (!is_empty || may_be_member);
@@ -144,16 +144,16 @@ impl Keeper {
         let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect();
         let called = seeds.clone().filter(|id| !members.contains(id));
         let mut others: BTreeSet<_> = called
-            .chain(self.joining.strangers.keys().copied())
+            .chain(self.joining.outsiders.keys().copied())
             .collect();
         if !self.is_confirmed() {
             // All hosts that it knows may have been replaced since it has last run.
             let voters = self.joining.invitation.iter().flat_map(BTreeMap::keys);
             members.extend(seeds.chain(voters.copied()));
         }
-        // A stranger under the id of a member gets no report either.
+        // A refused host under the id of a member gets no report either.
         let is_refused = |id: &NodeId| {
-            let theirs = self.joining.strangers.get(id);
+            let theirs = self.joining.outsiders.get(id);
             theirs.is_some_and(|(_, it)| !self.may_join(it))
         };
         members.retain(|id| *id != self.id() && !is_refused(id));
@@ -164,8 +164,8 @@ impl Keeper {
     /// Tells the driver the addresses of these hosts. What a host says itself counts most.
     fn connect(&mut self, hosts: impl Iterator<Item = NodeId>) {
         let address = |id: NodeId| {
-            let stranger = self.joining.strangers.get(&id).map(|(_, it)| &**it);
-            let reported = self.heard.report(id).or(stranger).map(|it| &it.record);
+            let outsider = self.joining.outsiders.get(&id).map(|(_, it)| &**it);
+            let reported = self.heard.report(id).or(outsider).map(|it| &it.record);
             let record = reported.or_else(|| Some(&self.catalog.hosts.get(&id)?.record));
             let invited = self.joining.invitation.as_ref().and_then(|it| it.get(&id));
             let address = record.map(|it| &it.address).or(invited);
@@ -180,9 +180,9 @@ impl Keeper {
     }
 
     fn own_report(&self, local: &Local) -> Report {
-        let strangers = self.joining.strangers.iter();
-        let strangers = strangers.filter(|(_, (_, it))| it.cluster.is_none());
-        let waiting = strangers.filter_map(|(id, (_, it))| Some((*id, self.refusal(it)?)));
+        let outsiders = self.joining.outsiders.iter();
+        let outsiders = outsiders.filter(|(_, (_, it))| it.cluster.is_none());
+        let waiting = outsiders.filter_map(|(id, (_, it))| Some((*id, self.refusal(it)?)));
         let open = local.copies.values().filter(|it| it.is_open);
         let none = CopyState::default();
         let copies = self.copies.iter().filter_map(|(id, kept)| {

@@ -12,6 +12,8 @@
 mod balance;
 mod needs;
 mod survey;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +28,7 @@ use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId, Order};
 use crate::heard::SILENCE;
 
 /// Time without a sign of life after which a change is undone.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time before the second attempt. It doubles with each failure, up to the second value.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// Time for which the usable hosts must stay the same before they are evened out. Hosts that are
@@ -143,7 +145,7 @@ impl Planner {
         for (number, change) in catalog.open_changes() {
             let same = before.remove(&number).filter(|seen| seen.0 == change.state);
             let seen = same.unwrap_or_else(|| (change.state.clone(), now));
-            if now.since(seen.1) >= PATIENCE {
+            if now.since(seen.1) >= CHANGE_TIMEOUT {
                 orders.push(Order::Abandon(number, seen.0.clone()));
             }
             self.watched.insert(number, seen);

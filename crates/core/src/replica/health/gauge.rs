@@ -114,6 +114,12 @@ impl LinkGauge {
         }
     }
 
+    /// Returns `true` if a question has been open for so long that the next one would replace it.
+    pub(super) fn is_overdue(&self, now: Instant, timeout: Duration) -> bool {
+        let mut open = self.ways.values().filter_map(|way| way.asked);
+        open.any(|(_, at)| now.since(at) >= timeout)
+    }
+
     /// Removes all members except `voters`.
     pub(super) fn retain(&mut self, voters: &[NodeId]) {
         self.ways.retain(|id, _| voters.contains(id));

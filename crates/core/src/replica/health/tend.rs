@@ -78,6 +78,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         self.hear_health(now, from, health, rest);
+        // An idle member asks nothing, so a question that got lost would make it look slow for ever.
+        let is_preferred = self.priority(self.config.id) > self.priority(from);
+        if is_preferred && self.health.links.is_overdue(now, self.health.patience()) {
+            self.health.next.get_or_insert(now);
+        }
         let parcel = ReplicaMessage::HealthSeen {
             round,
             health: self.health(now),

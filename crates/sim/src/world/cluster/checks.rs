@@ -75,21 +75,21 @@ impl World<'_> {
         let driver = self.hosts[host].driver.as_ref().expect("the host runs");
         let (keeper, cluster) = (&driver.keeper, self.cluster());
         let is_older = keeper.is_confirmed() && self[At::only(host)].facts.is_unchecked;
-        let invariant = "an older catalog is never the catalog (K4)";
+        let invariant = "an older catalog is never the catalog (G4)";
         self.ensure(!is_older, At::only(host), invariant, String::new)?;
         for (copy, shown) in driver.local.copies.iter().filter(|it| keeper.serves(*it.0)) {
             let at = self.at_of(host, *copy).expect("it was opened");
             let state = shown.log.as_ref().expect("it serves");
             let named = cluster.truth.log_of(*copy).map(|it| it.history);
             let holds = named.is_none_or(|it| it.is_some() && it == state.history);
-            self.ensure(holds, at, "a log has one history (K1)", || {
+            self.ensure(holds, at, "a log has one history (G1)", || {
                 format!(
                     "it serves {:?}, and the catalog names {named:?}",
                     state.history
                 )
             })?;
             let is_older = self[at].facts.is_unchecked && !self.is_in_memory(at.log);
-            let invariant = "an older copy of a sole voter never serves (K4)";
+            let invariant = "an older copy of a sole voter never serves (G4)";
             self.ensure(!is_older, at, invariant, String::new)?;
         }
         Ok(())
@@ -102,7 +102,7 @@ impl World<'_> {
         match task {
             Task::Open(opening) => {
                 let holds = !opening.founds || facts.born.is_none_or(|born| born >= began);
-                self.ensure(holds, at, "a log is born once (K1)", String::new)
+                self.ensure(holds, at, "a log is born once (G1)", String::new)
             }
             Task::Remove | Task::SetAside => {
                 self.check_deletion(at)?;
@@ -116,7 +116,7 @@ impl World<'_> {
             Task::Promote => {
                 let (holds, invariant) = (
                     facts.policy.write_ack == WriteAck::Quorum,
-                    "a promotion loses nothing (K6)",
+                    "a promotion loses nothing (G6)",
                 );
                 self.trace.mark("a keeper promoted a backup");
                 self.ensure(holds, at, invariant, String::new)
@@ -141,7 +141,7 @@ impl World<'_> {
         self.ensure(
             !is_needed,
             at,
-            "no copy is deleted that its log needs (K2)",
+            "no copy is deleted that its log needs (G2)",
             || format!("{log:?}, {:?}", facts.committed),
         )
     }
@@ -174,9 +174,9 @@ impl World<'_> {
             && after.len() >= before.len().min(wanted)
             && (!is_known || live(&after, Duration::ZERO) >= live(&before, FRESH).min(wanted));
         let what = || format!("it goes from {present} to {next}, and {wanted} are wanted");
-        self.ensure(holds, at, "no step lowers the live copies (K3)", what)?;
+        self.ensure(holds, at, "no step lowers the live copies (G3)", what)?;
         let holds = before == after || !self.cluster().script.is_frozen;
-        self.ensure(holds, at, "an outage moves nothing (K8)", what)
+        self.ensure(holds, at, "an outage moves nothing (G8)", what)
     }
 
     /// Checks the latest catalog, and what has changed since the `former` one.
@@ -186,11 +186,15 @@ impl World<'_> {
             return Ok(());
         }
         for (id, host) in &truth.hosts {
-            let is_stranger = self.cluster().is_stranger(index(*id));
+            let lacks_name = self.cluster().lacks_name(index(*id));
             let place = &mut self.cluster_mut().places[index(*id)];
             place.was_removed |= host.state == HostState::Removed;
-            let (holds, what) = (place.is_invited || !is_stranger, || format!("host {id}"));
-            ensure(holds, "a stranger waits for an operator (K7)", what)?;
+            let (holds, what) = (place.is_invited || !lacks_name, || format!("host {id}"));
+            ensure(
+                holds,
+                "a host without the name waits for an operator (G7)",
+                what,
+            )?;
         }
         for (id, log) in truth.all_logs() {
             let all = log.hosts.iter().chain(&log.leaving);
@@ -202,7 +206,7 @@ impl World<'_> {
                 .into_iter()
                 .all(|it| truth.state_of(*it) != HostState::Removed)
                 && new.all(|it| truth.state_of(*it) == HostState::Active);
-            ensure(holds, "only active hosts get copies (K5)", || {
+            ensure(holds, "only active hosts get copies (G5)", || {
                 format!("{log:?} in {:?}", truth.hosts)
             })?;
             let index = self
@@ -237,7 +241,7 @@ impl World<'_> {
             .iter()
             .filter(|it| self.is_live_for(**it, index, age));
         let holds = log.is_in_memory() && 2 * kept.count() <= before.hosts.len();
-        ensure(holds, "only a lost log is founded again (K1)", || {
+        ensure(holds, "only a lost log is founded again (G1)", || {
             format!("{before:?}")
         })
     }
@@ -257,7 +261,7 @@ impl World<'_> {
                 "a move was undone"
             });
             let holds = is_done || !self.cluster().script.is_patient;
-            ensure(holds, "a slow move is not given up (K9)", || {
+            ensure(holds, "a slow move is not given up (G9)", || {
                 format!("{change:?}")
             })?;
         }
@@ -267,10 +271,20 @@ impl World<'_> {
         let (cluster, evened) = (self.cluster(), before.evened_at.zip(log.evened_at));
         let mut new = change.hosts.iter().filter(|it| !log.hosts.contains(it));
         let holds = new.all(|it| self.is_recent(cluster.places[index(*it)].ran));
-        ensure(holds, "only live hosts get copies (K5)", what)?;
+        ensure(holds, "only live hosts get copies (G5)", what)?;
         let facts = &cluster.logs[cluster.indexes[&CopyId::new(id, log.birth)]];
+        let mut old = log.hosts.iter().filter(|it| !change.hosts.contains(it));
+        let is_early = |host: &NodeId| {
+            let ran = cluster.places[index(*host)].ran;
+            ran.after(cluster.replace_after) > self.now.after(Duration::from_secs(1))
+        };
+        let is_known = cluster
+            .script
+            .is_calm_since(self.now, Duration::from_secs(2));
+        let holds = !(is_known && change.why.ends_with("is dead") && old.any(is_early));
+        ensure(holds, "a host is not replaced before its time (G8)", what)?;
         let holds = self.is_recent(facts.had_quorum);
-        ensure(holds, "a log without a quorum is not touched (K3)", what)?;
+        ensure(holds, "a log without a quorum is not touched (G3)", what)?;
         if let Some((first, second)) = evened.filter(|(first, second)| first != second) {
             let jumps = self
                 .plan
@@ -282,7 +296,7 @@ impl World<'_> {
             self.cluster_mut().script.end();
             return ensure(
                 holds,
-                "a log rests after it has evened out hosts (K8)",
+                "a log rests after it has evened out hosts (G8)",
                 what,
             );
         }
@@ -295,6 +309,6 @@ impl World<'_> {
             .iter()
             .filter(|it| !log.hosts.contains(it))
             .count();
-        ensure(!script.is_frozen, "an outage moves nothing (K8)", what)
+        ensure(!script.is_frozen, "an outage moves nothing (G8)", what)
     }
 }

@@ -18,7 +18,7 @@ use crate::world::{At, Event, World, id, index};
 /// First request id of this module.
 const FIRST: u64 = 1 << 50;
 /// Time for which a driver waits for the answer of a log.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The only kind of state machine.
 pub(super) const KIND: &str = "ledger";
 
@@ -88,7 +88,7 @@ impl World<'_> {
         settings.kinds.insert(KIND.to_owned());
         (settings.trusts_peers, settings.replace_after) =
             (!cluster.has_name, cluster.replace_after);
-        let has_name = cluster.has_name && !cluster.is_stranger(member);
+        let has_name = cluster.has_name && !cluster.lacks_name(member);
         settings.cluster_name = has_name.then(|| "simulated".to_owned());
         let (run, one) = (self.rng.next(), &mut self.hosts[host]);
         let now = one.clock.monotonic(self.now);
@@ -214,7 +214,7 @@ impl World<'_> {
                 self.ensure(
                     was_removed,
                     at,
-                    "only a removed host ends (K7)",
+                    "only a removed host ends (G7)",
                     String::new,
                 )?;
                 self.trace.mark("a removed host was told so");
@@ -253,7 +253,7 @@ impl World<'_> {
         self.driver(at.host).open.insert(ticket, awaited);
         let run = self.hosts[at.host].run;
         self.after(
-            PATIENCE,
+            TIMEOUT,
             Event::Keeper(at.host, run, KeeperEvent::GiveUp(ticket)),
         );
         self.give(at, Input::Request(request(ticket)))

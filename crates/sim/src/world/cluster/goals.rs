@@ -92,7 +92,7 @@ impl World<'_> {
         }
         for (member, place) in cluster.places.iter().enumerate().filter(|it| !it.1.is_off) {
             let known = truth.hosts.get(&id(member));
-            let is_due = known.map_or(!cluster.is_stranger(member), |it| {
+            let is_due = known.map_or(!cluster.lacks_name(member), |it| {
                 it.state != HostState::Removed && it.record.address != place.address
             });
             if is_due {

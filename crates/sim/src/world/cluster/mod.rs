@@ -52,7 +52,7 @@ pub(crate) struct Managed<'a> {
     logs: Vec<LogFacts>,
     indexes: BTreeMap<CopyId, usize>,
     /// Seeds of the orders that wait for a host which takes them, with `true` for a new log.
-    wishes: Vec<(u64, bool)>,
+    orders: Vec<(u64, bool)>,
     /// Number of requests that keepers and the operator have made.
     requests: u32,
     /// Host with a copy of a disk.
@@ -122,7 +122,7 @@ impl<'a> Managed<'a> {
             truth_at: Position::ZERO,
             logs: vec![LogFacts::default()],
             indexes: [(CopyId::CATALOG, 0)].into(),
-            wishes: Vec::new(),
+            orders: Vec::new(),
             requests: 0,
             image: None,
             slow: Duration::ZERO,
@@ -169,7 +169,7 @@ impl<'a> Managed<'a> {
     }
 
     /// Returns `true` for the host that knows no name, until an operator adds it.
-    fn is_stranger(&self, member: usize) -> bool {
+    fn lacks_name(&self, member: usize) -> bool {
         self.has_name && member + 1 == self.places.len()
     }
 }

@@ -32,8 +32,8 @@ impl World<'_> {
         // Seeds that are lost before they have founded anything may as well found anew.
         let is_founded = self.cluster().truth.serial > 0;
         match fault {
-            ClusterFault::Create(dice) => self.cluster_mut().wishes.push((dice, true)),
-            ClusterFault::Order(dice) => self.cluster_mut().wishes.push((dice, false)),
+            ClusterFault::Create(seed) => self.cluster_mut().orders.push((seed, true)),
+            ClusterFault::Order(seed) => self.cluster_mut().orders.push((seed, false)),
             ClusterFault::Join(member) => self.switch_on(member),
             ClusterFault::Die(member) if is_founded => self.let_die(member),
             ClusterFault::Lose(member) if is_founded => self.lose_disk(member, lasts),
@@ -121,11 +121,11 @@ impl World<'_> {
     }
 
     fn give_orders(&mut self) -> Verdict {
-        while let Some(&(dice, creates)) = self.cluster().wishes.first()
+        while let Some(&(seed, creates)) = self.cluster().orders.first()
             && let Some(host) = self.any_confirmed()
         {
-            self.cluster_mut().wishes.remove(0);
-            let rng = &mut Rng::new(dice);
+            self.cluster_mut().orders.remove(0);
+            let rng = &mut Rng::new(seed);
             let order = if creates {
                 Some(self.draw_log(rng))
             } else {

@@ -113,8 +113,8 @@ impl World<'_> {
                 let limit = HEALING + self.cluster().replace_after;
                 if self.script().began.after(limit) < self.now {
                     let invariant = match cue {
-                        Cue::Serve => "a log with a quorum serves (K10)",
-                        _ => "all goals are met that need no operator (K9)",
+                        Cue::Serve => "a log with a quorum serves (G10)",
+                        _ => "all goals are met that need no operator (G9)",
                     };
                     return Err(Violation::new(invariant, why + &self.all_healths()));
                 }
@@ -210,7 +210,7 @@ impl World<'_> {
             return Ok(Ok(()));
         } else if was_still && met.is_none() {
             let what = format!("{goals:?} at {state:?}");
-            return Err(Violation::new("then nothing moves (K8)", what));
+            return Err(Violation::new("then nothing moves (G8)", what));
         } else if met.is_some_and(|(_, since)| since.after(STILL.0 + STILL.1) <= now) {
             self.trace.mark("a cluster met all its goals");
             return self.check_healths(true).map(Ok);
@@ -221,7 +221,7 @@ impl World<'_> {
 
     fn check_healths(&self, is_ok: bool) -> Verdict {
         let (cluster, last) = (self.cluster(), self.places.len() - 1);
-        let waits = cluster.is_stranger(last) && self.runs(id(last));
+        let waits = cluster.lacks_name(last) && self.runs(id(last));
         let is_true = |health: &quorate_cluster::Health| {
             let mut logs = health.logs.iter().chain([&health.catalog]);
             logs.all(|it| it.unmet.is_empty()) == is_ok && (!is_ok || waits || health.is_ok())
@@ -230,7 +230,7 @@ impl World<'_> {
             return Ok(());
         }
         Err(Violation::new(
-            "the health is true (K11)",
+            "the health is true (G11)",
             self.all_healths(),
         ))
     }
@@ -254,12 +254,13 @@ impl World<'_> {
         self.trace.line(self.now, None, || {
             format!("{moves} copies moved, {needed} had to")
         });
-        if 5 * moves <= 6 * needed {
+        if 5 * moves <= 6 * needed && needed > 0 {
+            self.trace.mark("new hosts got their share");
             return Ok(());
         }
         let what = format!("{moves} have moved, where {needed} had to");
         Err(Violation::new(
-            "new hosts get their share with few moves (K8)",
+            "new hosts get their share with few moves (G8)",
             what,
         ))
     }

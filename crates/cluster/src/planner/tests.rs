@@ -1,0 +1,163 @@
+//! Tests of the rules that need sizes, full hosts or long times, which simulated runs lack.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::heard::Heard;
+use crate::report::{Condition, CopyReport, Report};
+use crate::{Catalog, HostRecord, LogSpec, Settings};
+
+/// Planner of three hosts, whose logs have one copy each and begin on host 1.
+struct Bench {
+    catalog: Catalog,
+    heard: Heard,
+    planner: Planner,
+    /// Size of each log, in MiB.
+    sizes: Vec<u64>,
+    full: Vec<NodeId>,
+    silent: Vec<NodeId>,
+    millis: u64,
+}
+
+impl Bench {
+    fn new(sizes: &[u64]) -> Self {
+        let mut catalog = Catalog::default();
+        let mut apply = |order| {
+            catalog
+                .apply(Timestamp::ZERO, order)
+                .expect("a valid order")
+        };
+        for id in 1..=3 {
+            apply(Order::Add(NodeId(id), HostRecord::default()));
+        }
+        for name in 0..sizes.len() {
+            let number = apply(Order::create(
+                name.to_string(),
+                "k",
+                LogSpec::default().copies(1),
+            ));
+            let (copy, lost, founders) =
+                (CopyId::new(LogId::new(number), 0), None, vec![NodeId(1)]);
+            apply(Order::Found {
+                copy,
+                lost,
+                founders,
+            });
+            apply(Order::Born(copy, 7));
+        }
+        Self {
+            catalog,
+            heard: Heard::new(Instant::ZERO),
+            planner: Planner::new(Instant::ZERO, Epoch::default()),
+            sizes: sizes.to_vec(),
+            full: Vec::new(),
+            silent: Vec::new(),
+            millis: 0,
+        }
+    }
+
+    fn report(&self, id: NodeId) -> Report {
+        let logs = self.catalog.all_logs().zip(&self.sizes);
+        let own = logs.filter(|((_, log), _)| log.hosts == [id]);
+        let whole = |mebibytes| CopyReport {
+            condition: Condition::Whole,
+            leads: true,
+            mebibytes,
+            ..CopyReport::default()
+        };
+        Report {
+            id,
+            serial: self.catalog.serial,
+            is_confirmed: true,
+            is_full: self.full.contains(&id),
+            hears: (1..=3).map(NodeId).collect(),
+            kinds: ["k".to_owned()].into(),
+            copies: own
+                .map(|((id, _), size)| (CopyId::new(id, 0), whole(*size)))
+                .collect(),
+            ..Report::default()
+        }
+    }
+
+    /// Plans for a while, and ends each move as `end` says. Returns their seconds, logs and hosts.
+    fn run(&mut self, seconds: u64, end: fn(u32) -> Order) -> Vec<(u64, u32, u64)> {
+        let settings = Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new());
+        let mut moves = Vec::new();
+        for _ in 0..2 * seconds {
+            self.millis += 500;
+            let now = Instant::ZERO + Duration::from_millis(self.millis);
+            let wall = Timestamp::ZERO.plus_millis(self.millis);
+            for id in (1..=3).map(NodeId).filter(|id| !self.silent.contains(id)) {
+                (self.heard).note(now, self.millis, Arc::new(self.report(id)), true);
+            }
+            self.heard.advance(now, self.catalog.serial);
+            let (voters, mut orders) = ((1..=3).map(NodeId).collect(), Vec::new());
+            let survey = Survey::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
+            (self.planner).plan(&survey, &Configuration::default(), wall, &mut orders);
+            for (number, change) in self.catalog.open_changes() {
+                moves.push((self.millis / 1_000, change.log.get(), change.hosts[0].get()));
+                orders.push(end(number));
+            }
+            for order in orders {
+                let _ = self.catalog.apply(wall, order);
+            }
+        }
+        moves
+    }
+}
+
+fn finish(number: u32) -> Order {
+    Order::Finish(number, quorate_core::Position(1))
+}
+
+#[test]
+fn a_log_moves_only_if_the_gap_exceeds_its_size_and_a_tenth() {
+    assert_eq!(Bench::new(&[100]).run(60, finish), []);
+    let mut bench = Bench::new(&[100, 95, 95, 2]);
+    assert_eq!(bench.run(60, finish).len(), 3);
+    bench.sizes = vec![100, 95, 95, 9];
+    assert_eq!(bench.run(1_200, finish), []);
+}
+
+#[test]
+fn a_log_that_has_evened_out_the_hosts_stays_for_ten_minutes() {
+    let mut bench = Bench::new(&[1; 6]);
+    let first = bench.run(60, finish);
+    let on_second: Vec<_> = first.iter().filter(|it| it.2 == 2).map(|it| it.1).collect();
+    assert_eq!((first.len(), on_second.len()), (4, 2));
+    for log in &on_second {
+        bench.sizes[*log as usize - 1] = 50;
+    }
+    let again = bench.run(600, finish);
+    let again = again.iter().find(|it| on_second.contains(&it.1));
+    assert!(
+        again.is_some_and(|it| it.0 >= first[0].0 + 600),
+        "{again:?}"
+    );
+}
+
+#[test]
+fn a_full_host_gets_no_copy() {
+    let mut bench = Bench::new(&[1; 6]);
+    bench.full.push(NodeId(2));
+    let targets: Vec<_> = bench.run(60, finish).iter().map(|it| it.2).collect();
+    assert_eq!(targets, [3; 3]);
+}
+
+#[test]
+fn nothing_is_evened_out_while_a_voter_is_silent() {
+    let mut bench = Bench::new(&[1; 6]);
+    bench.silent.push(NodeId(2));
+    assert_eq!(bench.run(60, finish), []);
+}
+
+#[test]
+fn attempts_take_turns_among_hosts_and_wait_twice_as_long_up_to_a_minute() {
+    let mut bench = Bench::new(&[1]);
+    let drain = Order::Host(NodeId(1), HostState::Draining);
+    assert_eq!(bench.catalog.apply(Timestamp::ZERO, drain), Ok(0));
+    let attempts = bench.run(200, |number| Order::Undo(number, String::new()));
+    let pauses: Vec<_> = attempts.windows(2).map(|it| it[1].0 - it[0].0).collect();
+    assert_eq!(pauses, [2, 3, 5, 9, 17, 33, 61, 61]);
+    assert!(attempts.windows(2).all(|it| it[0].2 != it[1].2));
+}

@@ -1,0 +1,18 @@
+//! Tests of clusters that no seed draws.
+
+use quorate_sim::ExtendedPlan;
+use quorate_sim::protocols::{AnyProtocol, CLUSTER};
+
+#[test]
+fn forty_five_new_hosts_get_their_share_with_few_moves() {
+    let report = CLUSTER.run(&ExtendedPlan::of_growth(1, 48, 64), false);
+    assert_eq!(report.violation, None);
+    assert!(report.marks.contains("new hosts got their share"));
+}
+
+#[test]
+fn a_seed_gives_the_same_run_with_and_without_a_trace() {
+    let plan = CLUSTER.draw(3, &quorate_sim::Options::default());
+    let [plain, traced] = [false, true].map(|readable| CLUSTER.run(&plan, readable));
+    assert_eq!((plain.hash, plain.events), (traced.hash, traced.events));
+}
