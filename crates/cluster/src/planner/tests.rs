@@ -114,9 +114,17 @@ fn finish(number: u32) -> Order {
 fn a_log_moves_only_if_the_gap_exceeds_its_size_and_a_tenth() {
     assert_eq!(Bench::new(&[100]).run(60, finish), []);
     let mut bench = Bench::new(&[100, 95, 95, 2]);
-    assert_eq!(bench.run(60, finish).len(), 3);
-    bench.sizes = vec![100, 95, 95, 9];
+    assert_eq!(bench.run(60, finish).len(), 2);
+    let mut logs = bench.catalog.all_logs();
+    let stays = logs
+        .position(|it| it.1.hosts == [NodeId(1)])
+        .expect("a log");
+    drop(logs);
+    bench.sizes = vec![95, 95, 95, 2];
+    bench.sizes[stays] = 100;
     assert_eq!(bench.run(1_200, finish), []);
+    bench.sizes[stays] = 110;
+    assert_eq!(bench.run(60, finish).len(), 1);
 }
 
 #[test]

@@ -64,11 +64,20 @@ impl World<'_> {
                 .is_some_and(|it| self.is_stranded(it))
     }
 
+    /// Returns `true` if the catalog has lost its quorum, or so many hosts are dead that the brake
+    /// may hold.
+    fn is_stuck(&self) -> bool {
+        let (voters, hosts) = (self.voters(), self.cluster().truth.members());
+        let dead = hosts.filter(|it| self.cluster().places[index(it.0)].is_dead);
+        let holders = dead.filter(|it| voters.contains(&it.0) || self.load_of(it.0) > 0);
+        self.is_stranded(0) || holders.count() > 1
+    }
+
     /// Returns `true` if all goals can be met without an operator.
     pub(super) fn is_able(&self) -> bool {
         let truth = &self.cluster().truth;
         let voters = truth.active().count().min(truth.voters.into());
-        !self.is_stranded(0)
+        !self.is_stuck()
             && self.usable().len() >= voters
             && !truth
                 .all_logs()
@@ -78,9 +87,7 @@ impl World<'_> {
     /// Fails with a goal that needs no operator, and is not met.
     pub(super) fn check_goals(&self) -> Result<(), String> {
         let (cluster, truth) = (self.cluster(), &self.cluster().truth);
-        let dead = cluster.places.iter().filter(|it| it.is_dead).count();
-        // With two, the brake may hold.
-        if self.is_stranded(0) || dead > 1 {
+        if self.is_stuck() {
             return Ok(());
         }
         for (id, log) in truth

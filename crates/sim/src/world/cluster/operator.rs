@@ -137,7 +137,7 @@ impl World<'_> {
     }
 
     /// Returns a host that takes orders.
-    pub(super) fn any_confirmed(&mut self) -> Option<usize> {
+    fn any_confirmed(&mut self) -> Option<usize> {
         let takes_orders = |host: &usize| {
             let (at, driver) = (At::only(*host), self.hosts[*host].driver.as_ref());
             let knows_hosts =
@@ -179,7 +179,7 @@ impl World<'_> {
     }
 
     /// Draws an order, which the catalog may refuse.
-    pub(super) fn draw_order(&mut self, rng: &mut Rng) -> Option<Order> {
+    fn draw_order(&mut self, rng: &mut Rng) -> Option<Order> {
         let truth = &self.cluster().truth;
         let hosts: Vec<_> = truth.members().map(|it| it.0).collect();
         let log = one_of(rng, &truth.logs.keys().copied().collect::<Vec<_>>());

@@ -167,8 +167,8 @@ impl World<'_> {
             }
             Cue::Cut(Some(cut)) => self.network.begin(now, CUT, cut),
             Cue::Cut(None) => self.network.end(CUT),
-            Cue::Order(order) => match self.any_confirmed() {
-                Some(host) => self.propose(host, Awaited::Nothing, vec![order.clone()])?,
+            Cue::Order(order) => match self.leader_of(0) {
+                Some(at) => self.propose(at.host, Awaited::Nothing, vec![order.clone()])?,
                 None => return Ok(Err("no host takes orders".to_owned())),
             },
             Cue::Freeze => self.script().is_frozen = true,
@@ -355,7 +355,7 @@ impl World<'_> {
 
     fn draw_scene(&mut self, scene: Scene) -> Vec<Cue> {
         let (mut rng, usable) = (self.rng.fork(), self.usable());
-        let (host, truth) = (self.pick(&usable), Arc::clone(&self.cluster().truth));
+        let host = self.pick(&usable);
         let all = (0..self.places.len()).map(id);
         let (running, spares): (Vec<_>, Vec<_>) = all.clone().partition(|it| self.runs(*it));
         let (joins, voters) = (spares.into_iter().map(Cue::Start), self.voters());
@@ -379,26 +379,7 @@ impl World<'_> {
                 stops.chain(starts).chain(rest).collect()
             }
             Scene::LostSeeds => self.lost_seeds(&mut rng, &usable),
-            Scene::CutLink if usable.len() >= 5 => {
-                let leader = self
-                    .leader_of(0)
-                    .map(|at| self.id_of(at))
-                    .filter(|_| rng.one_in(2));
-                let mut ends = some_of(&mut rng, usable, 2);
-                ends[0] = leader.filter(|it| *it != ends[1]).unwrap_or(ends[0]);
-                let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
-                let drain = Cue::Order(Order::Host(host, HostState::Draining));
-                let fits = truth.all_logs().all(|it| it.1.copies <= 3);
-                let cues = vec![
-                    link,
-                    wait(rng.below(5)),
-                    drain,
-                    Cue::Drained(host),
-                    Cue::Cut(None),
-                ];
-                if fits { cues } else { Vec::new() }
-            }
-            Scene::CutLink => Vec::new(),
+            Scene::CutLink => self.cut_link(&mut rng, host, usable),
             Scene::SlowMove | Scene::StopAfterMove => self.one_move(&mut rng, scene, usable),
             Scene::OlderCopy => {
                 let host = self
@@ -452,6 +433,27 @@ impl World<'_> {
             self.trace.mark("a third of the hosts was cut off");
         }
         cues
+    }
+
+    /// Drains a host while a link is cut, often one of the leader of the catalog.
+    fn cut_link(&self, rng: &mut Rng, host: NodeId, usable: Vec<NodeId>) -> Vec<Cue> {
+        if usable.len() < 5 || self.cluster().truth.all_logs().any(|it| it.1.copies > 3) {
+            return Vec::new();
+        }
+        let leader = self.leader_of(0).map(|at| self.id_of(at));
+        let mut ends = some_of(rng, usable, 2);
+        ends[0] = leader
+            .filter(|it| *it != ends[1] && !rng.one_in(3))
+            .unwrap_or(ends[0]);
+        let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
+        let drain = Cue::Order(Order::Host(host, HostState::Draining));
+        vec![
+            link,
+            wait(rng.below(5)),
+            drain,
+            Cue::Drained(host),
+            Cue::Cut(None),
+        ]
     }
 
     /// Gives orders while a host is down.
