@@ -108,6 +108,7 @@ fn checks(seed: u32) -> Vec<Step> {
     // From the tests' build, because an optimised one would take longer than these seeds.
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
+    const GROWTH: &str = "test --workspace --test all forty_five -- --ignored";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
@@ -127,6 +128,7 @@ fn checks(seed: u32) -> Vec<Step> {
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("processes as on macOS", PS).needs(&[needs::PS]),
+        step("a simulated cluster grows", GROWTH).slow(),
         step("doctests", "test --workspace --doc"),
         script("packages", "crates/quorate/tests/packages.sh")
             .needs(&[needs::PACKAGING])

@@ -4,6 +4,7 @@ use quorate_sim::ExtendedPlan;
 use quorate_sim::protocols::{AnyProtocol, CLUSTER};
 
 #[test]
+#[ignore = "takes minutes, so only `cargo xtask ci --all` runs it"]
 fn forty_five_new_hosts_get_their_share_with_few_moves() {
     let report = CLUSTER.run(&ExtendedPlan::of_growth(1, 48, 64), false);
     assert_eq!(report.violation, None);
