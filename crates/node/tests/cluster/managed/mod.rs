@@ -2,6 +2,7 @@
 
 mod admission;
 mod backups;
+mod failures;
 mod moves;
 mod names;
 
@@ -90,6 +91,7 @@ impl Hosts {
                 deadline: PATIENCE,
                 ..SessionConfig::default()
             })
+            .snapshot_bytes_per_second(1000)
             .machine("sum", Sum::default)
     }
 

@@ -1,0 +1,92 @@
+//! Copies that are outdated, lack their primary, or cannot run.
+
+use std::fs;
+use std::path::Path;
+
+use super::*;
+
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() {
+            copy_dir(&from, &to);
+        } else {
+            fs::copy(from, to).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_copy_of_a_former_sole_voter_is_set_aside() {
+    let mut hosts = Hosts::start(3).await;
+    let log = hosts[2]
+        .create::<Sum>("a", spec("raft").hosts([NodeId(1)]))
+        .await
+        .unwrap();
+    assert_eq!(add(&log, 5).await, 5);
+    let older = hosts.dir.path().join("older");
+    hosts.stop_host(1).await;
+    copy_dir(&hosts.dir(1), &older);
+    hosts.start_host(1).await;
+    hosts[2].set_copies("a", 3).await.unwrap();
+    let is_whole =
+        |it: &Health| it.is_settled() && it.log("a").is_some_and(|log| log.live_copies == 3);
+    hosts.until(2, is_whole).await;
+    assert_eq!(add(&log, 1).await, 6);
+
+    hosts.stop_host(1).await;
+    fs::remove_dir_all(hosts.dir(1)).unwrap();
+    fs::rename(older, hosts.dir(1)).unwrap();
+    hosts.start_host(1).await;
+    assert_eq!(sum(&hosts[1], "a").await, 6);
+    hosts.until(1, is_whole).await;
+    assert_eq!(
+        fs::read_dir(hosts.dir(1).join("set-aside"))
+            .unwrap()
+            .count(),
+        1
+    );
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_health_names_the_backup_to_promote_and_the_machine_that_a_host_lacks() {
+    let mut hosts = Hosts::start(3).await;
+    let place = spec("primary-backup/push/one/local").hosts([1, 2].map(NodeId));
+    let log = hosts[3].create::<Sum>("a", place).await.unwrap();
+    let written = log.execute(&5).await.unwrap().position;
+    // This host reads its own copy, so the write has reached the backup.
+    let backup = hosts[2].log::<Sum>("a").await.unwrap();
+    assert_eq!(
+        backup
+            .read(ReadLevel::Local.after(written), &())
+            .await
+            .unwrap()
+            .reply,
+        5
+    );
+    hosts.kill_host(1).await;
+    hosts
+        .until(3, |it| {
+            it.to_string().contains("promote the copy on host 2")
+        })
+        .await;
+    assert!(refusal(hosts[3].promote("a", true).await).contains("no copy of \"a\" runs here"));
+    hosts[2].promote("a", true).await.unwrap();
+    assert_eq!(add(&log, 1).await, 6);
+
+    let seeds = (1..).map(NodeId).zip(&hosts.addresses);
+    hosts
+        .start_with(ClusterConfig::new(NodeId(1), hosts.dir(1), seeds))
+        .await;
+    hosts
+        .until(3, |it| it.to_string().contains("knows no machine \"sum\""))
+        .await;
+    assert!(refusal(hosts[1].log::<Sum>("a").await).contains("is a \"sum\", not a"));
+    #[cfg(feature = "metrics")]
+    for line in ["quorate_cluster_ok 0\n", "{log=\"log-0\"}"] {
+        assert!(hosts[3].metrics().await.contains(line), "{line}");
+    }
+    hosts.stop().await;
+}
