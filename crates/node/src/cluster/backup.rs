@@ -5,18 +5,24 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use quorate_cluster::{CopyId, LogId, LogSpec, Order};
-use quorate_core::{NodeId, Position, Protocol, ReadLevel, Restored, TypedStateMachine};
+use quorate_core::{
+    NodeId, Position, Protocol, ReadLevel, Restored, SnapshotSource, StateMachine,
+    TypedStateMachine,
+};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tokio::task::spawn_blocking;
 
-use super::files::BackupFile;
+use super::files::{BackupFile, load_catalog};
 use super::{Cluster, ClusterError, copy};
 use crate::remote::client::decode_state;
 use crate::remote::route::CLUSTER;
 use crate::runtime::system::random;
-use crate::{Client, Queryable, StartError, create_from_state};
+use crate::{
+    Client, ClientError, HistoryId, Queryable, StartError, StoppedLogs, StoppedMember,
+    create_from_state,
+};
 
 /// Folder in which the first copy of a restored log is made.
 const RESTORING: &str = "restoring";
@@ -31,8 +37,8 @@ impl Cluster {
     /// Writes the state of a log to a file on this host, and returns the last log index in it.
     ///
     /// It needs no quorum of the catalog. [`ReadLevel::Linearizable`] includes every acknowledged
-    /// write. [`ReadLevel::Local`] needs no quorum of the log either, and takes what one copy has
-    /// applied. A state above 128 MiB has to be backed up on a host that has a copy.
+    /// write. For a log without a quorum of its own, use [`Self::backup_stopped`]. A state above
+    /// 128 MiB has to be backed up on a host that has a copy.
     ///
     /// # Errors
     /// [`ClusterError`]. A former file at `path` is replaced only by a complete one.
@@ -57,6 +63,55 @@ impl Cluster {
         })
         .await?;
         Ok(copy.position)
+    }
+
+    /// Writes a [backup](Self::backup) from the directory of a host that does not run, for a log
+    /// that has lost its quorum for good. It needs no other host, changes nothing in `dir`, and
+    /// blocks on the disk.
+    ///
+    /// The state has all entries of that copy, committed or not. It may lack acknowledged writes,
+    /// so prefer the copy with the latest [`last`](StoppedMember::last) epoch and index, and without
+    /// [`damage`](StoppedMember::damage). `empty` is that of the log's kind of machine.
+    ///
+    /// # Errors
+    /// [`ClusterError::NotFound`] if the stored catalog lacks the name, [`ClusterError::Refused`] if
+    /// the host has no copy, or another [`ClusterError`] if a file cannot be used.
+    pub fn backup_stopped<S: TypedStateMachine>(
+        dir: &Path,
+        name: &str,
+        empty: impl FnOnce() -> S,
+        path: impl Into<PathBuf>,
+    ) -> Result<StoppedMember<S>, ClusterError> {
+        let refused = |why| ClusterError::Refused(format!("{} has {why}", dir.display()));
+        let (_, catalog) = load_catalog(dir).ok_or_else(|| refused("no readable catalog"))?;
+        let (id, log) = catalog
+            .find(name)
+            .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
+        let (copy, voters) = (&copy::name_of(CopyId::new(id, log.birth)), &log.founders);
+        let read = |logs: StoppedLogs| match log.policy.protocol {
+            Protocol::Raft => logs.read::<Raft, S>(copy, RaftConfig::for_voters(voters), empty),
+            Protocol::Paxos => logs.read::<Paxos, S>(copy, PaxosConfig::for_voters(voters), empty),
+            Protocol::PrimaryBackup => {
+                logs.read::<PrimaryBackup, S>(copy, PrimaryBackupConfig::for_voters(voters), empty)
+            }
+        };
+        let logs = StoppedLogs::open(dir)?.filter(|_| log.history.is_some());
+        let member = logs.map_or(Ok(None), read)?;
+        let is_of_log = |it: &StoppedMember<S>| it.history.id().map(HistoryId::get) == log.history;
+        let member = member
+            .filter(is_of_log)
+            .ok_or_else(|| refused("no copy of this log: use another host"))?;
+        let (mut snapshot, path) = (StateMachine::snapshot(member.state.machine()), path.into());
+        snapshot.prepare().map_err(ClientError::from)?;
+        let backup = BackupFile {
+            kind: log.kind.clone(),
+            position: member.position,
+            state: snapshot.next_chunk(usize::MAX).unwrap_or_default(),
+        };
+        backup
+            .write(&path)
+            .map_err(|source| ClusterError::Backup { path, source })?;
+        Ok(member)
     }
 
     /// Creates a log that begins with the state in a [backup](Self::backup), also one of another

@@ -207,19 +207,8 @@ impl ClusterConfig {
             return Err("give each kind of machine a name".to_owned());
         }
         let client = Some(&record.client_address).filter(|it| !it.is_empty());
-        for address in seeds.values().chain([&record.address]).chain(client) {
-            if port_of(address).is_none() {
-                return Err(format!("{address:?} is no address: write host:port"));
-            } else if address
-                .parse::<SocketAddr>()
-                .is_ok_and(|it| it.ip().is_unspecified())
-            {
-                return Err(format!(
-                    "others cannot dial {address}: name the host, and use `listen_on`"
-                ));
-            }
-        }
-        Ok(())
+        let mut addresses = seeds.values().chain([&record.address]).chain(client);
+        addresses.try_for_each(|it| check_address(it))
     }
 }
 
@@ -229,6 +218,19 @@ pub(super) fn on_listening(settings: &mut Settings, socket: &str) {
         settings.record.address = with_port(&settings.record.address, socket.port());
         settings.trusts_peers |= socket.ip().is_loopback();
     }
+}
+
+/// Fails unless other hosts can dial an address.
+pub(super) fn check_address(address: &str) -> Result<(), String> {
+    let socket = address.parse::<SocketAddr>();
+    if port_of(address).is_none() {
+        return Err(format!("{address:?} is no address: write host:port"));
+    } else if socket.is_ok_and(|it| it.ip().is_unspecified()) {
+        return Err(format!(
+            "others cannot dial {address}: name the host, and use `listen_on`"
+        ));
+    }
+    Ok(())
 }
 
 fn port_of(address: &str) -> Option<u16> {

@@ -9,6 +9,7 @@ use quorate_cluster::{Catalog, CopyId, HostRecord, HostState, Log, LogId, LogSpe
 use quorate_core::{NodeId, RequestError, SessionId};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::config::check_address;
 use super::view::{RETRY_AFTER, View, target_of};
 use super::{Cluster, ClusterError};
 use crate::log::typed::encode;
@@ -131,6 +132,8 @@ impl Cluster {
     /// # Errors
     /// As [`Self::drain`].
     pub async fn add(&self, host: NodeId, address: impl Into<String>) -> Result<(), ClusterError> {
+        let address = address.into();
+        check_address(&address).map_err(ClusterError::Refused)?;
         let add = Order::Add(host, HostRecord::at(address));
         self.order(vec![add, Order::Host(host, HostState::Active)])
             .await

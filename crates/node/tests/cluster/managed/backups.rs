@@ -61,3 +61,38 @@ async fn logs_outlive_the_catalog_and_a_new_cluster_begins_with_their_backups() 
     assert_eq!(new[1].catalog().find("b"), None);
     tokio::join!(hosts.stop(), new.stop());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_the_last_host_gives_backups_without_any_quorum() {
+    let (mut hosts, new) = tokio::join!(Hosts::start(3), Hosts::start(1));
+    let policies = ["raft", "paxos/pull", "primary-backup/push/quorum"];
+    for policy in policies {
+        // Both copies are needed for a write, so both have it.
+        let place = spec(policy).hosts([2, 3].map(NodeId));
+        assert_eq!(
+            add(&hosts[1].create(policy, place).await.unwrap(), 5).await,
+            5
+        );
+    }
+    let place = spec("raft").hosts([NodeId(3)]);
+    assert_eq!(
+        add(&hosts[1].create("alone", place).await.unwrap(), 5).await,
+        5
+    );
+    for id in 1..=3 {
+        hosts.kill_host(id).await;
+    }
+    let file = hosts.dir.path().join("backup");
+    let backup = |host, name| Cluster::backup_stopped(&hosts.dir(host), name, Sum::default, &file);
+    for name in policies.into_iter().chain(["alone"]) {
+        assert_eq!(backup(3, name).unwrap().damage, None);
+        assert_eq!(
+            add(&new[1].restore(name, spec("raft"), &file).await.unwrap(), 1).await,
+            6
+        );
+    }
+    assert!(refusal(backup(2, "alone")).contains("no copy of this log"));
+    assert!(refusal(backup(3, "other")).contains("has no log"));
+    assert!(refusal(backup(4, "alone")).contains("no readable catalog"));
+    new.stop().await;
+}

@@ -95,6 +95,7 @@ async fn orders_beyond_the_limits_are_refused_with_the_reason() {
         assert!(said.contains(why), "{said}");
     }
     assert!(refusal(host.drain(NodeId(1)).await).contains("the last active host"));
+    assert!(refusal(host.add(NodeId(9), "nonsense").await).contains("write host:port"));
     let client = ClusterClient::connect(host.client_address()).await.unwrap();
     let oversized = client.log::<Sum>(&"x".repeat((1 << 20) + 1)).await;
     assert!(matches!(
