@@ -34,7 +34,9 @@ pub enum ClusterFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Scene {
-    /// All hosts restart in turn, and a third of them is cut off. Nothing may move.
+    /// All hosts restart in turn. Nothing may move.
+    Restarts,
+    /// A third of the hosts is cut off for long. Nothing may move.
     Outage,
     /// A host dies, and another one may be started.
     Death,
@@ -52,11 +54,12 @@ pub enum Scene {
     StopAfterMove,
     /// A host starts on an older copy of its disk.
     OlderCopy,
-    /// All further hosts are started at once.
+    /// All further hosts are started within three seconds.
     Growth,
 }
 
-const SCENES: [Scene; 10] = [
+const SCENES: [Scene; 11] = [
+    Scene::Restarts,
     Scene::Outage,
     Scene::Death,
     Scene::HostDown,
@@ -95,7 +98,7 @@ impl ExtendedPlan {
     pub(crate) fn draw_for_cluster(seed: u64, options: &Options) -> Self {
         let mut rng = Rng::new(seed ^ 0x63_6c75_7374_6572);
         let scene = *pick(&mut rng, &SCENES);
-        if scene == Scene::Growth && rng.one_in(8) {
+        if scene == Scene::Growth && rng.one_in(6) {
             return Self::of_growth(seed, 13, 16);
         }
         let members = match scene {

@@ -85,7 +85,8 @@ impl World<'_> {
         )?;
         self.check_reserve(at)?;
         self.follow_switch(at);
-        self[at].facts.configured = self.running(at).state.status.configured;
+        let (status, facts) = (self.running(at).state.status, &mut self[at].facts);
+        (facts.configured, facts.durable) = (status.configured, status.durable);
         let Some(history) = self[at].facts.history else {
             return Ok(());
         };

@@ -173,7 +173,9 @@ impl World<'_> {
             checkers.add_host(host.member);
         }
         let seed = one.cluster.seed ^ history as u64;
-        let operator = || Operator::new(seed, one.patience, guarantee);
+        // A keeper that promotes wrongly must get the chance.
+        let patience = one.patience * if self.managed.is_some() { 8 } else { 1 };
+        let operator = || Operator::new(seed, patience, guarantee);
         let operator = (one.kind.is_appointed() && self.needs_promotions(log)).then(operator);
         if operator.is_some() {
             self.after(Duration::ZERO, Event::Operate(history));

@@ -78,8 +78,9 @@ pub(in crate::world) struct Facts {
     pub met: BTreeMap<NodeId, Life>,
     /// Peers of which it has accepted several starts, one bit each.
     pub met_twice: u64,
-    /// Log index of the configuration that it has used last.
+    /// Log indexes of the configuration that it has used last, and of its last durable entry.
     pub configured: Position,
+    pub durable: Position,
     /// `true` if it was the only voter when it was closed.
     pub is_alone: bool,
     /// `true` if no checker follows it: it is in memory, or the older copy of a sole voter.

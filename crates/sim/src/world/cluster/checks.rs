@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Task};
+use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
 use quorate_core::{Change, Committed, NodeId, RoleKind, WriteAck};
 
 use crate::checker::{Verdict, Violation};
@@ -177,6 +177,37 @@ impl World<'_> {
         self.ensure(holds, at, "no step lowers the live copies (G3)", what)?;
         let holds = before == after || !self.cluster().script.is_frozen;
         self.ensure(holds, at, "an outage moves nothing (G8)", what)
+    }
+
+    /// Checks that a move is called done only once a majority of its hosts would use their
+    /// configuration after a restart.
+    pub(super) fn check_order(&self, order: &Order) -> Verdict {
+        let (truth, &Order::Finish(number, at)) = (&self.cluster().truth, order) else {
+            return Ok(());
+        };
+        let Some((_, change)) = truth.open_changes().find(|it| it.0 == number) else {
+            return Ok(());
+        };
+        let log = self
+            .index_of(change.log, &truth.logs[&change.log])
+            .expect("it has a leader");
+        // If positions are decided one by one, only a later entry stores that this one is chosen.
+        let needed = if self.logs[log].rules.chained {
+            at
+        } else {
+            at.next()
+        };
+        let has_it = |host: &&NodeId| {
+            let mut own = self.all_of(log).filter(|it| self.id_of(*it) == **host);
+            own.any(|it| self[it].facts.configured >= at && self[it].facts.durable >= needed)
+        };
+        let holds = 2 * change.hosts.iter().filter(has_it).count() > change.hosts.len();
+        let what = || format!("{change:?} at {at}");
+        ensure(
+            holds || self.is_in_memory(log),
+            "a move is done only when its voters know (G3)",
+            what,
+        )
     }
 
     /// Checks the latest catalog, and what has changed since the `former` one.

@@ -124,15 +124,18 @@ impl World<'_> {
                 };
                 return self.ask(at, awaited, promote);
             }
-            Task::Touch => {
-                let close = WriteKind::Session(SessionCall::Close {
-                    session: SessionId::ZERO,
-                });
-                return self.ask(at, awaited, |it| Request::Write(it, close, Bytes::new()));
-            }
+            Task::Touch => return self.touch(at, awaited),
             task => unreachable!("no keeper asks for {task:?}"),
         }
         Ok(())
+    }
+
+    /// Commits an entry without effect.
+    pub(super) fn touch(&mut self, at: At, awaited: Awaited) -> Verdict {
+        let close = WriteKind::Session(SessionCall::Close {
+            session: SessionId::ZERO,
+        });
+        self.ask(at, awaited, |it| Request::Write(it, close, Bytes::new()))
     }
 
     fn work_on(&mut self, at: At, work: Work) {

@@ -207,7 +207,12 @@ impl World<'_> {
                 let read = |ticket| Request::Read(ticket, ReadLevel::Linearizable.into());
                 return self.ask(at, Awaited::Read, read);
             }
-            Action::Propose(orders) => return self.propose(host, Awaited::Proposal, orders),
+            Action::Propose(orders) => {
+                orders
+                    .iter()
+                    .try_for_each(|order| self.check_order(order))?;
+                return self.propose(host, Awaited::Proposal, orders);
+            }
             Action::Copy(copy, task) => return self.begin_task(host, copy, task),
             Action::End => {
                 let was_removed = self.cluster().places[member].was_removed;

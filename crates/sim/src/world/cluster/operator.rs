@@ -159,7 +159,7 @@ impl World<'_> {
         }
         if self.places.len() > HOSTS_MAX {
             return Order::create(rng.next().to_string(), KIND, LogSpec::new(policy));
-        } else if rng.one_in(6) && !cluster.script.restarts_all() {
+        } else if rng.below(6) < self.share_in_memory() {
             policy.durability = Durability::Memory;
         } else if rng.one_in(4) && !policy.protocol.is_consensus() {
             // Its engines still wait for a quorum, or the checkers could not follow them.

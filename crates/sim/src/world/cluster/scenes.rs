@@ -50,6 +50,8 @@ enum Cue {
     Freeze,
     /// From now on, snapshots load slowly, and no move may be undone.
     Slow,
+    /// All copies of a log take a snapshot. After two, a new host has to fetch one.
+    Snapshot(usize),
     /// A log is on these hosts. Then all hosts stop but a bare majority of them.
     StopAfterMove(LogId, Vec<NodeId>),
     /// A host has no copy of a log that has three.
@@ -83,11 +85,6 @@ impl Script {
         self.calm_since.is_some_and(|it| it.after(time) <= now)
     }
 
-    /// Returns `true` if all hosts will restart, and no log may move because of that.
-    pub(super) fn restarts_all(&self) -> bool {
-        self.scene == Some(Scene::Outage)
-    }
-
     /// Skips to the last cue.
     pub(super) fn end(&mut self) {
         self.cues.drain(..self.cues.len().saturating_sub(1));
@@ -98,6 +95,16 @@ impl Script {
 impl World<'_> {
     fn script(&mut self) -> &mut Script {
         &mut self.cluster_mut().script
+    }
+
+    /// Returns the number of logs in six that are in memory.
+    pub(super) fn share_in_memory(&self) -> u64 {
+        match self.cluster().script.scene {
+            // Such logs would be lost in the restarts, and others move because of that.
+            Some(Scene::Restarts) => 0,
+            Some(Scene::Outage) => 3,
+            _ => 1,
+        }
     }
 
     pub(in crate::world) fn begin_script(&mut self) {
@@ -173,6 +180,13 @@ impl World<'_> {
             },
             Cue::Freeze => self.script().is_frozen = true,
             Cue::Slow => (self.cluster_mut().slow, self.script().is_patient) = (STILL.0, true),
+            Cue::Snapshot(log) => {
+                for at in self.places_of(*log) {
+                    self.order_snapshot(at)?;
+                }
+                self.leader_of(*log)
+                    .map_or(Ok(()), |at| self.touch(at, Awaited::Nothing))?;
+            }
             Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
             Cue::Drained(host) => return Ok(self.check_drained(*host)),
             Cue::Unhealthy => self.check_healths(false)?,
@@ -254,11 +268,18 @@ impl World<'_> {
         self.trace.line(self.now, None, || {
             format!("{moves} copies moved, {needed} had to")
         });
-        if 5 * moves <= 6 * needed && needed > 0 {
+        let (usable, truth) = (self.usable(), &self.cluster().truth);
+        let is_even = usable.iter().all(|one| {
+            let mut zone = usable
+                .iter()
+                .filter(|it| truth.zone_of(**it) == truth.zone_of(*one));
+            zone.all(|it| self.load_of(*it) <= self.load_of(*one) + 1)
+        });
+        if 5 * moves <= 6 * needed && is_even {
             self.trace.mark("new hosts got their share");
             return Ok(());
         }
-        let what = format!("{moves} have moved, where {needed} had to");
+        let what = format!("{moves} have moved, where {needed} had to. Even: {is_even}");
         Err(Violation::new(
             "new hosts get their share with few moves (G8)",
             what,
@@ -357,10 +378,17 @@ impl World<'_> {
         let (mut rng, usable) = (self.rng.fork(), self.usable());
         let host = self.pick(&usable);
         let all = (0..self.places.len()).map(id);
-        let (running, spares): (Vec<_>, Vec<_>) = all.clone().partition(|it| self.runs(*it));
+        let (running, spares): (Vec<_>, Vec<_>) = all.partition(|it| self.runs(*it));
         let (joins, voters) = (spares.into_iter().map(Cue::Start), self.voters());
         self.script().moves = 0;
         let mut cues = match scene {
+            Scene::Restarts => {
+                let restart = |it: &NodeId| [Cue::Stop(*it), wait(1), Cue::Start(*it), wait(2)];
+                [Cue::Freeze]
+                    .into_iter()
+                    .chain(running.iter().flat_map(restart))
+                    .collect()
+            }
             Scene::Outage => self.outage(&mut rng, &running),
             Scene::Death => [Cue::Die(host)].into_iter().chain(joins.take(1)).collect(),
             Scene::HostDown => self.host_down(&mut rng, host),
@@ -395,26 +423,15 @@ impl World<'_> {
                     .chain(back)
                     .collect()
             }
-            Scene::Growth => {
-                let before = Cue::FewMoves(all.map(|it| self.load_of(it)).collect());
-                let counted = self.places.len() > crate::HOSTS_MAX;
-                return joins
-                    .chain([Cue::Settle])
-                    .chain(counted.then_some(before))
-                    .collect();
-            }
+            Scene::Growth => return self.growth(joins),
         };
         cues.extend(cues.first().map(|_| Cue::Settle));
         cues
     }
 
-    /// Restarts all hosts in turn, and then cuts a third of them off for long.
+    /// Cuts a third of the hosts off for long.
     fn outage(&mut self, rng: &mut Rng, running: &[NodeId]) -> Vec<Cue> {
-        let restart = |it: &NodeId| [Cue::Stop(*it), wait(1), Cue::Start(*it), wait(2)];
-        let mut cues: Vec<_> = [Cue::Freeze]
-            .into_iter()
-            .chain(running.iter().flat_map(restart))
-            .collect();
+        let mut cues = vec![Cue::Freeze];
         let voters = self.voters();
         let holds = |it: &&NodeId| voters.contains(it) || self.load_of(**it) > 0;
         let holders: Vec<_> = running.iter().filter(holds).copied().collect();
@@ -425,13 +442,22 @@ impl World<'_> {
                 (0..self.places.len()).partition(|it| far.contains(&id(*it)));
             let lasts = self.cluster().replace_after + Duration::from_secs(6);
             cues.extend([
-                wait(3),
                 Cue::Cut(Some(cut(&far, &near))),
                 Cue::Wait(lasts),
                 Cue::Cut(None),
             ]);
             self.trace.mark("a third of the hosts was cut off");
         }
+        cues
+    }
+
+    /// Starts further hosts within some seconds.
+    fn growth(&self, starts: impl ExactSizeIterator<Item = Cue>) -> Vec<Cue> {
+        let (count, hosts) = (starts.len(), (0..self.places.len()).map(id));
+        let before = Cue::FewMoves(hosts.map(|it| self.load_of(it)).collect());
+        let mut cues: Vec<_> = starts.chain([Cue::Settle]).collect();
+        cues.insert(count / 3, wait(3));
+        cues.extend((self.places.len() > crate::HOSTS_MAX).then_some(before));
         cues
     }
 
@@ -500,7 +526,17 @@ impl World<'_> {
         hosts.truncate(3);
         let order = Cue::Order(Order::Move(id, hosts.clone()));
         match scene {
-            Scene::SlowMove => vec![Cue::Slow, order],
+            Scene::SlowMove => {
+                let snapshot = Cue::Snapshot(self.index_of(id, log).expect("it is founded"));
+                vec![
+                    snapshot.clone(),
+                    wait(1),
+                    snapshot,
+                    wait(1),
+                    Cue::Slow,
+                    order,
+                ]
+            }
             _ => vec![order, Cue::StopAfterMove(id, hosts)],
         }
     }
