@@ -7,6 +7,7 @@ use quorate_core::{NodeId, WriteAck};
 
 use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId};
 use crate::planner::{Goal, Need, Plan, Survey, UnmetGoal};
+use crate::report::Condition;
 
 /// Health of a cluster, as one host sees it. It needs no quorum, and is up to 3 s old.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -254,6 +255,15 @@ fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Opti
     // While it moves, other hosts than those in the catalog may be its voters.
     let is_moving = log.change.is_some() || !log.leaving.is_empty();
     let has_leader = survey.leader(copy, log).is_some();
+    let copies = log
+        .hosts
+        .iter()
+        .filter_map(|it| survey.heard.copy(*it, copy));
+    let empty = || {
+        copies
+            .filter(|it| it.condition == Condition::CatchingUp)
+            .count()
+    };
     Some(if log.is_restoring {
         "it begins from a backup, and serves once it has its copies".to_owned()
     } else if log.history.is_none() {
@@ -261,6 +271,11 @@ fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Opti
         founders.unwrap_or_else(|| "it is being founded".to_owned())
     } else if has_leader && (live >= needed || (is_moving && live + 1 >= needed)) {
         return None;
+    } else if live < needed && !has_leader && !log.is_in_memory() && all - empty() < needed {
+        format!(
+            "it needs {needed} live copies, and has {live}. Too many copies have lost data to catch \
+             up: if that stays so, rescue the log"
+        )
     } else if live < needed {
         format!("it needs {needed} live copies, and has {live}")
     } else if policy.protocol.is_consensus()

@@ -106,6 +106,19 @@ impl Heard {
         copy.is_some_and(|it| it.condition == Condition::Whole)
     }
 
+    /// Returns `true` if a host says that it has nothing of a log in memory. Silence is never loss.
+    pub(crate) fn is_empty(&self, host: NodeId, copy: CopyId) -> bool {
+        let has_data =
+            |it: &CopyReport| matches!(it.condition, Condition::Whole | Condition::Founded);
+        let report = self.report(host).filter(|it| it.is_confirmed);
+        report.is_some_and(|it| !it.copies.get(&copy).is_some_and(has_data))
+    }
+
+    /// Returns the host with the latest catalog, and the serial number of that.
+    pub(crate) fn latest(&self) -> Option<(u64, NodeId)> {
+        self.reports().map(|it| (it.serial, it.id)).max()
+    }
+
     /// Returns the time since the last report of a host, as far as this one has listened.
     pub(crate) fn silent_for(&self, host: NodeId) -> Duration {
         let last = self.hosts.get(&host).map_or(self.began, |it| it.at);

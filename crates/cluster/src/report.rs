@@ -18,6 +18,8 @@ pub(crate) enum Message {
     Relay(u64, Arc<Report>),
     /// Word to a host that is empty, or no member. It tells nothing about the logs.
     Call(Call),
+    /// Copies that the catalog with this serial number gives the receiver, whose own is older.
+    Later(u64, BTreeSet<CopyId>),
 }
 
 /// Everything that a host tells the others about itself, twice a second.
@@ -57,6 +59,8 @@ pub(crate) struct CopyReport {
     pub(crate) mebibytes: u64,
     /// Its last log index, if it is a backup that has long heard no primary.
     pub(crate) orphan: Option<Position>,
+    /// `true` if it is in memory and counts, but too many of its voters are empty for a quorum.
+    pub(crate) is_stranded: bool,
 }
 
 /// Use that a copy is to its log.
@@ -134,6 +138,7 @@ mod tests {
             votes_at: Position(5),
             mebibytes: 6,
             orphan: Some(Position(7)),
+            is_stranded: false,
         };
         let report = Report {
             id: NodeId(1),
@@ -151,12 +156,13 @@ mod tests {
             serial: 4,
             verdict: Verdict::Member([(NodeId(1), "a".into())].into()),
         };
-        let golden: [(_, &[u8]); 2] = [
+        let golden: [(_, &[u8]); 3] = [
             (
                 Message::Report(9, report.into()),
-                b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07",
+                b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07\0",
             ),
-            (Message::Call(call), b"\x02\x03\x01\x60\x04\0\x01\x01\x01a"),
+            (Message::Later(4, [CopyId::CATALOG].into()), b"\x03\x04\x01\0\0"),
+(Message::Call(call), b"\x02\x03\x01\x60\x04\0\x01\x01\x01a"),
         ];
         for (message, bytes) in golden {
             assert_eq!(message.encode(), bytes);

@@ -540,7 +540,9 @@ impl HostRecord {
 fn check_count(count: u64) -> Checked<u8> {
     let most = Catalog::COPIES_MAX as u64;
     if !(1..=most).contains(&count) {
-        return Err(format!("a log has 1 to {most} copies"));
+        return Err(format!(
+            "a log has 1 to {most} copies, and the catalog as many voters"
+        ));
     }
     Ok(count as u8)
 }

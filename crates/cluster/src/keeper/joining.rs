@@ -7,7 +7,7 @@ use quorate_core::{Instant, NodeId, Policy};
 
 use super::{Keeper, LISTENING};
 use crate::catalog::{Catalog, CopyId, HostState, Order};
-use crate::driver::{Action, Local, LogState, Opening, Task};
+use crate::driver::{Action, Local, Opening, Task};
 use crate::heard::SILENCE;
 use crate::report::{Call, Report, Verdict, hash_name};
 
@@ -93,32 +93,30 @@ impl Keeper {
         has_listened && !self.founders().is_empty() && self.missing_seeds().is_empty()
     }
 
-    /// Returns `true` unless the catalog's log may be an older copy that only confirms itself.
-    pub(super) fn may_confirm(&self, own: &LogState) -> bool {
-        let has_listened = self.joining.founds || self.now().since(self.began) >= LISTENING;
-        self.is_confirmed()
-            || !own.is_sole_voter(self.id())
-            || (has_listened && self.later_catalog().is_none())
+    /// Returns `true` once this host would have heard of a later catalog: it has listened for long
+    /// enough, or hears a host that has. Until then, its directory and its quorum may be older copies.
+    pub(super) fn has_listened(&self) -> bool {
+        self.joining.founds
+            || self.now().since(self.began) >= LISTENING
+            || self.heard.reports().any(|it| it.is_confirmed)
     }
 
     /// Returns a host that has a later catalog than this one.
-    fn later_catalog(&self) -> Option<NodeId> {
-        let mut reports = self.heard.reports();
-        let later = reports.find(|it| it.serial > self.catalog.serial);
-        later.map(|it| it.id)
+    pub(super) fn later_catalog(&self) -> Option<NodeId> {
+        let later = self.heard.latest().filter(|it| it.0 > self.catalog.serial);
+        later.map(|(_, host)| host)
     }
 
     fn explain_wait(&self, failure: Option<&str>) -> Option<String> {
-        let is_alone = self.configuration.voters() == [self.id()];
         let missing = self.missing_seeds();
         Some(if let Some(why) = failure {
             format!("the catalog does not run on this host: {why}")
         } else if self.is_confirmed() {
             return None;
-        } else if let Some(host) = self.later_catalog().filter(|_| is_alone) {
+        } else if let Some(host) = self.later_catalog() {
             format!(
-                "host {host} has a later catalog, so the directory of this host is an older copy: \
-                 start it on an empty one"
+                "host {host} has a later catalog, and this host waits for a quorum of that. If its \
+                 directory is an older copy, start it on an empty one"
             )
         } else if self.cluster.is_some() || self.joining.invitation.is_some() {
             "this host waits for a quorum of the catalog".to_owned()

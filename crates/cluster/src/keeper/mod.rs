@@ -15,7 +15,7 @@ mod leader;
 mod members;
 mod reports;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,6 +55,8 @@ pub struct Keeper {
     cluster: Option<u64>,
     /// Latest catalog that this host has seen.
     catalog: Arc<Catalog>,
+    /// Serial number of a later catalog that another host has, and the copies that it gives this one.
+    later: Option<(u64, BTreeSet<CopyId>)>,
     /// Members of the log of the catalog.
     configuration: Arc<Configuration>,
     /// Time at which the last linearizable read that has succeeded was asked for. No later catalog
@@ -77,7 +79,8 @@ pub struct Keeper {
 /// Actions on the catalog that are under way.
 #[derive(Debug, Default)]
 struct Pending {
-    read: Option<Instant>,
+    /// Time of the read, and the serial number that it has to show at least.
+    read: Option<(Instant, u64)>,
     proposal: bool,
     save: bool,
     /// Time before which none is begun, after a failure.
@@ -103,6 +106,7 @@ impl Keeper {
             cluster,
             saved: catalog.serial,
             catalog,
+            later: None,
             configuration: Arc::default(),
             confirmed: None,
             needs_read: now,
@@ -162,7 +166,9 @@ impl Keeper {
         let asked = self.pending.read.take();
         if let Some(catalog) = catalog {
             self.take(catalog);
-            self.confirmed = asked;
+            // A quorum of older copies also answers, but with less than other hosts have seen.
+            let asked = asked.filter(|(_, serial)| catalog.serial >= *serial);
+            self.confirmed = asked.map(|(at, _)| at).or(self.confirmed);
         }
     }
 
@@ -303,8 +309,15 @@ impl Keeper {
             return;
         }
         let is_needed = self.confirmed < Some(self.needs_read) && self.pending.read.is_none();
-        if is_needed && self.may_confirm(own) {
-            (self.pending.read, self.pending.not_before) = (Some(now), now + TICK.0 / 10);
+        if is_needed && self.has_listened() {
+            let latest = self.heard.latest().filter(|_| !self.is_confirmed());
+            self.pending.read = Some((now, latest.map_or(0, |it| it.0)));
+            self.pending.not_before = now
+                + if self.later_catalog().is_some() {
+                    TICK.0
+                } else {
+                    TICK.0 / 10
+                };
             self.actions.push(Action::Read);
         }
         // An older copy of a sole voter could commit anything.

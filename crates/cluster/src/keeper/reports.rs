@@ -8,7 +8,7 @@ use quorate_core::{Instant, NodeId, Position};
 
 use super::copies::Kept;
 use super::{Keeper, TICK};
-use crate::catalog::HostState;
+use crate::catalog::{CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
 use crate::report::{Condition, CopyReport, Message, Report, hash_name};
 
@@ -51,6 +51,15 @@ impl Keeper {
                 self.on_report(now, number, &theirs, false);
             }
             Some(Message::Call(call)) => self.on_call(call),
+            Some(Message::Later(serial, copies)) => {
+                let is_member = self
+                    .heard
+                    .report(from)
+                    .is_some_and(|it| it.cluster.is_some());
+                if is_member && self.later.as_ref().is_none_or(|it| it.0 < serial) {
+                    self.later = Some((serial, copies));
+                }
+            }
             Some(Message::Report(..)) | None => {}
         }
     }
@@ -119,6 +128,7 @@ impl Keeper {
         self.sent.last = Some((now, Arc::clone(&own)));
         let (members, others) = self.receivers();
         self.connect(members.iter().chain(&others).copied());
+        self.tell_those_behind();
         let report = Message::Report(self.sent.number, own).encode();
         let sends = members
             .into_iter()
@@ -127,6 +137,22 @@ impl Keeper {
         for to in others {
             let call = self.call_for(to).map(|call| Message::Call(call).encode());
             self.actions.extend(call.map(|call| Action::Send(to, call)));
+        }
+    }
+
+    /// Tells each host which copies it still has, if the log of the catalog does not.
+    fn tell_those_behind(&mut self) {
+        let (catalog, heard) = (&self.catalog, &self.heard);
+        let older = heard
+            .reports()
+            .filter(|it| it.serial < catalog.serial && it.cluster.is_some());
+        for theirs in older.filter(|it| !it.is_confirmed || heard.is_behind(it.id)) {
+            let logs = catalog
+                .all_logs()
+                .filter(|(_, log)| catalog.is_on(log, theirs.id));
+            let copies = logs.map(|(id, log)| CopyId::new(id, log.birth)).collect();
+            let message = Message::Later(catalog.serial, copies).encode();
+            self.actions.push(Action::Send(theirs.id, message));
         }
     }
 
@@ -187,7 +213,7 @@ impl Keeper {
         let none = CopyState::default();
         let copies = self.copies.iter().filter_map(|(id, kept)| {
             let copy = local.copies.get(id).or(kept.held.as_ref().map(|_| &none))?;
-            Some((*id, self.copy_report(kept, copy)))
+            Some((*id, self.copy_report(*id, kept, copy)))
         });
         Report {
             id: self.id(),
@@ -206,7 +232,7 @@ impl Keeper {
         }
     }
 
-    fn copy_report(&self, kept: &Kept, copy: &CopyState) -> CopyReport {
+    fn copy_report(&self, id: CopyId, kept: &Kept, copy: &CopyState) -> CopyReport {
         let short = |why: &String| why.chars().take(REASON_MAX).collect();
         let state = copy.log.as_ref().filter(|_| copy.is_open);
         let failed_for = kept.failed_since.map(|since| self.now().since(since));
@@ -234,7 +260,16 @@ impl Keeper {
             let (members, own) = (&state.configuration, self.id());
             members.votes(own) && (!members.is_joint() || members.outgoing().contains(&own))
         });
+        let is_in_memory = self
+            .catalog
+            .log_of(id)
+            .is_some_and(crate::Log::is_in_memory);
+        let quorum = state
+            .filter(|_| is_in_memory && kept.is_whole)
+            .and_then(|it| it.configuration.quorum().ok());
         CopyReport {
+            is_stranded: quorum
+                .is_some_and(|it| !it.reached(|host| !self.heard.is_empty(host, id))),
             condition,
             leads: kept.is_whole && state.is_some_and(crate::driver::LogState::leads),
             votes_at: votes_at.map_or(Position::ZERO, |it| it.status.configured),

@@ -8,7 +8,7 @@ use quorate_core::{Instant, NodeId};
 use super::Plan;
 use crate::catalog::{Catalog, CopyId, HostState, Log};
 use crate::heard::{Heard, SILENCE};
-use crate::report::{Condition, Report};
+use crate::report::Report;
 use crate::settings::Settings;
 
 /// A number for each host, such as the size of its copies in MiB.
@@ -232,16 +232,17 @@ impl<'a> Survey<'a> {
         if !log.is_in_memory() || log.history.is_none() || self.leader(copy, log).is_some() {
             return false;
         }
-        let reports = log.hosts.iter().filter_map(|it| self.heard.report(*it));
-        let is_empty = |it: &&Report| {
-            it.is_confirmed
-                && it
-                    .copies
-                    .get(&copy)
-                    .is_none_or(|it| !matches!(it.condition, Condition::Whole | Condition::Founded))
-        };
-        let (heard, empty) = (reports.clone().count(), reports.filter(is_empty).count());
-        2 * empty > log.hosts.len() || (heard == log.hosts.len() && 2 * empty == heard)
+        let is_empty = |host: &&NodeId| self.heard.is_empty(**host, copy);
+        let is_stranded = |host| self.heard.copy(host, copy).is_some_and(|it| it.is_stranded);
+        // Around a move, only the copies know who votes.
+        let is_steady = log.change.is_none() && log.leaving.is_empty();
+        let mut all = log
+            .hosts
+            .iter()
+            .chain(&log.leaving)
+            .chain(self.catalog.next_hosts(log));
+        (is_steady && 2 * log.hosts.iter().filter(is_empty).count() > log.hosts.len())
+            || all.all(|host| is_empty(&host) || is_stranded(*host))
     }
 
     /// Chooses the founders of a log, with its leader first.

@@ -54,11 +54,13 @@ pub enum Scene {
     StopAfterMove,
     /// A host starts on an older copy of its disk.
     OlderCopy,
+    /// The logs leave the seeds, which then all start on older copies of their disks.
+    OlderSeeds,
     /// All further hosts are started within three seconds.
     Growth,
 }
 
-const SCENES: [Scene; 11] = [
+const SCENES: [Scene; 12] = [
     Scene::Restarts,
     Scene::Outage,
     Scene::Death,
@@ -69,6 +71,7 @@ const SCENES: [Scene; 11] = [
     Scene::SlowMove,
     Scene::StopAfterMove,
     Scene::OlderCopy,
+    Scene::OlderSeeds,
     Scene::Growth,
 ];
 
@@ -103,6 +106,7 @@ impl ExtendedPlan {
         }
         let members = match scene {
             Scene::OlderCopy if rng.one_in(2) => 1,
+            Scene::OlderSeeds => 3,
             Scene::CutLink | Scene::Outage => 6,
             _ => *pick(&mut rng, &[1, 3, 3, 4, 5, 6]),
         };
@@ -121,7 +125,11 @@ impl ExtendedPlan {
             this.add(at, ClusterFault::Create(rng.next()));
         }
         // Some clusters stay as they began, so that a scene can meet a sole voter.
-        if !rng.one_in(if members == 1 { 2 } else { 10 }) {
+        if !rng.one_in(if members == 1 || scene == Scene::OlderSeeds {
+            2
+        } else {
+            10
+        }) {
             this.add_storm(&mut rng);
         }
         this.plan.faults.sort_by_key(|planned| planned.at);

@@ -54,10 +54,11 @@ const RARE: &[&str] = &[
     "a snapshot was installed",
     "a third of the hosts was cut off",
     "all seeds came back empty",
-    "an older copy of a sole voter was opened",
+    "an older copy with its own quorum was opened",
     "an older copy of the catalog waited",
     "hosts stopped right after a move",
     "logs served without the catalog",
+    "several hosts started on older copies",
 ];
 
 impl AnyProtocol for ManagedHosts {

@@ -163,6 +163,8 @@ impl World<'_> {
     pub(super) fn on_refused_log(&mut self, at: At, why: &str, keep: Option<Keep>) -> Verdict {
         self.check_refusal(at, why)?;
         match keep {
+            // The checkers could not follow it back into its log.
+            _ if self[at].facts.is_unchecked => self.fail_copy(at, why.to_owned()),
             Some(_) if self[at].repair.is_none() || self.managed.is_none() => {
                 self[at].repair = keep
             }

@@ -53,7 +53,7 @@ impl World<'_> {
         let slow = self
             .managed
             .as_ref()
-            .filter(|_| at.log > 0 && matches!(task, SnapshotTask::Load { .. }));
+            .filter(|_| at.log > 0 && matches!(task, SnapshotTask::Write { .. }));
         let wait = slow.map_or(Duration::ZERO, |it| it.slow)
             + Duration::from_micros(1 + self.rng.below(micros));
         let (due, running) = (self.now.after(wait), self.running_mut(at));

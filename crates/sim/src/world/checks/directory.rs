@@ -81,9 +81,9 @@ pub(in crate::world) struct Facts {
     /// Log indexes of the configuration that it has used last, and of its last durable entry.
     pub configured: Position,
     pub durable: Position,
-    /// `true` if it was the only voter when it was closed.
-    pub is_alone: bool,
-    /// `true` if no checker follows it: it is in memory, or the older copy of a sole voter.
+    /// `true` if no present copy has a say in its quorum, as far as it knew when it was closed.
+    pub needs_nobody: bool,
+    /// `true` if no checker follows it: it is in memory, or an older copy that needs nobody.
     pub is_unchecked: bool,
 }
 

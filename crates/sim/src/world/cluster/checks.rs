@@ -89,7 +89,7 @@ impl World<'_> {
                 )
             })?;
             let is_older = self[at].facts.is_unchecked && !self.is_in_memory(at.log);
-            let invariant = "an older copy of a sole voter never serves (G4)";
+            let invariant = "an older copy with its own quorum never serves (G4)";
             self.ensure(!is_older, at, invariant, String::new)?;
         }
         Ok(())

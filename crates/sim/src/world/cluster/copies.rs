@@ -181,10 +181,11 @@ impl World<'_> {
 
         let facts = &mut self[at].facts;
         facts.is_begun = true;
-        if facts.is_alone && facts.copied_after.is_some() {
+        if facts.needs_nobody && facts.copied_after.is_some() {
             // It commits entries that contradict its history, and must never serve them.
             (facts.is_unchecked, facts.history) = (true, None);
-            self.trace.mark("an older copy of a sole voter was opened");
+            self.trace
+                .mark("an older copy with its own quorum was opened");
         }
         self.end_work(at, None);
         self.begin_log(at)
@@ -222,7 +223,7 @@ impl World<'_> {
         if self[at].running.is_some() && self.hosts[at.host].driver.is_some() {
             self.show_copy(at);
             let is_alone = self.running(at).engine.configuration().voters() == [self.id_of(at)];
-            self[at].facts.is_alone = is_alone;
+            self[at].facts.needs_nobody = is_alone;
             let is_reopened = matches!(self[at].task, Work::Run);
             if let Some(state) = &mut self.shown(at).log {
                 state.is_returning |= is_reopened;

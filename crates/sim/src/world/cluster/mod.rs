@@ -55,9 +55,9 @@ pub(crate) struct Managed<'a> {
     orders: Vec<(u64, bool)>,
     /// Number of requests that keepers and the operator have made.
     requests: u32,
-    /// Host with a copy of a disk.
-    image: Option<usize>,
-    /// Time that a host needs to load a fetched snapshot.
+    /// Hosts with copies of disks.
+    images: Vec<usize>,
+    /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
     script: Script,
 }
@@ -124,7 +124,7 @@ impl<'a> Managed<'a> {
             indexes: [(CopyId::CATALOG, 0)].into(),
             orders: Vec::new(),
             requests: 0,
-            image: None,
+            images: Vec::new(),
             slow: Duration::ZERO,
             script: Script::default(),
         };

@@ -87,15 +87,15 @@ impl World<'_> {
     /// Restarts a member, and copies its disk meanwhile if all its logs are whole.
     pub(super) fn copy_disk(&mut self, member: usize) {
         let host = self.places[member];
+        let mut copied = self.cluster().images.iter();
+        let is_first = copied.all(|it| self.hosts[*it].member != member);
         let is_plain = |at: At| match self[at].task {
             Task::Run => self[at].facts.is_whole() || self.is_in_memory(at.log),
             _ => !self[at].facts.may_be_there,
         };
-        if self.cluster().image.is_none()
-            && self.runs(id(member))
-            && self.logs_of(host).all(is_plain)
-        {
-            self.cluster_mut().image = Some(self.restart_with_copy(member));
+        if is_first && self.runs(id(member)) && self.logs_of(host).all(is_plain) {
+            let image = self.restart_with_copy(member);
+            self.cluster_mut().images.push(image);
         }
     }
 

@@ -42,13 +42,17 @@ enum Cue {
     /// Gives the logs that have a single copy more, or moves them from this host.
     Spread(NodeId),
     PutBack,
+    /// Drops the logs of the seeds, or moves them to other hosts.
+    LeaveSeeds,
+    /// Starts all seeds on the copies of their disks, if no log needs them. That ends the scene.
+    PutBackSeeds,
     /// Replaces the disk of a host that has only an older catalog.
     Rescue(NodeId),
     Cut(Option<Fault>),
     Order(Order),
     /// From now on, no copy and no vote may move.
     Freeze,
-    /// From now on, snapshots load slowly, and no move may be undone.
+    /// From now on, snapshots arrive slowly, and no move may be undone.
     Slow,
     /// All copies of a log take a snapshot. After two, a new host has to fetch one.
     Snapshot(usize),
@@ -168,6 +172,8 @@ impl World<'_> {
             Cue::CopyDisk(host) => self.copy_disk(index(*host)),
             Cue::Spread(host) => self.spread_from(*host),
             Cue::PutBack => self.put_back_image(),
+            Cue::LeaveSeeds => self.leave_seeds(),
+            Cue::PutBackSeeds => self.put_back_seeds(),
             Cue::Rescue(host) if self[self.place(index(*host), 0)].facts.is_unchecked => {
                 self.trace.mark("an older copy of the catalog waited");
                 self.lose_disk(index(*host), Duration::ZERO);
@@ -359,7 +365,7 @@ impl World<'_> {
     /// Starts a host on the copy of its disk, unless a log has no other voter to tell it from the
     /// present one. That is a stated limit.
     fn put_back_image(&mut self) {
-        let Some(image) = self.cluster_mut().image.take() else {
+        let Some(image) = self.cluster_mut().images.pop() else {
             return;
         };
         let (member, truth) = (self.hosts[image].member, &self.cluster().truth);
@@ -372,6 +378,39 @@ impl World<'_> {
             self.replace_disk(member, image);
             self.mount(image);
         }
+    }
+
+    fn leave_seeds(&mut self) {
+        let (mut others, seeds) = (self.usable(), self.cluster().seeds);
+        others.retain(|it| index(*it) >= seeds);
+        let logs: Vec<_> = self.cluster().truth.logs.keys().copied().collect();
+        let orders = logs.into_iter().map(|log| match self.rng.below(4) {
+            0 => Order::Drop(log),
+            _ => Order::Move(log, some_of(&mut self.rng, others.clone(), 3)),
+        });
+        let cues = orders.map(Cue::Order).collect();
+        self.add_cues(cues);
+    }
+
+    /// The older copies form quorums among themselves, and only later hosts can expose them.
+    fn put_back_seeds(&mut self) {
+        let seeds = (0..self.cluster().seeds).map(id);
+        let is_witness = |it: &NodeId| index(*it) >= self.cluster().seeds;
+        if seeds.clone().any(|it| self.load_of(it) > 0) || !self.usable().iter().any(is_witness) {
+            return;
+        }
+        self.trace.mark("several hosts started on older copies");
+        for image in std::mem::take(&mut self.cluster_mut().images) {
+            let member = self.hosts[image].member;
+            if member < self.cluster().seeds {
+                self.logs_of(image)
+                    .for_each(|at| self[at].facts.needs_nobody = true);
+                self.note_loss(member);
+                self.replace_disk(member, image);
+                self.mount(image);
+            }
+        }
+        self.add_cues(vec![wait(12)]);
     }
 
     fn draw_scene(&mut self, scene: Scene) -> Vec<Cue> {
@@ -412,8 +451,9 @@ impl World<'_> {
             Scene::OlderCopy => {
                 let host = self
                     .cluster()
-                    .image
-                    .map_or(host, |it| id(self.hosts[it].member));
+                    .images
+                    .first()
+                    .map_or(host, |it| id(self.hosts[*it].member));
                 let grown = [Cue::Settle, Cue::Spread(host), Cue::Settle];
                 let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
                 [Cue::CopyDisk(host)]
@@ -422,6 +462,12 @@ impl World<'_> {
                     .chain(grown)
                     .chain(back)
                     .collect()
+            }
+            Scene::OlderSeeds => {
+                let copies =
+                    (0..self.cluster().seeds).flat_map(|it| [Cue::CopyDisk(id(it)), wait(3)]);
+                let rest = [Cue::Settle, Cue::LeaveSeeds, Cue::Settle, Cue::PutBackSeeds];
+                return copies.chain(joins).chain(rest).collect();
             }
             Scene::Growth => return self.growth(joins),
         };
