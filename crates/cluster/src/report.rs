@@ -36,6 +36,8 @@ pub(crate) struct Report {
     pub(crate) founders: Vec<NodeId>,
     /// Serial number of its catalog.
     pub(crate) serial: u64,
+    /// Serial number of the latest catalog whose drops and moves it obeys.
+    pub(crate) obeys: u64,
     /// `true` once a quorum has confirmed its catalog since this start.
     pub(crate) is_confirmed: bool,
     /// Hosts whose reports reach it directly.
@@ -159,7 +161,7 @@ mod tests {
         let golden: [(_, &[u8]); 3] = [
             (
                 Message::Report(9, report.into()),
-                b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07\0",
+                b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07\0",
             ),
             (Message::Later(4, [CopyId::CATALOG].into()), b"\x03\x04\x01\0\0"),
 (Message::Call(call), b"\x02\x03\x01\x60\x04\0\x01\x01\x01a"),

@@ -395,7 +395,7 @@ impl<'a> World<'a> {
                 self.attempt(At::only(host), |this| this.on_journal(host, step))?;
             }
             Event::Keeper(host, run, event) if self.hosts[host].run == run => {
-                self.on_keeper(host, event)?
+                self.on_keeper(host, event)?;
             }
             Event::Tend(at) => self.attempt(at, |this| this.tend(at))?,
             Event::Log(at, run, event) if self[at].run == run => {

@@ -372,7 +372,10 @@ impl Catalog {
         for id in logs {
             let log = Arc::clone(&self.logs[&id]);
             if log.wanted_hosts.contains(&host) {
-                self.log(id)?.wanted_hosts.clear();
+                // The planner chooses the hosts now, but as many as were named.
+                let left = self.active().filter(|it| *it != host).count();
+                let log = self.log(id)?;
+                log.copies = std::mem::take(&mut log.wanted_hosts).len().min(left) as u8;
             }
             if self.next_hosts(&log).contains(&host) && !log.hosts.contains(&host) {
                 self.undo_change_of(id, &format!("host {host} is drained"))?;

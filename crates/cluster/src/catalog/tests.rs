@@ -92,6 +92,21 @@ fn a_drain_wins_the_race_with_a_move_in_either_order() {
 }
 
 #[test]
+fn a_log_gets_as_many_copies_as_were_named_although_one_of_those_hosts_is_drained() {
+    let mut catalog = with_a_log();
+    assert_eq!(
+        catalog.order(Order::Move(LOG, [2, 3, 4].map(host).into())),
+        Ok(0)
+    );
+    assert_eq!(
+        catalog.order(Order::Host(host(4), HostState::Leaving)),
+        Ok(0)
+    );
+    let log = &catalog.logs[&LOG];
+    assert_eq!((log.copies, &log.wanted_hosts), (3, &Vec::new()));
+}
+
+#[test]
 fn a_host_is_removed_only_once_it_has_left_all_logs() {
     let mut catalog = with_a_log();
     let remove = || Order::Host(host(2), HostState::Removed);

@@ -127,7 +127,15 @@ impl Keeper {
         } else {
             None
         };
-        let silent = new.clone().chain(awaited).find(|it| !members.answers(*it));
+        // On a narrow link, answers wait behind the data. `unfit` judges a host that fetches.
+        let fetches = |host| {
+            let copy = self.heard.copy(host, id);
+            copy.is_some_and(|it| matches!(it.condition, Condition::Fetching { stored, size, .. } if stored < size))
+        };
+        let silent = new
+            .clone()
+            .chain(awaited)
+            .find(|it| !members.answers(*it) && !fetches(*it));
         if silent.is_none() && state.is_steady() {
             duty.fit_at = now;
         }

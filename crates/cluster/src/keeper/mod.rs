@@ -213,11 +213,11 @@ impl Keeper {
         self.copies.get(&copy).is_some_and(|it| it.is_watched)
     }
 
-    /// Returns `true` once all hosts that are heard have a catalog with this serial number, or do
-    /// not get its entries.
+    /// Returns `true` once all hosts that are heard serve no copy that the catalog with this
+    /// serial number has dropped or moved.
     pub fn is_known_everywhere(&self, serial: u64) -> bool {
         let mut reports = self.heard.reports().filter(|it| it.cluster.is_some());
-        reports.all(|it| it.serial >= serial || self.heard.is_behind(it.id))
+        reports.all(|it| it.obeys >= serial)
     }
 
     /// Returns the health of the cluster, as of the last turn.

@@ -175,7 +175,8 @@ impl ExtendedPlan {
         let (members, hosts) = (self.plan.members, self.plan.hosts());
         let mut generator = Generator::new(rng, &self.plan, hosts);
         generator.scatter(&some(rng, CLASSES), self);
-        if rng.one_in(2) {
+        let spares_founding = rng.one_in(2);
+        if spares_founding {
             // Faults would keep many clusters from their founding.
             self.plan.faults.retain(|it| it.at.0 > FOUNDING * 1_000_000);
         } else if rng.one_in(2) {

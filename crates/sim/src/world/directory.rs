@@ -166,7 +166,7 @@ impl World<'_> {
             // The checkers could not follow it back into its log.
             _ if self[at].facts.is_unchecked => self.fail_copy(at, why.to_owned()),
             Some(_) if self[at].repair.is_none() || self.managed.is_none() => {
-                self[at].repair = keep
+                self[at].repair = keep;
             }
             _ if self.managed.is_some() => self.fail_copy(at, why.to_owned()),
             // No repair helps, so the operator gives up this directory.

@@ -179,7 +179,7 @@ impl World<'_> {
             Output::Opened { request, session } => self.on_opened(at, request, session),
             Output::Failed { request, failure } => self.refuse(at, request, failure),
             Output::ForKeeper(ticket, catalog) => {
-                self.on_keeper_answer(at.host, ticket, catalog.as_ref())
+                self.on_keeper_answer(at.host, ticket, catalog.as_ref());
             }
             Output::Snapshot(task) => self.queue_snapshot_task(at, task),
             Output::Update(update) => self.on_update(at, &update)?,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
 use quorate_core::{Change, Committed, NodeId, RoleKind, WriteAck};
+use quorate_host::HistoryId;
 
 use crate::checker::{Verdict, Violation};
 use crate::world::{At, World, index};
@@ -77,6 +78,9 @@ impl World<'_> {
         let is_older = keeper.is_confirmed() && self[At::only(host)].facts.is_unchecked;
         let invariant = "an older catalog is never the catalog (G4)";
         self.ensure(!is_older, At::only(host), invariant, String::new)?;
+        if keeper.is_known_everywhere(cluster.truth.serial) {
+            self.check_drops(host)?;
+        }
         for (copy, shown) in driver.local.copies.iter().filter(|it| keeper.serves(*it.0)) {
             let at = self.at_of(host, *copy).expect("it was opened");
             let state = shown.log.as_ref().expect("it serves");
@@ -93,6 +97,21 @@ impl World<'_> {
             self.ensure(!is_older, at, invariant, String::new)?;
         }
         Ok(())
+    }
+
+    /// Checks that no running host serves a dropped log, if the keeper of `host` says so.
+    fn check_drops(&self, host: usize) -> Verdict {
+        let cluster = self.cluster();
+        if !cluster.script.is_watching_drop || self.leader_of(0) != Some(At::only(host)) {
+            return Ok(());
+        }
+        let dropped = (1..self.logs.len())
+            .filter(|it| !cluster.truth.logs.contains_key(&cluster.logs[*it].copy.log));
+        let mut places = dropped.flat_map(|log| self.places_of(log));
+        let serving = places.find(|at| self[*at].running.is_some() && self.is_served(*at));
+        serving.map_or(Ok(()), |at| {
+            Err(self.violation(at, "a dropped log serves no more (G2)", "it does"))
+        })
     }
 
     /// Checks a task that a keeper gives.
@@ -131,7 +150,7 @@ impl World<'_> {
         let Some((log, history)) = cluster.truth.log_of(facts.copy).zip(self.history(at)) else {
             return Ok(());
         };
-        let is_named = log.history.is_some() && history.id.map(|it| it.get()) == log.history;
+        let is_named = log.history.is_some() && history.id.map(HistoryId::get) == log.history;
         let has_stored = |at| files.configured >= at;
         let votes = facts
             .committed

@@ -14,6 +14,7 @@ use crate::checker::Verdict;
 use crate::disk::SimDisk;
 use crate::world::checks::Facts;
 use crate::world::directory::Task as Work;
+use crate::world::journal::Process;
 use crate::world::{At, Step, World};
 use crate::{Cluster, Moment};
 
@@ -66,7 +67,7 @@ impl World<'_> {
         let mut state = LogState::new(running.state.status, members);
         state.history = running.admission.status().id.map(HistoryId::get);
         state.is_returning = running.state.participation == Participation::Excluded;
-        state.is_full = host.process.as_ref().is_some_and(|it| it.is_full());
+        state.is_full = host.process.as_ref().is_some_and(Process::is_full);
         let local = host.clock.monotonic(now);
         (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;

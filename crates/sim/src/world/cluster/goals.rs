@@ -1,7 +1,7 @@
 //! Goals of a cluster, judged by the logs themselves and not by what hosts report.
 
 use quorate_cluster::{CopyId, HostState, Log, LogId};
-use quorate_core::{NodeId, RoleKind};
+use quorate_core::{Configuration, NodeId, RoleKind};
 
 use crate::world::{At, World, id, index};
 
@@ -218,7 +218,7 @@ impl World<'_> {
     /// Returns the voters of the catalog.
     pub(super) fn voters(&self) -> Vec<NodeId> {
         let present = self.leader_of(0).and_then(|at| self.configuration_of(at));
-        present.map(|it| it.voters()).unwrap_or_default()
+        present.map(Configuration::voters).unwrap_or_default()
     }
 
     /// Returns the number of copies on a host.

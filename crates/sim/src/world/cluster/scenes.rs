@@ -50,6 +50,8 @@ enum Cue {
     Rescue(NodeId),
     Cut(Option<Fault>),
     Order(Order),
+    /// Drops a log, and checks what the leader of the catalog says about that.
+    Drop(LogId),
     /// From now on, no copy and no vote may move.
     Freeze,
     /// From now on, snapshots arrive slowly, and no move may be undone.
@@ -80,6 +82,8 @@ pub(super) struct Script {
     calm_since: Option<Moment>,
     pub(super) is_frozen: bool,
     pub(super) is_patient: bool,
+    /// `true` while one link is cut, and all hosts hear of each other all the same.
+    pub(super) is_watching_drop: bool,
     /// Number of copies that were ordered since the scene began.
     pub(super) moves: usize,
 }
@@ -180,6 +184,10 @@ impl World<'_> {
             }
             Cue::Cut(Some(cut)) => self.network.begin(now, CUT, cut),
             Cue::Cut(None) => self.network.end(CUT),
+            Cue::Drop(log) => {
+                self.script().is_watching_drop = true;
+                self.add_cues(vec![Cue::Order(Order::Drop(*log))]);
+            }
             Cue::Order(order) => match self.leader_of(0) {
                 Some(at) => self.propose(at.host, Awaited::Nothing, vec![order.clone()])?,
                 None => return Ok(Err("no host takes orders".to_owned())),
@@ -519,13 +527,12 @@ impl World<'_> {
             .unwrap_or(ends[0]);
         let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
         let drain = Cue::Order(Order::Host(host, HostState::Draining));
-        vec![
-            link,
-            wait(rng.below(5)),
-            drain,
-            Cue::Drained(host),
-            Cue::Cut(None),
-        ]
+        let drop = self.cluster().truth.logs.keys().next().copied();
+        [link, wait(rng.below(5)), drain, Cue::Drained(host)]
+            .into_iter()
+            .chain(drop.map(Cue::Drop))
+            .chain([wait(5), Cue::Cut(None)])
+            .collect()
     }
 
     /// Gives orders while a host is down.
