@@ -84,12 +84,20 @@ impl Health {
         let waiting = waiting.map(|(id, why)| format!("host {id} waits to be added: {why}"));
         let full = survey.heard.reports().filter(|it| it.is_full);
         let full = full.map(|it| format!("the disk or the memory of host {} is full", it.id));
+        let leader = survey.leader(CopyId::CATALOG, &survey.own_log);
+        let cut_off = survey.heard.reports().filter_map(|it| {
+            let (id, leader) = (it.id, leader.filter(|leader| !it.hears.contains(leader))?);
+            Some(format!(
+                "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
+            ))
+        });
         Self {
             catalog: log((LogId::CATALOG, &survey.own_log)),
             logs: catalog.all_logs().map(log).collect(),
             hosts: catalog.members().map(host).collect(),
             problems: waiting
                 .chain(full)
+                .chain(cut_off)
                 .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect(),

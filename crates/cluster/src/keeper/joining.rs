@@ -119,7 +119,8 @@ impl Keeper {
                  directory is an older copy, start it on an empty one"
             )
         } else if self.cluster.is_some() || self.joining.invitation.is_some() {
-            "this host waits for a quorum of the catalog".to_owned()
+            "this host waits for a quorum of the catalog. Hosts of another cluster ignore it"
+                .to_owned()
         } else if let Some(why) = &self.joining.refusal {
             format!("this host waits to be added: {why}")
         } else if let Some(seed) = missing.first() {

@@ -223,6 +223,13 @@ impl Keeper {
     /// Returns the health of the cluster, as of the last turn.
     pub fn health(&self) -> Health {
         let mut health = Health::of(&self.survey());
+        if self.cluster.is_none() {
+            // An empty host knows nothing about the goals.
+            health
+                .catalog
+                .unmet
+                .retain(|it| it.goal == crate::Goal::Service);
+        }
         health.problems.extend(self.joining.waits_for.clone());
         health
     }
