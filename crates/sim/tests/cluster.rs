@@ -14,6 +14,6 @@ fn forty_five_new_hosts_get_their_share_with_few_moves() {
 #[test]
 fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     let plan = CLUSTER.draw(3, &quorate_sim::Options::default());
-    let [plain, traced] = [false, true].map(|readable| CLUSTER.run(&plan, readable));
-    assert_eq!((plain.hash, plain.events), (traced.hash, traced.events));
+    let [silent, traced] = [false, true].map(|readable| CLUSTER.run(&plan, readable));
+    assert_eq!((silent.hash, silent.events), (traced.hash, traced.events));
 }
