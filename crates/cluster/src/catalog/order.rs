@@ -38,7 +38,7 @@ pub enum Order {
     Lead(LogId, NodeId),
     /// Adds a host, also one that was removed.
     Add(NodeId, HostRecord),
-    /// Sets the state of a host.
+    /// Sets the state of a host. One that is to be removed is leaving first.
     Host(NodeId, HostState),
     /// Says whether the cluster manages itself.
     Manage(bool),
@@ -161,6 +161,8 @@ impl Catalog {
             Order::Prefer(id, host) => self.prefer(id, host, false)?,
             Order::Add(id, record) => self.add(id, record)?,
             Order::Admit(id, record) => self.admit(id, record)?,
+            // Only the planner knows if the host still has a vote in the log of the catalog.
+            Order::Host(id, HostState::Removed) => self.set_state(id, HostState::Leaving)?,
             Order::Host(id, state) => self.set_state(id, state)?,
             Order::Remove(id) if self.state_of(id) == HostState::Leaving => {
                 self.set_state(id, HostState::Removed)?;

@@ -109,7 +109,11 @@ fn a_log_gets_as_many_copies_as_were_named_although_one_of_those_hosts_is_draine
 #[test]
 fn a_host_is_removed_only_once_it_has_left_all_logs() {
     let mut catalog = with_a_log();
-    let remove = || Order::Host(host(2), HostState::Removed);
+    assert_eq!(
+        catalog.order(Order::Host(host(2), HostState::Removed)),
+        Ok(0)
+    );
+    let remove = || Order::Remove(host(2));
     let settle = |after| Order::Settle {
         copy: COPY,
         after,

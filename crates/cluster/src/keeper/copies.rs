@@ -131,10 +131,10 @@ impl Keeper {
         } else if !copy.is_open {
             return self.begin(id, log, Some(copy), local);
         }
-        let is_informed = self.is_informed();
+
         let kept = self.copies.entry(id).or_default();
         kept.is_of_history = state.history.is_some() && state.history == log.history;
-        kept.serves = kept.is_of_history && !log.is_restoring && is_informed;
+        kept.serves = kept.is_of_history && !log.is_restoring && self.is_informed;
         // A copy in memory may not know that it has lost everything, but its members are gone, too.
         let has_data = !log.is_in_memory() || state.status.configured > Position::ZERO;
         kept.is_whole =
@@ -156,12 +156,6 @@ impl Keeper {
     fn is_elsewhere(&self, id: CopyId) -> bool {
         let later = self.later.as_ref().filter(|it| it.0 > self.catalog.serial);
         later.is_some_and(|(_, copies)| !copies.contains(&id))
-    }
-
-    /// Returns `true` once this host knows which of its copies the others have replaced.
-    fn is_informed(&self) -> bool {
-        self.is_confirmed()
-            || (self.has_listened() && (self.later.is_some() || self.later_catalog().is_none()))
     }
 
     /// Opens a copy that does not run, if the catalog allows that.

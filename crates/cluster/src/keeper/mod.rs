@@ -57,6 +57,8 @@ pub struct Keeper {
     catalog: Arc<Catalog>,
     /// Serial number of a later catalog that another host has, and the copies that it gives this one.
     later: Option<(u64, BTreeSet<CopyId>)>,
+    /// `true` once this host has listened, and knows which of its copies the others have replaced.
+    is_informed: bool,
     /// Members of the log of the catalog.
     configuration: Arc<Configuration>,
     /// Time at which the last linearizable read that has succeeded was asked for. No later catalog
@@ -107,6 +109,7 @@ impl Keeper {
             saved: catalog.serial,
             catalog,
             later: None,
+            is_informed: false,
             configuration: Arc::default(),
             confirmed: None,
             needs_read: now,
@@ -132,6 +135,8 @@ impl Keeper {
         self.heard.advance(clock.now, self.catalog.serial);
         (self.wall, self.is_busy) = (clock.wall, !self.is_confirmed());
         self.join(local);
+        let latest = self.heard.latest().map_or(0, |it| it.0);
+        self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);
         self.keep_copies(local);
         self.report(local);
         if let Some(own) = own {
@@ -240,6 +245,13 @@ impl Keeper {
 
     const fn now(&self) -> Instant {
         self.heard.now
+    }
+
+    /// Returns the serial number of the latest catalog whose drops and moves this host knows.
+    fn obeys(&self) -> u64 {
+        self.catalog
+            .serial
+            .max(self.later.as_ref().map_or(0, |it| it.0))
     }
 
     fn survey(&self) -> Survey<'_> {

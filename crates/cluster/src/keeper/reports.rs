@@ -223,10 +223,7 @@ impl Keeper {
             cluster: self.cluster,
             founders: self.founders(),
             serial: self.catalog.serial,
-            obeys: self
-                .catalog
-                .serial
-                .max(self.later.as_ref().map_or(0, |it| it.0)),
+            obeys: self.obeys(),
             is_confirmed: self.is_confirmed(),
             hears: self.heard.direct(),
             waiting: waiting.collect(),

@@ -269,7 +269,7 @@ fn keep_hosts(survey: &Survey<'_>, members: &Configuration, orders: &mut Vec<Ord
     let leaving = catalog
         .members()
         .filter(|(_, it)| it.state == HostState::Leaving);
-    let empty = leaving.filter(|(id, _)| !survey.holds_any(*id));
+    let empty = leaving.filter(|(id, _)| !survey.holds_any(*id) && !members.votes(*id));
     orders.extend(empty.map(|(id, _)| Order::Remove(id)));
 }
 

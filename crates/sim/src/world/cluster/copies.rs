@@ -158,10 +158,15 @@ impl World<'_> {
             members,
             ..self.logs[at.log].cluster.clone()
         };
-        let (mut settings, environment) = (self.settings(at.host), self.environment(at.host));
+        let (mut settings, mut environment) = (self.settings(at.host), self.environment(at.host));
         settings.joins = !opening.founds;
         let store = if self.is_in_memory(at.log) {
             settings.journal.durability = Durability::Memory;
+            // If the clock went back, the copy would be refused until that caught up (docs/lost-data.md).
+            let member = self.hosts[at.host].member;
+            let life = &mut self.cluster_mut().places[member].life;
+            *life = environment.unix_micros.max(*life + 1);
+            environment.unix_micros = *life;
             settings.rests_after = Some(Settings::REST_AFTER);
             self[at].facts = Facts::default();
             self[at].facts.is_unchecked = true;

@@ -50,7 +50,8 @@ impl World<'_> {
         let configurations = places.iter().filter_map(|at| self.configuration_of(*at));
         let mut quorums = configurations.map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));
         let has_copy = places.iter().any(|at| is_whole(self.id_of(*at)));
-        self.cluster().logs[log].is_hit && !(has_copy && quorums.all(|has| has))
+        let has_died = self.cluster().places.iter().any(|it| it.is_dead);
+        (self.cluster().logs[log].is_hit || has_died) && !(has_copy && quorums.all(|has| has))
     }
 
     /// Returns `true` if only an operator can bring a log to its goals.

@@ -73,6 +73,8 @@ struct Place {
     /// `true` once an operator has ordered to add it, and once a catalog had it as removed.
     is_invited: bool,
     was_removed: bool,
+    /// Last start number of one of its copies in memory.
+    life: u64,
     /// Time of the last turn of its keeper.
     ran: Moment,
 }
