@@ -8,7 +8,7 @@ use quorate_core::{Instant, NodeId};
 use super::Plan;
 use crate::catalog::{Catalog, CopyId, HostState, Log};
 use crate::heard::{Heard, SILENCE};
-use crate::report::Report;
+use crate::report::{Condition, Report};
 use crate::settings::Settings;
 
 /// A number for each host, such as the size of its copies in MiB.
@@ -233,7 +233,14 @@ impl<'a> Survey<'a> {
             return false;
         }
         let is_empty = |host: &&NodeId| self.heard.is_empty(**host, copy);
-        let is_stranded = |host| self.heard.copy(host, copy).is_some_and(|it| it.is_stranded);
+        let is_stranded = |host| {
+            let whole = self
+                .heard
+                .copy(host, copy)
+                .filter(|it| it.condition == Condition::Whole);
+            // The voters of an outdated configuration do not help.
+            whole.is_some_and(|it| it.is_stranded || it.votes_at < log.settled)
+        };
         // Around a move, only the copies know who votes.
         let is_steady = log.change.is_none() && log.leaving.is_empty();
         let mut all = log

@@ -490,7 +490,8 @@ impl World<'_> {
         let holds = |it: &&NodeId| voters.contains(it) || self.load_of(**it) > 0;
         let holders: Vec<_> = running.iter().filter(holds).copied().collect();
         let count = holders.len().div_ceil(3).max(2);
-        if holders.len() > count {
+        // Either side may have the quorum of the catalog.
+        if holders.len() >= 2 * count {
             let far = some_of(rng, holders, count);
             let (far, near): (Vec<_>, Vec<_>) =
                 (0..self.places.len()).partition(|it| far.contains(&id(*it)));
