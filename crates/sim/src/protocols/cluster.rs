@@ -56,6 +56,7 @@ const RARE: &[&str] = &[
     "all seeds came back empty",
     "an older copy with its own quorum was opened",
     "an older copy of the catalog waited",
+    "an operator promoted a backup in a cluster",
     "hosts stopped right after a move",
     "logs served without the catalog",
     "several hosts started on older copies",

@@ -373,6 +373,10 @@ impl World<'_> {
 
     fn on_promoted(&mut self, at: At, ticket: Ticket, epoch: Epoch) {
         self.trace.mark(PROMOTIONS[0]);
+        if self.managed.is_some() && !is_keepers(ticket) {
+            self.trace
+                .mark("an operator promoted a backup in a cluster");
+        }
         let is_forced = self
             .operator(at)
             .is_some_and(|it| it.forced.contains(&ticket));

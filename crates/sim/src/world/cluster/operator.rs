@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_cluster::{HostState, LogSpec, Order};
-use quorate_core::{Durability, NodeId, Policy, Protocol, ReplicationMode, Rng, WriteAck};
+use quorate_core::{
+    Durability, NodeId, Policy, Protocol, ReadLevel, ReplicationMode, Rng, WriteAck,
+};
 
 use super::driver::{Awaited, KIND};
 use crate::checker::Verdict;
@@ -163,7 +165,7 @@ impl World<'_> {
             policy.durability = Durability::Memory;
         } else if rng.one_in(4) && !policy.protocol.is_consensus() {
             // Its engines still wait for a quorum, or the checkers could not follow them.
-            policy.write_ack = WriteAck::One;
+            (policy.write_ack, policy.read_level) = (WriteAck::One, ReadLevel::Local);
         }
         let (spec, copies) = (
             LogSpec::new(policy),
