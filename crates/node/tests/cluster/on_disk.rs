@@ -144,13 +144,16 @@ async fn add(node: &Node<Sum>, mut count: usize) {
     let command = || vec![1; 4 << 10].into();
     while count > 0 {
         let pending: Vec<_> = (0..count).map(|_| node.propose(command())).collect();
+        // The commands were rejected at the same time, so their waits do not add up.
+        let mut wait = Duration::ZERO;
         for fate in pending {
             match within(fate).await {
                 Ok(_) => count -= 1,
-                Err(RequestError::Overloaded { retry_after }) => sleep(retry_after).await,
+                Err(RequestError::Overloaded { retry_after }) => wait = wait.max(retry_after),
                 Err(failure) => panic!("{failure}"),
             }
         }
+        sleep(wait).await;
     }
 }
 
