@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::{
     ActiveMode, AutoPromotionProgress, Committed, Configuration, Epoch, Mark, ReplicationMode,
-    TransferProgress,
+    TransferProgress, TransferReason,
 };
 use quorate_host::Pressure;
 use quorate_host::engine::{End, Update};
@@ -271,6 +271,9 @@ impl World<'_> {
                 self.line(at, |_| format!("wish of {member}: {progress:?}"));
             }
             Update::Transfer { to, why, progress } => {
+                if *why != TransferReason::Priority {
+                    self.on_slow_leader();
+                }
                 self.moved = self.now;
                 if let TransferProgress::Done(_) = progress {
                     self.trace.mark("a leader gave way by itself");

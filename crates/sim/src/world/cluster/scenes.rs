@@ -115,6 +115,13 @@ impl World<'_> {
         }
     }
 
+    /// Lets a cluster meet its goals anew: a leader that is slow gives way, also a preferred one.
+    pub(in crate::world) fn on_slow_leader(&mut self) {
+        if let Some(cluster) = &mut self.managed {
+            cluster.script.met = None;
+        }
+    }
+
     pub(in crate::world) fn begin_script(&mut self) {
         let (now, script) = (self.now, self.script());
         script.cues = [Cue::Settle, Cue::Scene, Cue::Serve].into();
