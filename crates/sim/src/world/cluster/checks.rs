@@ -286,11 +286,14 @@ impl World<'_> {
         let index = self.cluster().indexes[&CopyId::new(id, before.birth)];
         let born = self.cluster().logs[index].born.unwrap_or(self.now);
         let age = Duration::from_nanos(self.now.0 - born.0).min(STALE);
-        let kept = before
-            .hosts
-            .iter()
-            .filter(|it| self.is_live_for(**it, index, age));
-        let holds = log.is_in_memory() && 2 * kept.count() <= before.hosts.len();
+        // During a move, other hosts than those in the catalog may be its voters.
+        let copies = self
+            .all_of(index)
+            .filter_map(|at| self[at].running.as_ref());
+        let latest = copies.max_by_key(|it| it.state.status.configured);
+        let quorum = latest.and_then(|it| it.engine.configuration().quorum().ok());
+        let is_kept = quorum.is_some_and(|it| it.reached(|id| self.is_live_for(id, index, age)));
+        let holds = log.is_in_memory() && !is_kept;
         ensure(holds, "only a lost log is founded again (G1)", || {
             format!("{before:?}")
         })
