@@ -20,7 +20,7 @@ use quorate_core::{Durability, Founders, Position};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
-use quorate_kv::server::{Server, ServerMetrics, Users, raise_descriptor_limit};
+use quorate_kv::server::{AnnouncedAddress, Server, ServerMetrics, Users, raise_descriptor_limit};
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::{Host, LogFailure, Node, StartError, StopReason};
 use rustix::process::Signal;
@@ -116,6 +116,7 @@ struct Surroundings {
     users: Option<Users>,
     tls: Option<ForClients>,
     max_memory: Option<u64>,
+    announced: Option<AnnouncedAddress>,
 }
 
 /// Reads the settings, the users and the certificates, and starts the log output.
@@ -138,7 +139,12 @@ fn prepare() -> Result<(Options, Settings, Surroundings), End> {
     if users.as_ref().is_some_and(Users::is_empty) {
         tracing::warn!("--users names no user, so nobody can log in");
     }
+    let announced = all.announce_addr.as_ref().map(|text| {
+        let invalid = |error| End::new(78, format_args!("--announce-addr {text}: {error}"));
+        text.parse().map_err(invalid)
+    });
     let surroundings = Surroundings {
+        announced: announced.transpose()?,
         metrics: metrics::Endpoint::of(options),
         users,
         tls,
@@ -313,6 +319,10 @@ async fn serve(
             let reserve = settings.node.replica.budget.total.max(limit / 8);
             server.with_max_memory(limit - reserve)
         }
+        None => server,
+    };
+    let server = match surroundings.announced {
+        Some(address) => server.with_announced_address(address),
         None => server,
     };
     let server = match surroundings.users {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory, FromArgMatches, Parser};
 use quorate_core::ByteBudget;
 use serde::Deserialize;
-use serde::de::IntoDeserializer;
+use serde::de::{DeserializeOwned, IntoDeserializer};
 use toml::de::DeTable;
 
 use super::ConfigError;
@@ -171,6 +171,10 @@ pub struct ProcessOptions {
     /// left. At least twice that budget, whose default becomes a quarter of this, from 160 MiB to 1 GiB. Only on Linux [default: no limit]
     #[arg(long, env = "QUORATE_MAX_MEMORY", value_name = "BYTES")]
     pub max_memory: Option<u64>,
+    /// Address or host name to which clients are sent for this member, by MOVED, CLUSTER and SENTINEL. The port defaults to that
+    /// of --client-addr [default: --client-addr, or the host of --address if that listens at all addresses]
+    #[arg(long, env = "QUORATE_ANNOUNCE_ADDR", value_name = "HOST[:PORT]")]
+    pub announce_addr: Option<String>,
 }
 
 /// Smallest budget that `--max-memory` chooses. It holds the largest request that is allowed by default.
@@ -249,6 +253,7 @@ impl ProcessOptions {
             Ok(other) => Ok(Self {
                 member: self.member.or(other.member),
                 max_memory: self.max_memory.or(other.max_memory),
+                announce_addr: self.announce_addr.or(other.announce_addr),
             }),
             Err(mut error) => {
                 error.set_input(Some(&text));
@@ -260,10 +265,9 @@ impl ProcessOptions {
 
     fn from_toml(text: &str) -> Result<Self, toml::de::Error> {
         let mut table = DeTable::parse(text)?;
-        let max_memory = table.get_mut().remove("max-memory");
-        let max_memory = max_memory.map(|value| u64::deserialize(value.into_deserializer()));
         Ok(Self {
-            max_memory: max_memory.transpose()?,
+            max_memory: take(&mut table, "max-memory")?,
+            announce_addr: take(&mut table, "announce-addr")?,
             member: Options::deserialize(toml::Deserializer::from(table))?,
         })
     }
@@ -311,8 +315,11 @@ impl Options {
     /// # Errors
     /// As [`Options::gather`].
     pub fn complete(self) -> Result<Self, ConfigError> {
-        let (member, max_memory) = (self, None);
-        Ok(ProcessOptions { member, max_memory }.complete()?.member)
+        let all = ProcessOptions {
+            member: self,
+            ..ProcessOptions::default()
+        };
+        Ok(all.complete()?.member)
     }
 
     fn or(self, other: Self) -> Self {
@@ -359,6 +366,16 @@ impl Options {
             log: self.log.or(other.log),
         }
     }
+}
+
+/// Removes a setting for which [`Options`] has no field from the table of a file.
+fn take<T: DeserializeOwned>(
+    table: &mut toml::Spanned<DeTable<'_>>,
+    name: &str,
+) -> Result<Option<T>, toml::de::Error> {
+    let value = table.get_mut().remove(name);
+    let value = value.map(|value| T::deserialize(value.into_deserializer()));
+    value.transpose()
 }
 
 /// Rejects unknown variables, because one of them may be a misspelt setting.
@@ -445,7 +462,7 @@ mod tests {
             }
             count += 1;
         }
-        assert_eq!(count, 39);
+        assert_eq!(count, 40);
     }
 
     #[test]

@@ -93,6 +93,7 @@ use connection::encryption::ServerTls;
 use connection::stream::Stream;
 use connection::{Connection, Shared, descriptors, encryption};
 use shard::address::Entrance;
+pub use shard::address::{AnnouncedAddress, InvalidAddress};
 use shard::node::Backing;
 use shard::router::{Route, Router};
 
@@ -109,6 +110,7 @@ pub struct Server {
     answer_max: Duration,
     shards: Option<Shards>,
     memory_max: Option<u64>,
+    announced: Option<AnnouncedAddress>,
 }
 
 /// Host for the logs of shards, and the source of their configs.
@@ -151,6 +153,7 @@ impl Server {
             answer_max: ANSWER_MAX,
             shards: None,
             memory_max: None,
+            announced: None,
         })
     }
 
@@ -197,6 +200,13 @@ impl Server {
         Self { memory_max, ..self }
     }
 
+    /// Names this address to clients, in `MOVED`, `CLUSTER` and `SENTINEL`, instead of the one at
+    /// which the server listens.
+    pub fn with_announced_address(self, address: AnnouncedAddress) -> Self {
+        let announced = Some(address);
+        Self { announced, ..self }
+    }
+
     /// Counts commands, errors and clients in `metrics`.
     pub fn with_metrics(self, metrics: ServerMetrics) -> Self {
         Self { metrics, ..self }
@@ -236,13 +246,17 @@ impl Server {
 
     async fn serve_node(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         let address = self.local_addr().ok();
+        let announced = self.announced.take().zip(address);
+        let announced = announced.map(|(it, address)| it.or_port(address.port()));
         if let Some(address) = address {
-            node.set_contact(address.to_string()).await;
+            admin::overview::tell_client_address(&node, address, announced.as_ref()).await;
         }
         let first = Backing::new(node.clone(), self.config.policy, self.disk.clone());
         let following = first.leaderless.clone().follow(node.leadership());
         let has_host = self.shards.is_some();
-        let router = Arc::new(Router::new(first.id(), first, &self.config, has_host));
+        let mut router = Router::new(first.id(), first, &self.config, has_host);
+        router.announced = announced;
+        let router = Arc::new(router);
         let (arrivals, arrived) = mpsc::channel(1);
         // A task of its own, so that a connection that is accepted does not poll all of it.
         let mut shards = JoinSet::new();

@@ -171,3 +171,29 @@ fn the_port_of_a_data_set_takes_the_place_of_a_client() {
     assert_eq!(ask(&mut clients[62], "PING"), "+PONG");
     assert_ne!(ask(&mut connect(), "PING"), "+PONG");
 }
+
+#[test]
+fn clients_are_sent_to_the_announced_address() {
+    let cluster = Cluster::new();
+    let invalid = cluster.refused(1, &["--announce-addr", "0.0.0.0:1"]);
+    assert!(invalid.contains("--announce-addr 0.0.0.0:1: "), "{invalid}");
+    let hosts = [(1, "one.test"), (2, "two.test:6379"), (3, "127.0.0.3:1")];
+    let hosts = hosts.map(|(id, name)| cluster.start_founder(id, &["--announce-addr", name]));
+    let one = hosts[0].client.replace("127.0.0.1", "one.test");
+    let names = [&one, "two.test:6379", "127.0.0.3:1"];
+    create(&hosts[0], "1 CREATE raft HOSTS 2 CLUSTER");
+    hosts[0].until(
+        "SELECT 1\nGET bar\n",
+        "+OK\r\n-MOVED 5061 two.test:6379\r\n",
+    );
+    for host in &hosts {
+        for request in ["QUORATE MEMBERS\n", "SELECT 1\nCLUSTER NODES\n"] {
+            until(|| names.iter().all(|name| host.ask(request).contains(name)));
+        }
+        until(|| {
+            let said = host.ask("SENTINEL get-master-addr-by-name any\n");
+            let words: Vec<_> = said.lines().skip(2).step_by(2).collect();
+            names.contains(&words.join(":").as_str())
+        });
+    }
+}

@@ -10,8 +10,9 @@ use quorate_core::{NodeId, StateMachine};
 
 use crate::log::node::Node;
 
-/// Tag of the field behind the credentials.
-const TAG: u8 = 1;
+/// Tags of the fields behind the credentials, in their order. Version 0.1.2 reads only the first.
+const CONTACT: u8 = 1;
+const ALIAS: u8 = 2;
 
 /// Contact of this member, and the last one of each peer.
 #[derive(Default)]
@@ -19,8 +20,15 @@ pub(crate) struct Contacts(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
-    own: String,
-    peers: BTreeMap<NodeId, String>,
+    own: Contact,
+    peers: BTreeMap<NodeId, Contact>,
+}
+
+/// Texts of one member. An empty one is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Contact {
+    text: String,
+    alias: String,
 }
 
 impl Contacts {
@@ -36,22 +44,26 @@ impl Contacts {
     /// Returns encoded credentials with the own contact behind them.
     pub(crate) fn append_to(&self, mut credentials: Vec<u8>) -> Bytes {
         let own = &self.lock().own;
-        if let Ok(length @ 1..) = u8::try_from(own.len()) {
-            credentials.extend([TAG, length]);
-            credentials.extend(own.as_bytes());
+        for (tag, text) in [(CONTACT, &own.text), (ALIAS, &own.alias)] {
+            if let Ok(length @ 1..) = u8::try_from(text.len()) {
+                credentials.extend([tag, length]);
+                credentials.extend(text.as_bytes());
+            }
         }
         credentials.into()
     }
 
     /// Stores the contact in the `fields` behind the credentials of a peer.
-    pub(crate) fn hear(&self, id: NodeId, fields: &[u8]) {
-        if let [TAG, length, rest @ ..] = fields
-            && let Some(Ok(contact)) = rest.get(..usize::from(*length)).map(str::from_utf8)
-        {
-            self.lock().peers.insert(id, contact.to_owned());
-        } else {
-            self.lock().peers.remove(&id);
-        }
+    pub(crate) fn hear(&self, id: NodeId, mut fields: &[u8]) {
+        let mut take = |wanted| {
+            let ([tag, length], rest) = fields.split_first_chunk()?;
+            let (text, rest) = rest.split_at_checked(usize::from(*length))?;
+            let text = str::from_utf8(text).ok().filter(|_| *tag == wanted)?;
+            fields = rest;
+            Some(text.to_owned())
+        };
+        let [text, alias] = [CONTACT, ALIAS].map(|tag| take(tag).unwrap_or_default());
+        self.lock().peers.insert(id, Contact { text, alias });
     }
 }
 
@@ -60,18 +72,34 @@ impl<S: StateMachine> Node<S> {
     ///
     /// A contact that is empty or has more than 255 bytes is not told.
     pub async fn set_contact(&self, contact: impl Into<String>) {
-        let run = self.handle.run();
-        run.verifier.contacts.lock().own = contact.into();
+        self.set_contact_with_alias(contact.into(), String::new())
+            .await;
+    }
+
+    /// Tells a contact together with a second text of up to 255 bytes, such as a host name beside
+    /// an address. Members of version 0.1.2 get only the contact.
+    pub async fn set_contact_with_alias(&self, contact: String, alias: String) {
+        let (run, text) = (self.handle.run(), contact);
+        run.verifier.contacts.lock().own = Contact { text, alias };
         run.verifier.renew(&run.connections).await;
     }
 
     /// Returns the contact that a member had when this one last met it. Members of version 0.1.1 and
     /// before have none.
     pub fn contact(&self, id: NodeId) -> Option<String> {
+        Some(self.known_contact(id)?.text).filter(|it| !it.is_empty())
+    }
+
+    /// Returns the alias that a member has told together with its contact.
+    pub fn contact_alias(&self, id: NodeId) -> Option<String> {
+        Some(self.known_contact(id)?.alias).filter(|it| !it.is_empty())
+    }
+
+    fn known_contact(&self, id: NodeId) -> Option<Contact> {
         let is_own = id == self.handle.status.borrow().id;
         let run = self.handle.run();
         let known = run.verifier.contacts.lock();
-        let own = Some(&known.own).filter(|own| is_own && !own.is_empty());
+        let own = is_own.then_some(&known.own);
         own.or_else(|| known.peers.get(&id)).cloned()
     }
 }
@@ -84,10 +112,18 @@ mod tests {
     fn a_contact_is_a_field_behind_the_credentials() {
         let contacts = Contacts::default();
         assert_eq!(contacts.append_to(vec![7]), [7][..]);
-        contacts.lock().own = "a:1".into();
+        contacts.lock().own.text = "a:1".into();
         assert_eq!(contacts.append_to(vec![7]), b"\x07\x01\x03a:1"[..]);
-        contacts.hear(NodeId(2), b"\x01\x03a:1\x09\x00");
-        contacts.hear(NodeId(3), b"\x01\x04a:1");
-        assert_eq!(contacts.lock().peers, [(NodeId(2), "a:1".into())].into());
+        contacts.lock().own.alias = "b".into();
+        assert_eq!(contacts.append_to(vec![]), b"\x01\x03a:1\x02\x01b"[..]);
+        for (fields, text, alias) in [
+            (&b"\x01\x03a:1\x02\x01b"[..], "a:1", "b"),
+            (b"\x01\x03a:1\x09\x01b", "a:1", ""),
+            (b"\x01\x04a:1", "", ""),
+        ] {
+            contacts.hear(NodeId(2), fields);
+            let (text, alias) = (text.into(), alias.into());
+            assert_eq!(contacts.lock().peers[&NodeId(2)], Contact { text, alias });
+        }
     }
 }

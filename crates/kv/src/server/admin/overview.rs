@@ -7,7 +7,7 @@ use quorate_node::Node;
 
 use super::status::{Fields, Status, joined, or, yes_no};
 use crate::KvStore;
-use crate::server::shard::address::ClientAddress;
+use crate::server::shard::address::{AnnouncedAddress, ClientAddress};
 
 impl Status {
     /// Returns the fields of each member, for `QUORATE MEMBERS`.
@@ -87,9 +87,25 @@ pub(crate) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
     }
 }
 
+/// Tells the members of a log where to send clients for this one.
+pub(crate) async fn tell_client_address(
+    node: &Node<KvStore>,
+    listening: SocketAddr,
+    announced: Option<&ClientAddress>,
+) {
+    let alias = announced.map(ToString::to_string).unwrap_or_default();
+    // Older programs read only the contact, and only if it is a socket address.
+    let contact = alias.parse().unwrap_or(listening).to_string();
+    node.set_contact_with_alias(contact, alias).await;
+}
+
 /// Returns the address at which a member takes clients, if it has told one.
 pub(crate) fn client_address(node: &Node<KvStore>, id: NodeId) -> Option<ClientAddress> {
     let told: SocketAddr = node.contact(id)?.parse().ok()?;
+    let alias = node.contact_alias(id);
+    if let Some(announced) = alias.and_then(|it| it.parse::<AnnouncedAddress>().ok()) {
+        return Some(announced.or_port(told.port()));
+    }
     if !told.ip().is_unspecified() {
         return Some(told.into());
     }

@@ -19,7 +19,7 @@ use crate::KvStore;
 use crate::catalog::{Catalog, Shard, ShardId};
 use crate::reconciler::{keep_logs, lead};
 use crate::server::admin::health::log_fetches;
-use crate::server::admin::overview::{client_address, peer_address};
+use crate::server::admin::overview::{client_address, peer_address, tell_client_address};
 use crate::server::config::ServerConfig;
 use crate::server::shard::ShardState;
 use crate::server::shard::address::Entrance;
@@ -155,7 +155,7 @@ impl ShardHost {
         let Backing {
             node, leaderless, ..
         } = &route.member;
-        node.set_contact(self.address.to_string()).await;
+        tell_client_address(node, self.address, self.router.announced.as_ref()).await;
         tokio::select! {
             reason = node.stopped() => reason,
             () = leaderless.clone().follow(node.leadership()) => node.stopped().await,

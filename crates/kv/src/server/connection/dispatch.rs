@@ -51,6 +51,7 @@ impl<M: Member> Connection<M> {
             }
             Alone::Sentinel(words) => {
                 let own = self.stream.local_addr().ok();
+                let own = own.filter(|_| router.announced.is_none());
                 sentinel::answer(&words, &router.first.member, own).await
             }
             Alone::Subscribe(order) => return self.subscribe(order).await.map(|()| None),

@@ -248,6 +248,8 @@ pub(crate) struct Router<M> {
     /// Time and reason of the last failure of each log that does not run.
     pub(crate) failures: Mutex<BTreeMap<ShardId, (Instant, String)>>,
     pub(crate) config: ServerConfig,
+    /// Address to which clients are sent for this host, if the operator has set one.
+    pub(crate) announced: Option<ClientAddress>,
     /// `true` if the server can run further logs.
     has_host: bool,
 }
@@ -262,6 +264,7 @@ impl<M: super::Shard> Router<M> {
             maps: watch::Sender::new(Arc::new(map)),
             failures: Mutex::default(),
             config: config.clone(),
+            announced: None,
             has_host,
         }
     }
