@@ -18,7 +18,7 @@ const READ_BYTES: usize = 64 << 10;
 // Settings of a connection. A doc comment would replace the help of the commands that use them.
 #[derive(clap::Args)]
 pub(super) struct Login {
-    /// User: a backup needs the right `admin`, a load `write`, a status `read`. The variable `REDISCLI_AUTH` holds the password
+    /// User: a backup or a restore needs the right `admin`, a load `write`, a status `read`. The variable `REDISCLI_AUTH` holds the password
     #[arg(long, value_name = "NAME", default_value = "default")]
     user: String,
     /// Encrypt the connection, and accept only a member whose certificate one of these authorities has signed
@@ -55,16 +55,17 @@ impl Connector {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
         }
         let stream = stream?;
-        stream.set_read_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         let mut client = Client {
             is_local: stream.peer_addr()?.ip().is_loopback(),
+            socket: stream.try_clone()?,
             stream: match &self.tls {
                 None => Box::new(stream),
                 Some(tls) => tls.encrypt(address, stream)?,
             },
             received: BytesMut::new(),
         };
+        client.set_timeout(timeout)?;
         if let Ok(password) = std::env::var("REDISCLI_AUTH") {
             client.ask(&["AUTH", &self.user, &password])?;
         }
@@ -102,6 +103,11 @@ pub(super) fn get<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).map_or("", String::as_str)
 }
 
+/// Returns `true` if this is an error of a member that begins with `word`.
+pub(super) fn is_error(error: &io::Error, word: &str) -> bool {
+    error.to_string().split(' ').next() == Some(word)
+}
+
 /// Replaces the control characters in a text of a member, because a terminal would obey them.
 pub(super) fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
@@ -132,6 +138,8 @@ pub(super) struct Client {
     /// `true` if the member runs on this host.
     pub(super) is_local: bool,
     stream: Box<dyn Stream>,
+    /// The connection below the encryption.
+    socket: TcpStream,
     received: BytesMut,
 }
 
@@ -141,6 +149,12 @@ pub(crate) trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 impl Client {
+    /// Sets the time for which the member may send nothing of an answer, or take nothing.
+    pub(super) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.socket.set_read_timeout(Some(timeout))?;
+        self.socket.set_write_timeout(Some(timeout))
+    }
+
     /// Sends a command and returns its answer. An error of the member is an error here.
     pub(super) fn ask(&mut self, words: &[&str]) -> io::Result<BytesFrame> {
         let mut request = Vec::new();
@@ -153,7 +167,7 @@ impl Client {
     }
 
     pub(super) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
-        self.stream.write_all(requests)
+        self.stream.write_all(requests).map_err(name_timeout)
     }
 
     /// Returns the next answer, also if it is an error.
@@ -176,10 +190,15 @@ impl Client {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                Err(io::ErrorKind::TimedOut.into())
-            }
-            Err(error) => Err(error),
+            Err(error) => Err(name_timeout(error)),
         }
+    }
+}
+
+/// Gives the error with which Unix reports a timeout of a socket its proper kind.
+fn name_timeout(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+        _ => error,
     }
 }

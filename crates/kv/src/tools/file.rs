@@ -4,8 +4,10 @@
 //! of the cluster that it will found. This number is random, so no member of the old cluster accepts a restored one.
 //! Instead of an epoch, it names the protocol of the old cluster and its data set.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -90,6 +92,51 @@ pub(super) fn check_new(path: &Path) -> Result<(), End> {
     Ok(())
 }
 
+/// Place in which a backup is written before it gets its name. It is removed when this is dropped.
+pub(super) struct Staging {
+    path: PathBuf,
+    /// Locked, so that two commands do not mix their files.
+    outer: FileDisk,
+    /// Private directory that begins empty.
+    pub(super) content: PathBuf,
+}
+
+impl Staging {
+    /// Prepares a backup at `path`, and removes what one that was cut off has left.
+    pub(super) fn open(path: &Path) -> Result<Self, End> {
+        check_new(path)?;
+        let outer = FileDisk::open(sibling(path, ".unfinished"));
+        let outer = outer.map_err(|error| End::new(error.exit_code(), error))?;
+        let this = Self {
+            path: sibling(path, ""),
+            content: outer.dir().join("content"),
+            outer,
+        };
+        let _ = fs::remove_dir_all(&this.content);
+        let made = DirBuilder::new().mode(0o700).create(&this.content);
+        made.map_err(|error| this.failed(&error))?;
+        Ok(this)
+    }
+
+    /// Gives a file, or all the content, the name of the backup.
+    pub(super) fn publish(&self, written: &Path) -> Result<(), End> {
+        check_new(&self.path)?;
+        fs::rename(written, &self.path)
+            .and_then(|()| File::open(parent(&self.path))?.sync_all())
+            .map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &io::Error) -> End {
+        End::new(74, format_args!("{}: {error}", self.path.display()))
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(self.outer.dir());
+    }
+}
+
 /// Writes a backup and reads it back. The file gets its name once it is complete and durable.
 pub(super) fn write(
     path: &Path,
@@ -97,12 +144,10 @@ pub(super) fn write(
     origin: Origin,
     mut next: impl FnMut() -> Result<Option<Bytes>, End>,
 ) -> Result<SnapshotMeta, End> {
-    check_new(path)?;
-    let dir = sibling(path, ".unfinished");
-    let failed = |error| End::new(74, format_args!("{}: {error}", path.display()));
+    let staging = Staging::open(path)?;
     let broken = |error: quorate_journal::SnapshotError| End::new(error.exit_code(), error);
-    let _ = fs::remove_dir_all(&dir);
-    let disk = FileDisk::open(&dir).map_err(|error| End::new(error.exit_code(), error))?;
+    let disk =
+        FileDisk::open(&staging.content).map_err(|error| End::new(error.exit_code(), error))?;
     let cluster = ClusterId(2 + RandomState::new().hash_one(position) % CLUSTERS);
     let (store, _) = SnapshotStore::open(disk, cluster, CHUNK_BYTES).map_err(broken)?;
     let mut writer = store.write(position, origin.to_epoch()).map_err(broken)?;
@@ -110,15 +155,10 @@ pub(super) fn write(
         writer.write(&chunk).map_err(broken)?;
     }
     let meta = writer.finish().map_err(broken)?;
-    let files = fs::read_dir(&dir).map_err(failed)?;
+    let files = fs::read_dir(&staging.content).map_err(|error| staging.failed(&error))?;
     let names = files.filter_map(|file| file.ok().map(|file| file.path()));
     let mut snapshots = names.filter(|name| name.extension().is_some_and(|end| end == "snapshot"));
-    let snapshot = snapshots.next().expect("it was just written");
-    fs::rename(snapshot, path).map_err(failed)?;
-    File::open(parent(path))
-        .and_then(|parent| parent.sync_all())
-        .map_err(failed)?;
-    fs::remove_dir_all(&dir).map_err(failed)?;
+    staging.publish(&snapshots.next().expect("it was just written"))?;
     Ok(meta)
 }
 
@@ -148,6 +188,10 @@ pub(super) fn read(path: &Path) -> Result<Backup, End> {
         let why = format!("{} is no valid backup: {error}", path.display());
         End::new(65, why)
     };
+    if path.is_dir() {
+        let why = "it is a directory. Name a file in it, or use `quorate-kv restore --all`";
+        return Err(invalid(&why));
+    }
     let disk = FileDisk::read_only(parent(path));
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let opened = SnapshotChunks::open(&disk, &name);

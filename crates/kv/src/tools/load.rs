@@ -10,7 +10,7 @@ use quorate_kv::store::{Slots, slot_of};
 use redis_protocol::resp2::types::BytesFrame;
 
 use super::arguments::parse;
-use super::client::{Login, encode, printable};
+use super::client::{Client, Login, encode, printable};
 use super::file;
 use super::hosts::{Cluster, Shard};
 use super::slots::parse_slots;
@@ -56,61 +56,71 @@ struct Load<'a> {
     loaded: usize,
 }
 
+/// Numbers of the keys that were written, and of those that existed.
+pub(super) struct Counts {
+    loaded: usize,
+    kept: usize,
+}
+
 pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     let arguments: Arguments = parse(words);
     let (database, connector) = (arguments.database, arguments.login.open()?);
     let file::Backup { origin, state, .. } = file::read(&arguments.file)?;
     origin.check(arguments.from_database, database)?;
-    let mut cluster = Cluster::open(connector, &arguments.member, database)?;
-    let view = state.machine().view();
-    let keys = (view.entries()).map(|(key, value)| (slot_of(key), key, value));
-    let mut keys: Vec<_> = keys.filter(|it| arguments.slots.contains(it.0)).collect();
-    keys.sort_unstable_by_key(|(slot, ..)| *slot);
-    let mut load = Load {
-        store: state.machine(),
-        left: &keys,
-        loaded: 0,
-    };
-    let mut attempts = 0;
-    while let Some((slot, ..)) = load.left.first() {
-        let (before, mut shards) = (load.left.len(), cluster.shards.iter());
-        let sent = match shards.find(|it| it.database == database && it.slots.contains(*slot)) {
-            Some(shard) => load.send(&cluster, shard, attempts),
-            None => Err(io::Error::other(format!("no shard has slot {slot}"))),
-        };
-        if load.left.len() < before {
-            cluster.on_progress();
-            attempts = 0;
-        } else {
-            attempts += 1;
-        }
-        if let Err(error) = sent
-            && (error.kind() == io::ErrorKind::InvalidInput || !cluster.retry())
-        {
-            let (left, all) = (load.left.len(), keys.len());
-            let why = format!("{error}. {left} of {all} keys are left: repeat the command");
-            return Err(End::new(69, why));
-        }
-    }
-    let (loaded, kept) = (load.loaded, keys.len() - load.loaded);
+    let mut cluster = Cluster::open(connector, &arguments.member)?;
+    cluster.require(database)?;
+    let Counts { loaded, kept } = load(&mut cluster, database, state.machine(), arguments.slots)
+        .map_err(|why| End::new(69, format_args!("{why}: repeat the command")))?;
     let position = state.snapshot().map(|meta| meta.position);
     let position = position.unwrap_or_default();
     say!("database={database} loaded={loaded} kept={kept} position={position}");
     Ok(())
 }
 
-impl Load<'_> {
-    /// Writes the next keys, as far as they are of this shard. Each attempt asks another host.
-    fn send(&mut self, cluster: &Cluster, shard: &Shard, attempts: usize) -> io::Result<()> {
-        let host = &shard.hosts[attempts % shard.hosts.len()];
-        self.send_to(cluster, shard, host).map_err(|error| {
-            let why = format!("shard {} on host {host}: {error}", shard.id);
-            io::Error::new(error.kind(), why)
-        })
+/// Writes the keys of these slots into a data set, unless they exist there.
+///
+/// After a refusal such as `MOVED` or `TRYAGAIN`, it asks the other hosts of the shard, and then for
+/// the shards. So they may be split and moved meanwhile.
+pub(super) fn load(
+    cluster: &mut Cluster,
+    database: u16,
+    store: &KvStore,
+    slots: Slots,
+) -> Result<Counts, String> {
+    let view = store.view();
+    let keys = (view.entries()).map(|(key, value)| (slot_of(key), key, value));
+    let mut keys: Vec<_> = keys.filter(|it| slots.contains(it.0)).collect();
+    keys.sort_unstable_by_key(|(slot, ..)| *slot);
+    let mut load = Load {
+        store,
+        left: &keys,
+        loaded: 0,
+    };
+    cluster.on_progress();
+    while let Some((slot, ..)) = load.left.first() {
+        let before = load.left.len();
+        let shard = (cluster.shards_of(database)).find(|it| it.slots.contains(*slot));
+        let sent = match shard.cloned() {
+            Some(shard) => cluster.on_any_host(&shard, |client| load.send(client, &shard)),
+            None => Err(io::Error::other(format!("no shard has slot {slot}"))),
+        };
+        if load.left.len() < before {
+            cluster.on_progress();
+        }
+        if let Err(error) = sent
+            && (error.kind() == io::ErrorKind::InvalidInput || !cluster.retry())
+        {
+            let (left, all) = (load.left.len(), keys.len());
+            return Err(format!("{error}. {left} of {all} keys are left"));
+        }
     }
+    let (loaded, kept) = (load.loaded, keys.len() - load.loaded);
+    Ok(Counts { loaded, kept })
+}
 
-    fn send_to(&mut self, cluster: &Cluster, shard: &Shard, host: &str) -> io::Result<()> {
-        let mut client = cluster.connect(host)?;
+impl Load<'_> {
+    /// Writes the next keys, as far as they are of this shard.
+    fn send(&mut self, mut client: Client, shard: &Shard) -> io::Result<()> {
         client.ask(&["SELECT", &shard.database.to_string()])?;
         loop {
             let (mut requests, mut count) = (Vec::new(), 0);

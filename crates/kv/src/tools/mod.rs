@@ -7,14 +7,18 @@ macro_rules! say {
 
 mod arguments;
 mod backup;
+mod backup_cluster;
 mod client;
 mod cluster;
+mod fetch;
 mod file;
 mod hosts;
 mod load;
+mod manifest;
 mod recover;
 mod recover_shards;
 mod restore;
+mod restore_cluster;
 mod restore_shard;
 mod slots;
 mod status;
@@ -41,6 +45,8 @@ pub(crate) fn run() -> Option<Result<(), End>> {
     let done = match name.to_str()? {
         "backup" => backup::run(words()),
         "cluster" => cluster::run(words()),
+        // Its flags for TLS are those of a client, and not those of a member.
+        "restore" if words().any(|word| word == "--all") => restore_cluster::run(words()),
         "restore" => restore::run(words()),
         "load" => load::run(words()),
         "password" => password(words()),

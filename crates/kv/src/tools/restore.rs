@@ -24,6 +24,8 @@ const END: Position = Position(u64::MAX - 1);
 ///
 /// Use the settings with which the member will start (flags, variables or --config), and restore every founder from the same file.
 /// The protocol is that of the backup, unless the settings name one. The new cluster has a number of its own, so its members and those of the old one refuse each other.
+///
+/// `quorate-kv restore --all HOST:PORT DIR` restores a whole cluster instead: see `quorate-kv restore --all --help`.
 #[derive(Parser)]
 #[command(name = "restore")]
 struct Arguments {

@@ -19,12 +19,41 @@ pub(super) fn parse_slots(text: &str) -> Result<Slots, String> {
     }
 }
 
+/// Slots that are still to be found, as ascending runs.
+pub(super) struct Missing(Vec<Slots>);
+
+impl Missing {
+    pub(super) fn new(slots: Slots) -> Self {
+        Self(vec![slots])
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns `true` if one of these slots is missing.
+    pub(super) fn lacks(&self, slots: Slots) -> bool {
+        (self.0.iter()).any(|run| run.start() < slots.end() && slots.start() < run.end())
+    }
+
+    /// Removes the slots that a shard `has`, and returns them. So each slot is taken once.
+    pub(super) fn take(&mut self, has: impl Fn(u16) -> bool) -> Vec<Slots> {
+        let all = self.0.iter().flat_map(|run| run.start()..run.end());
+        let (taken, left): (Vec<_>, Vec<_>) = all.partition(|slot| has(*slot));
+        let runs = |slots: &[u16]| {
+            let runs = slots.chunk_by(|one, next| one + 1 == *next);
+            (runs.map(|run| Slots::new(run[0], run[run.len() - 1] + 1))).collect()
+        };
+        self.0 = runs(&left);
+        runs(&taken)
+    }
+}
+
 /// Keys of a data set, as far as they were found.
 pub(super) struct Gathered {
     store: KvStore,
     wanted: Slots,
-    /// Each slot is taken once, from the first shard that has it.
-    missing: BTreeSet<u16>,
+    missing: Missing,
     /// Highest log index that clients of these shards can have seen.
     position: Position,
 }
@@ -38,15 +67,9 @@ impl Gathered {
                 KvStore::without_slots()
             },
             wanted: slots,
-            missing: (slots.start()..slots.end()).collect(),
+            missing: Missing::new(slots),
             position: Position::ZERO,
         }
-    }
-
-    /// Returns `true` if one of these slots is missing.
-    pub(super) fn lacks(&self, slots: Slots) -> bool {
-        let next = self.missing.range(slots.start()..).next();
-        next.is_some_and(|slot| slots.contains(*slot))
     }
 
     /// Takes the missing slots that a shard `has`, from its state at the log index that clients
@@ -57,22 +80,17 @@ impl Gathered {
         position: Position,
         has: impl Fn(u16) -> bool,
     ) -> usize {
-        let (before, missing) = (self.missing.len(), &self.missing);
-        if missing.iter().any(|slot| has(*slot)) {
-            (self.store).merge(shard, |slot| has(slot) && missing.contains(&slot));
-            self.missing.retain(|slot| !has(*slot));
+        let taken = self.missing.take(has);
+        if !taken.is_empty() {
+            (self.store).merge(shard, |slot| taken.iter().any(|run| run.contains(slot)));
             self.position = self.position.max(position);
         }
-        before - self.missing.len()
+        taken.iter().map(|run| usize::from(run.len())).sum()
     }
 
     /// Returns the missing slots as text, or `None` if there are none.
     pub(super) fn missing(&self) -> Option<String> {
-        let slots: Vec<_> = self.missing.iter().copied().collect();
-        let runs = slots.chunk_by(|one, next| one + 1 == *next);
-        let runs: Vec<_> = runs
-            .map(|run| format!("{}-{}", run[0], run[run.len() - 1]))
-            .collect();
+        let runs: Vec<_> = self.missing.0.iter().map(Slots::to_string).collect();
         (!runs.is_empty()).then(|| runs.join(","))
     }
 
@@ -134,7 +152,7 @@ pub(super) fn tell_scope(chosen: Option<u16>, all: BTreeSet<u16>) -> Result<(), 
         return Ok(());
     }
     let why = format!(
-        "only database 0 was saved, and not {others}: save each data set to a file of its own with --database"
+        "only database 0 was saved, and not {others}: save each data set to a file of its own with --database, or a running cluster with backup --all"
     );
     Err(End::new(1, why))
 }

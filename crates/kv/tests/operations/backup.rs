@@ -189,7 +189,7 @@ fn a_replay_of_a_damaged_log_warns_of_missing_writes() {
     assert!(warns("damaged"));
 }
 
-fn write_golden(file: &Path, digits: &str) {
+pub(crate) fn write_golden(file: &Path, digits: &str) {
     let digits = digits.trim();
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
     let bytes: Vec<_> = (0..digits.len()).step_by(2).map(byte).collect();

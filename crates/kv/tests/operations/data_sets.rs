@@ -17,12 +17,12 @@ const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];
 const FROM_ONE: [&str; 2] = ["--from-database", "1"];
 const OK: &str = "+OK\r\n";
 
-fn path(dir: &Path, name: &str) -> String {
+pub(crate) fn path(dir: &Path, name: &str) -> String {
     dir.join(name).to_str().unwrap().to_owned()
 }
 
 /// Runs the binary, which must end with this code, and returns all that it has printed.
-fn fail(code: i32, words: &[&str]) -> String {
+pub(crate) fn fail(code: i32, words: &[&str]) -> String {
     let output = run(words);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{said}");
@@ -30,7 +30,7 @@ fn fail(code: i32, words: &[&str]) -> String {
 }
 
 /// Writes 100 keys into a data set, and `foo` with an expiry. Its slot is in the upper half.
-fn fill(member: &Member, database: u16) {
+pub(crate) fn fill(member: &Member, database: u16) {
     let keys: Vec<_> = (0..100).map(|at| format!("SET key{at} {at}\n")).collect();
     let requests = format!(
         "SELECT {database}\n{}SET foo old PXAT 9000000000000\n",
@@ -46,16 +46,16 @@ fn number(member: &Member, requests: &str) -> u64 {
     last.parse().unwrap_or_else(|_| panic!("{said}"))
 }
 
-fn await_changes(member: &Member) {
+pub(crate) fn await_changes(member: &Member) {
     until(|| {
         let changes = member.ask("QUORATE CHANGES\n");
         !changes.contains("waiting") && !changes.contains("running")
     });
 }
 
-/// Passes connections on to a member. It tells of each request for the backup of a shard, and holds
-/// that until it may go on, or nobody listens any more.
-fn proxy(member: &str) -> (String, Receiver<Sender<()>>) {
+/// Passes connections on to a member. It tells of each request with these words, and holds that
+/// until it may go on, or nobody listens any more.
+pub(crate) fn proxy(member: &str, words: &'static [&str]) -> (String, Receiver<Sender<()>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (member, (tell, held)) = (member.to_owned(), channel());
@@ -68,7 +68,7 @@ fn proxy(member: &str) -> (String, Receiver<Sender<()>>) {
             thread::spawn(move || {
                 while let Ok(count @ 1..) = client.read(&mut buffer) {
                     let request = String::from_utf8_lossy(&buffer[..count]);
-                    if request.contains("SHARD") && request.contains("BACKUP") {
+                    if words.iter().all(|word| request.contains(word)) {
                         let (resume, resumed) = channel();
                         drop(tell.send(resume));
                         let _ = resumed.recv();
@@ -90,7 +90,7 @@ fn a_backup_has_each_slot_once_although_its_shard_is_split_meanwhile() {
     member.until("QUORATE DATABASE 0 CLUSTER\n", OK);
     assert!(member.ask("QUORATE BACKUP\n").starts_with("-SHARDED "));
 
-    let (address, held) = proxy(&member.client);
+    let (address, held) = proxy(&member.client, &["SHARD", "BACKUP"]);
     let (said, fence) = thread::scope(|scope| {
         let backup = scope.spawn(|| succeed(&["backup", &address, &file]));
         let resume = held.recv().unwrap();

@@ -7,6 +7,7 @@ mod authority;
 mod backup;
 mod binary;
 mod cluster;
+mod cluster_backup;
 mod data_sets;
 mod help;
 mod limits;

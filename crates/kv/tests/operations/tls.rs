@@ -78,6 +78,10 @@ fn a_cluster_with_certificates_serves_clients_that_have_one() {
     let words = ["backup", &members[2].client, text(&backup)];
     let said = succeed(&[&words[..], &own].concat());
     assert!(field(&said, "bytes").parse::<usize>().unwrap() > length);
+    let all = authority.dir.path().join("all");
+    let words = ["--all", &members[2].client, text(&all)];
+    succeed(&[&["backup"], &words[..], &own].concat());
+    succeed(&[&["restore", "--resume"], &words[..], &own].concat());
     until(|| {
         run(&[&["status", &members[2].client][..], &own].concat())
             .status

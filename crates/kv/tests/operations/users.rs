@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use crate::process::{Member, NEW, run, until};
+use crate::process::{Member, NEW, command, refused, run, until};
 
 /// Returns the hash that the binary prints for a password.
 fn hash(password: &str) -> String {
@@ -49,6 +49,17 @@ fn users_have_the_rights_that_the_file_gives() {
             .ends_with("$1\r\n1\r\n")
     );
     assert!(member.ask("HELLO 2\n").starts_with("-NOAUTH"));
+    let backup = dir.path().join("backup");
+    for name in ["backup", "restore"] {
+        let run_as = |user| {
+            let mut command = command(NEW, &[name, "--all", "--user", user, &member.client]);
+            refused(command.arg(&backup).env("REDISCLI_AUTH", "secret"))
+        };
+        let (code, said) = run_as("ana");
+        assert!(code == 69 && said.contains("NOPERM"), "{said}");
+        let (code, said) = run_as("default");
+        assert!(code == 0 || said.contains("has keys"), "{said}");
+    }
 
     // A removed user loses its right, also on a connection that is open.
     let mut open = BufReader::new(TcpStream::connect(&member.client).unwrap());

@@ -16,24 +16,25 @@ use crate::store::{KvSnapshot, KvStore};
 const CHUNK_BYTES: usize = 256 << 10;
 /// Refusal of a backup that would lack data. `quorate-kv backup` knows its first word.
 const SHARDED: &str = "SHARDED this cluster has a catalog of data sets and shards, and QUORATE BACKUP would copy only \
-    the first log: save each data set with quorate-kv backup --database <n>, of this version";
+    the first log: use quorate-kv backup --all or --database <n>, of this version";
 
-/// Answers `BACKUP` and `BACKUP NEXT` for a client that is fetching the copy in `open`, if any.
+/// Answers `BACKUP [LOCAL | NEXT]` for a client that is fetching the copy in `open`, if any.
 ///
 /// `BACKUP` copies the state with every acknowledged write, and returns its log index and digest.
-/// Each `NEXT` returns a chunk, and nil after the last. Once there is a catalog, the client has to
-/// name a shard.
+/// With `LOCAL`, it needs no quorum, and copies what this member has applied. Each `NEXT` returns a
+/// chunk, and nil after the last. Once there is a catalog, the client has to name a shard.
 pub(crate) async fn answer<M: Member>(
     router: &Router<M>,
     command: &LogCommand<'_, M>,
     open: &mut Option<Backup<KvSnapshot>>,
     deadline: Deadline,
 ) -> Result<Answer, Answer> {
-    match command.rest {
-        [] => {}
+    let level = match command.rest {
+        [] => ReadLevel::Linearizable,
+        [local] if local.eq_ignore_ascii_case(b"local") => ReadLevel::Local,
         [next] if next.eq_ignore_ascii_case(b"next") => return Ok(next_chunk(open)),
         _ => return Err(syntax_error()),
-    }
+    };
     let member = &command.route.member;
     let has_catalog = |level: ReadLevel| async move {
         let read = member.read(level.into(), |store: &KvStore, _| store.catalog().is_some());
@@ -42,8 +43,8 @@ pub(crate) async fn answer<M: Member>(
             .unwrap_or(Err(NO_ANSWER));
         read.map(|(has_catalog, _)| has_catalog).map_err(failure)
     };
-    // This read waits for the acknowledged writes.
-    has_catalog(ReadLevel::Linearizable).await?;
+    // This read waits for the acknowledged writes. A local one still fails if the state is wrong.
+    has_catalog(level).await?;
     let backup = member.backup().await.map_err(failure)?;
     // Checked after the copy, because a catalog can appear at any time, but never goes.
     if !command.is_chosen && has_catalog(ReadLevel::Local).await? {

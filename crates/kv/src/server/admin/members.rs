@@ -186,7 +186,7 @@ pub(crate) fn help() -> Answer {
         "    Gives a vote, takes it, says whom to prefer as leader, or says who all members are.",
         "TRANSFER [id]",
         "    Hands leadership over.",
-        "BACKUP [NEXT]",
+        "BACKUP [LOCAL | NEXT]",
         "    Copies the state, chunk by chunk. Use the command quorate-kv backup.",
         "SNAPSHOT",
         "    Takes a snapshot now; answers when it is durable.",
