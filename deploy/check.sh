@@ -1,6 +1,6 @@
 #!/bin/bash
-# deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the manifests against their schema, the settings, and
-# the queries of the dashboard. Needs systemd-analyze, prometheus, and python3 with venv.
+# deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the manifests against their schema, the settings, the
+# alert rules, and the queries of the dashboard. Needs systemd-analyze, prometheus, promtool, and python3 with venv.
 set -eu
 server=$(realpath "$1")
 cd "$(dirname "$0")"
@@ -10,6 +10,9 @@ trap 'rm -rf "$work"' EXIT
 # The program need not be installed for that.
 sed "s|/usr/local/bin/quorate-kv|$server|" quorate.service >"$work/quorate.service"
 said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
+
+promtool check rules --lint-fatal alerts.yaml
+promtool test rules alerts-test.yaml
 
 python3 -m venv "$work/python"
 "$work/python/bin/pip" -q install --no-compile kubernetes-validate==1.37.0

@@ -206,7 +206,12 @@ fn clusters() -> Result<Vec<Step>> {
             needs::REDIS_CLI,
         ]),
         script("deployment files", "deploy/check.sh")
-            .needs(&[needs::VENV, needs::SYSTEMD, needs::PROMETHEUS])
+            .needs(&[
+                needs::VENV,
+                needs::SYSTEMD,
+                needs::PROMETHEUS,
+                needs::PROMTOOL,
+            ])
             .slow(),
         built("a cluster that grows", LAB, "demo --grow --server").slow(),
         built("soak", LAB, "soak --minutes 1 --server")

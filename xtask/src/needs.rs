@@ -35,6 +35,7 @@ pub(crate) const NPM: Need = Need::new("npm", "npm --version");
 pub(crate) const REDIS_CLI: Need = Need::new("redis-cli", "redis-cli --version");
 pub(crate) const SYSTEMD: Need = Need::new("systemd-analyze", "systemd-analyze --version");
 pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --version");
+pub(crate) const PROMTOOL: Need = Need::new("promtool", "promtool --version");
 pub(crate) const TARGETS: Need = Need::new(
     "Rust's targets for other systems (docs/testing.md)",
     "xtask/cross.sh --probe",

@@ -1,0 +1,84 @@
+# promtool test rules alerts-test.yaml. Each test lists all alerts that fire at a time.
+rule_files: [alerts.yaml]
+tests:
+  - name: one host that is cut off, an emptied host that is away and a short freeze raise nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x90}
+      - {series: 'up{job="quorate",instance="d"}', values: 0+0x90}
+      - {series: 'quorate_has_leader{job="quorate",instance="a"}', values: 1+0x90}
+      - {series: 'quorate_has_leader{job="quorate",instance="c"}', values: 0+0x90}
+      - {series: 'quorate_cluster_log_serves{job="quorate",instance="a",log="shard-1"}', values: 1+0x90}
+      - {series: 'quorate_cluster_log_serves{job="quorate",instance="b",log="shard-1"}', values: 1+0x90}
+      - {series: 'quorate_cluster_log_serves{job="quorate",instance="c",log="shard-1"}', values: 0+0x90}
+      - {series: 'quorate_cluster_log_unmet_goal{job="quorate",instance="a",log="shard-1",goal="leader"}', values: 1+0x90}
+      - {series: 'quorate_cluster_log_unmet_goal{job="quorate",instance="c",log="shard-1",goal="zones"}', values: 1+0x90}
+      - {series: 'quorate_cluster_host_heard{job="quorate",instance="a",host="4"}', values: 0+0x90}
+      - {series: 'quorate_cluster_host_copies{job="quorate",instance="a",host="4"}', values: 0+0x90}
+      - {series: 'quorate_cluster_frozen_slots{job="quorate",instance="a"}', values: 0+0x89 8192}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate",instance="a",setting="tls-cert"}', values: 2000000+0x90}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 90m, exp_samples: []}
+
+  - name: a cluster without any host is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 0+0x5 stale}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: &down [{labels: '{alertname="QuorateDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 20m, exp_samples: *down}
+
+  - name: outages are critical after a minute
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x2}
+      - {series: 'quorate_has_leader{job="quorate",instance="a"}', values: 0+0x2}
+      - {series: 'quorate_cluster_log_serves{job="quorate",instance="a",log="shard-1"}', values: 1+0x2}
+      - {series: 'quorate_cluster_log_serves{job="quorate",instance="a",log="shard-2"}', values: 0+0x2}
+      - {series: 'quorate_cluster_frozen_slots{job="quorate",instance="a"}', values: 8192+0x2}
+      - {series: 'quorate_cluster_ports_taken{job="quorate",instance="a"}', values: 1+0x2}
+      - {series: 'quorate_disk_full{job="quorate",instance="a"}', values: 0+0x2}
+      - {series: 'quorate_memory_full{job="quorate",instance="a"}', values: 1+0x2}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 0m, exp_samples: []}
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="QuorateNoLeader"}', value: 1}
+          - {labels: '{alertname="QuorateShardDown"}', value: 1}
+          - {labels: '{alertname="QuorateSlotsFrozen"}', value: 1}
+          - {labels: '{alertname="QuoratePortTaken"}', value: 1}
+          - {labels: '{alertname="QuorateHostFull"}', value: 1}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateShardDown
+        exp_alerts:
+          - exp_labels: {job: quorate, log: shard-2, severity: critical}
+            exp_annotations: {summary: shard-2 takes no writes. quorate-kv status names the next step.}
+
+  - name: the cluster gets time to mend what it can
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x60}
+      - {series: 'quorate_has_leader{job="quorate",instance="a"}', values: 1+0x60}
+      - {series: 'quorate_cluster_host_heard{job="quorate",instance="a",host="3"}', values: 0+0x60}
+      - {series: 'quorate_cluster_host_copies{job="quorate",instance="a",host="3"}', values: 1+0x60}
+      - {series: 'quorate_cluster_log_wanted_copies{job="quorate",instance="a",log="shard-1"}', values: 3+0x60}
+      - {series: 'quorate_cluster_log_live_copies{job="quorate",instance="a",log="shard-1"}', values: 2+0x60}
+      - {series: 'quorate_cluster_catalog_wanted_copies{job="quorate",instance="a"}', values: 3+0x60}
+      - {series: 'quorate_cluster_catalog_live_copies{job="quorate",instance="a"}', values: 2+0x60}
+      - {series: 'quorate_cluster_log_unmet_goal{job="quorate",instance="a",log="shard-1",goal="drain"}', values: 1+0x60}
+      - {series: 'quorate_cluster_problems{job="quorate",instance="a"}', values: 1+0x60}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate",instance="a",setting="tls-cert"}', values: 1000000+0x60}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 14m, exp_samples: [&silent {labels: '{alertname="QuorateHostSilent"}', value: 1}]}
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - *silent
+          - {labels: '{alertname="QuorateCopiesMissing"}', value: 1}
+          - {labels: '{alertname="QuorateVotersMissing"}', value: 1}
+          - {labels: '{alertname="QuorateGoalNotMet"}', value: 1}
+          - {labels: '{alertname="QuorateProblem"}', value: 1}
+          - {labels: '{alertname="QuorateCertificateExpires"}', value: 1}

@@ -1,0 +1,82 @@
+# Alert rules for Prometheus. Scrape the hosts of each cluster as one job, with "quorate" in its name.
+# Each host reports the health of the whole cluster, and one that is cut off sees all others down. So the rules take the median.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateDown
+        expr: max by (job) (up{job=~".*quorate.*"}) == 0 or absent(up{job=~".*quorate.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No host answers.
+      - alert: QuorateNoLeader
+        expr: max by (job) (quorate_has_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The first log has no leader, so it takes no writes, and nothing is repaired. Start its voters.
+      - alert: QuorateShardDown
+        expr: quantile by (job, log) (0.5, quorate_cluster_log_serves) < 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.log }} takes no writes. quorate-kv status names the next step."
+      - alert: QuorateSlotsFrozen
+        expr: max by (job) (quorate_cluster_frozen_slots) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A split or a change of policy keeps slots frozen. See QUORATE CHANGES.
+      - alert: QuoratePortTaken
+        expr: quorate_cluster_ports_taken > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot listen at the port of a data set. Free that port."
+      - alert: QuorateHostFull
+        expr: max by (job, instance) (quorate_disk_full > 0 or quorate_shard_disk_full > 0 or quorate_memory_full > 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk or the memory of {{ $labels.instance }} is full. Add room, or delete keys."
+      - alert: QuorateHostSilent
+        # A host that has been emptied may stay away.
+        expr: >-
+          quantile by (job, host) (0.5, quorate_cluster_host_heard) < 1
+          and quantile by (job, host) (0.5, quorate_cluster_host_copies) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Host {{ $labels.host }} is silent, and has copies of shards."
+      - alert: QuorateCopiesMissing
+        # A cluster that manages itself begins to replace them after five minutes.
+        expr: quantile by (job, log) (0.5, quorate_cluster_log_wanted_copies - quorate_cluster_log_live_copies) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.log }} has too few live copies. Start its hosts, or add one."
+      - alert: QuorateVotersMissing
+        expr: quantile by (job) (0.5, quorate_cluster_catalog_wanted_copies - quorate_cluster_catalog_live_copies) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The catalog has too few live voters. Start them, or add a host.
+      - alert: QuorateGoalNotMet
+        # The other goals have alerts of their own, or cost only speed.
+        expr: count by (job, goal) (quorate_cluster_log_unmet_goal{goal=~"drain|hosts|zones"} and on (job, instance) quorate_has_leader == 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Shards have not met the goal {{ $labels.goal }} for an hour. quorate-kv status says why."
+      - alert: QuorateProblem
+        expr: quantile by (job) (0.5, quorate_cluster_problems) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A host waits to be added, is full, or is cut off from the leader of the catalog. See quorate-kv status.
+      - alert: QuorateCertificateExpires
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of --{{ $labels.setting }} on {{ $labels.instance }} expires within two weeks."
