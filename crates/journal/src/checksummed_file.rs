@@ -73,8 +73,12 @@ impl<D: Disk> ChecksummedFile<D> {
         Self { disk, format, log }
     }
 
+    pub(crate) fn list_directory(&self) -> Result<Vec<String>, JournalError> {
+        self.disk.list().at("list", "the directory")
+    }
+
     pub(crate) fn exists(&self) -> Result<bool, JournalError> {
-        let names = self.disk.list().at("list", "the directory")?;
+        let names = self.list_directory()?;
         Ok(names.iter().any(|name| name == self.format.name))
     }
 

@@ -1,6 +1,8 @@
 //! Disk ids that this directory replaces after a repair.
 //!
 //! Other members know the member by one of them. They accept the present one because it names that.
+//!
+//! The file is only written after the [record of the run](crate::RunRecord), so it shows if that is lost.
 
 use quorate_core::{ClusterId, Incarnation, NodeId};
 
@@ -24,6 +26,7 @@ pub(crate) static FORMER: Format = Format {
 pub struct FormerDisks<D: Disk> {
     file: ChecksummedFile<D>,
     ids: Vec<Incarnation>,
+    exists: bool,
 }
 
 impl<D: Disk> FormerDisks<D> {
@@ -44,8 +47,8 @@ impl<D: Disk> FormerDisks<D> {
         };
         let file = ChecksummedFile::new(disk, &FORMER, &owner);
         let ids = file.read()?.map(|fields| decode(&fields));
-        let ids = ids.unwrap_or_default();
-        Ok(Self { file, ids })
+        let (exists, ids) = (ids.is_some(), ids.unwrap_or_default());
+        Ok(Self { file, ids, exists })
     }
 
     /// Returns the disk ids, oldest first.
@@ -53,7 +56,7 @@ impl<D: Disk> FormerDisks<D> {
         &self.ids
     }
 
-    /// Adds disk ids durably.
+    /// Adds disk ids durably. Creates the file even if there are none.
     ///
     /// # Errors
     /// [`JournalError`] if the disk failed or is full.
@@ -65,14 +68,14 @@ impl<D: Disk> FormerDisks<D> {
             }
         }
         all.drain(..all.len().saturating_sub(KEPT));
-        if all == self.ids {
+        if all == self.ids && self.exists {
             return Ok(());
         }
         let fields = all
             .iter()
             .fold(Writer::default(), |writer, id| writer.u64(id.0));
         self.file.store(&fields)?;
-        self.ids = all;
+        (self.ids, self.exists) = (all, true);
         Ok(())
     }
 }

@@ -177,7 +177,7 @@ fn start_over<D: Disk>(disk: &D, identity: Identity, keep: Keep) -> Result<usize
     let survives = keep != Keep::Nothing
         && match run {
             Some(run) => run_record::survives(&run, begun),
-            None => begun && !exists(disk, RUN.name)?,
+            None => begun && former.is_none() && !exists(disk, RUN.name)?,
         };
     if !interrupted {
         remove_aside(disk)?;

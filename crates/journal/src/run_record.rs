@@ -7,6 +7,7 @@ use quorate_core::{ClusterId, Incarnation, NodeId};
 
 use crate::checksummed_file::{ChecksummedFile, Format};
 use crate::format::{Owner, Reader, Writer};
+use crate::former_disks::FORMER;
 use crate::{Disk, Durability, JournalError};
 
 pub(crate) static RUN: Format = Format {
@@ -26,7 +27,8 @@ const SURVIVES: u64 = 8;
 
 /// Durable record of the last run of a member.
 ///
-/// A directory without the file has lost nothing. Earlier versions left it so.
+/// A directory without the file has lost nothing, unless it has [`FormerDisks`](crate::FormerDisks).
+/// Earlier versions left it so.
 #[derive(Debug)]
 pub struct RunRecord<D: Disk> {
     file: ChecksummedFile<D>,
@@ -76,7 +78,12 @@ impl<D: Disk> RunRecord<D> {
             incarnation,
         };
         let file = ChecksummedFile::new(disk, &RUN, &owner);
-        let found = match file.read() {
+        let found = match durability {
+            Durability::Fsync => read_expected(&file),
+            // An operator deletes the file to let such a member go on with what it has.
+            _ => file.read(),
+        };
+        let found = match found {
             Ok(fields) => fields.map(|fields| decode(&fields)),
             // Writes may have been lost with the content of the file.
             Err(JournalError::Corrupt { .. }) => Some(State {
@@ -120,7 +127,7 @@ impl<D: Disk> RunRecord<D> {
             member,
             incarnation,
         };
-        match ChecksummedFile::new(disk.clone(), &RUN, &owner).read() {
+        match read_expected(&ChecksummedFile::new(disk.clone(), &RUN, &owner)) {
             Ok(fields) => Ok(fields.is_some_and(|fields| !survives(&fields, true))),
             Err(JournalError::Corrupt { .. }) => Ok(true),
             Err(error) => Err(error),
@@ -206,6 +213,17 @@ impl<D: Disk> RunRecord<D> {
     }
 }
 
+/// Reads the record. One that is missing counts as damaged if the directory must have had it.
+fn read_expected<D: Disk>(file: &ChecksummedFile<D>) -> Result<Option<Vec<u8>>, JournalError> {
+    let names = file.list_directory()?;
+    let has = |format: &Format| names.iter().any(|name| name == format.name);
+    match (has(&RUN), has(&FORMER)) {
+        (true, _) => file.read(),
+        (false, true) => Err(RUN.corrupt("it is missing")),
+        (false, false) => Ok(None),
+    }
+}
+
 /// Records that the member has to be readmitted, because its disk lost data that it should have kept.
 ///
 /// `survives` is `true` if the journal that is set aside lacks only what is damaged.
@@ -283,7 +301,7 @@ fn decode(fields: &[u8]) -> State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemDisk;
+    use crate::{FormerDisks, MemDisk};
 
     const OWNER: (ClusterId, NodeId, Incarnation) = (ClusterId(1), NodeId(2), Incarnation(3));
 
@@ -340,6 +358,25 @@ mod tests {
         synced().exclude().expect("the disk works");
         disk.flip(RUN.name, 200);
         assert!(synced().is_repaired() && !synced().has_surviving_records());
+    }
+
+    #[test]
+    fn a_repaired_directory_stays_so_if_its_record_is_lost() {
+        let disk = MemDisk::new();
+        let synced =
+            || RunRecord::begin(disk.clone(), OWNER, Durability::Fsync, Some(1)).expect("it works");
+        synced().exclude().expect("the disk works");
+        let former = FormerDisks::open(disk.clone(), OWNER.0, OWNER.1, OWNER.2);
+        former.and_then(|mut it| it.add(&[])).expect("it works");
+        disk.lose(RUN.name);
+        assert!(RunRecord::was_returning(&disk, OWNER).expect("it works"));
+        assert!(
+            !begin(&disk.fork(), Some(1)).is_returning(),
+            "without syncs"
+        );
+        assert!(synced().is_repaired() && !synced().has_surviving_records());
+        synced().readmit().expect("the disk works");
+        assert!(!synced().is_returning());
     }
 
     /// The bytes described in docs/journal.md. All later versions must read them.

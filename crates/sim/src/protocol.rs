@@ -237,6 +237,11 @@ impl Cluster {
         (timeout, timeout * if changes { 3 } else { 1 })
     }
 
+    /// Returns the index of the member that primary-backup begins with as its primary.
+    pub(crate) fn first_primary(&self) -> usize {
+        Rng::new(self.seed).below(self.members.len() as u64) as usize
+    }
+
     /// Returns the only member with the long timeout, or `None` if there may be several.
     pub(crate) fn last_with_long_timeout(&self) -> Option<NodeId> {
         let mut dice = Rng::new(!self.seed);

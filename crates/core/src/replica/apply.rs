@@ -29,7 +29,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.condition.is_halted() {
             return false;
         }
-        self.reads.ready(self.applied_for_reads(), |ticket, stamp| {
+        let (applied, machine) = (self.applied_for_reads(), &self.state.machine);
+        self.reads.repeat_outdated(applied, || machine.wakeup());
+        self.reads.ready(applied, |ticket, stamp| {
             out.push(Effect::Read { ticket, stamp });
         });
         self.take_snapshot(out);

@@ -304,3 +304,64 @@ fn a_leader_that_outlasts_an_outage_commits_what_has_expired_before_it_answers()
     assert!(bench.order(Order::Commit(late)).asked());
     assert_eq!(bench.replica.machine().wakeup, None);
 }
+
+/// Returns a command that sets a deadline at 6000.
+fn wake() -> Batch {
+    foreign(2, 0, &[b"wake"]).stamped(Timestamp(5_000))
+}
+
+#[test]
+fn a_read_asks_again_if_a_command_from_before_an_outage_has_set_what_has_expired() {
+    let answer = |bench: &mut Bench, round, at| {
+        let answer = ReplicaMessage::ReadFrom {
+            round: Bench::own(round),
+            leased: false,
+            answer: Ok(Position(at)),
+        };
+        bench.hear(2, answer, |info| info.log_time = Some(Timestamp(HOUR)));
+        bench.after(0).seen().join(", ")
+    };
+    for can_commit in [true, false] {
+        let mut bench = Bench::new();
+        bench.order(Order::Follow(1, 2)).read(1);
+        bench.order(Order::Commit(wake())).seen();
+        let seen = answer(&mut bench, 1, 0);
+        assert!(
+            seen.contains("ReadAt") && !seen.contains("Read 1"),
+            "{seen}"
+        );
+        assert_eq!(answer(&mut bench, 1, 0), "", "that is the old question");
+        if can_commit {
+            bench.order(Order::Commit(Batch::noop(Timestamp(HOUR))));
+        }
+        let at = 1 + u64::from(can_commit);
+        let read = format!("Read 1: linearizable at {at}, 0ns behind");
+        assert!(answer(&mut bench, 2, at).ends_with(&read));
+    }
+}
+
+#[test]
+fn a_leader_applies_the_commands_of_an_outage_before_it_answers() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).after_hearing(0);
+    bench.order(Order::Last(1)).after(20_000).seen();
+    assert!(bench.read(1).asked(), "the command may never be committed");
+    // The question comes in the turn of the commit.
+    let commit = ReplicaMessage::Log(Order::Commit(wake()));
+    let (clock, commit) = (bench.clock, (commit, SenderInfo::default()));
+    (bench.replica).receive(clock, NodeId(2), commit, &mut bench.out);
+    assert!(!bench.read(2).after(0).asked());
+    let late = Batch::noop(Timestamp(25_000));
+    assert!(bench.order(Order::Commit(late)).asked());
+    assert_eq!(bench.replica.machine().wakeup, None);
+}
+
+#[test]
+fn a_leader_that_was_paused_commits_what_has_expired_before_it_answers() {
+    let mut bench = with_an_end_and_a_follower();
+    // It has heard its follower, and proposes a command, before it looks at the read.
+    bench.after_hearing(20_000).submit(1, b"a");
+    assert!(!bench.read(2).asked());
+    let late = Batch::noop(Timestamp(25_000));
+    assert!(bench.order(Order::Commit(late)).asked());
+}

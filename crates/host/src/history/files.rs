@@ -33,14 +33,19 @@ impl<D: Disk> Files<D> {
     ) -> Result<Self, JournalError> {
         let (cluster, id) = (identity.cluster, identity.member);
         let (durability, boot) = (settings.journal.durability, environment.boot);
-        Ok(Self {
+        let mut this = Self {
             history,
             unchanged: None,
             founders: FoundersFile::open(disk.clone(), cluster, id, own)?,
             peers: PeerDisks::open(disk.clone(), cluster, id, own)?,
             former: FormerDisks::open(disk.clone(), cluster, id, own)?,
             run: RunRecord::begin(disk.clone(), (cluster, id, own), durability, boot)?,
-        })
+        };
+        if this.run.is_repaired() {
+            // Only this file would show a loss of `run`, and it may have been lost itself.
+            unless_full(this.former.add(&[]))?;
+        }
+        Ok(this)
     }
 
     /// Takes the founders from the history if a repair has found their own file damaged.
@@ -84,7 +89,7 @@ impl<D: Disk> Files<D> {
         if record.standing == Standing::Empty && has_peers && is_used {
             record.standing = Standing::Admitted;
         }
-        // An empty directory has peers only if its first change of state was cut off.
+        // An empty directory has peers only if an earlier version was cut off in its admission.
         if record.standing != Standing::Empty {
             for (id, disk) in self.peers.all() {
                 record.set_disk(id, disk);
@@ -98,18 +103,29 @@ impl<D: Disk> Files<D> {
         record
     }
 
-    /// Makes `record` durable.
-    pub(super) fn store(&mut self, record: &Record) -> Result<(), JournalError> {
-        // First, because a start takes a difference for the work of an older release.
+    /// Makes `record` durable, in the place of one with the standing `before`.
+    pub(super) fn store(&mut self, record: &Record, before: Standing) -> Result<(), JournalError> {
+        // A start takes two things for the work of an older release, so a crash must leave neither:
+        // peers beside an empty record, and another disk of a peer than the record has.
+        if before == Standing::Empty {
+            self.history.store(&record.to_bytes())?;
+            self.store_peers(record)?;
+        } else {
+            self.store_peers(record)?;
+            self.history.store(&record.to_bytes())?;
+        }
+        if let Some(retired) = record.retired {
+            unless_full(self.run.disprove(retired.by))?;
+        }
+        Ok(())
+    }
+
+    fn store_peers(&mut self, record: &Record) -> Result<(), JournalError> {
         for (id, known) in &record.peers {
             let is_new = self.peers.known(*id) != Some(known.disk);
             if is_new && self.peers.replace(*id, known.disk)? == PeerDiskCheck::NoRoom {
                 return Err(JournalError::NoRoom { bytes: 4096 });
             }
-        }
-        self.history.store(&record.to_bytes())?;
-        if let Some(retired) = record.retired {
-            unless_full(self.run.disprove(retired.by))?;
         }
         Ok(())
     }
@@ -138,5 +154,57 @@ pub(super) fn unless_full(stored: Result<(), JournalError>) -> Result<(), Journa
     match stored {
         Err(JournalError::NoRoom { .. }) => Ok(()),
         stored => stored,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use quorate_core::{ClusterId, NodeId};
+    use quorate_journal::{DiskFault, JournalConfig, MemDisk};
+
+    use super::super::HistoryId;
+    use super::super::record::History;
+    use super::*;
+
+    /// Opens a directory whose journal ends at `last`.
+    fn open(disk: &MemDisk, last: Mark) -> (Files<MemDisk>, Record) {
+        let settings = Settings::new(ClusterId(1), NodeId(1), JournalConfig::default());
+        let identity = Identity {
+            cluster: settings.cluster,
+            member: settings.id,
+            fresh: None,
+            unix_micros: 1,
+        };
+        let (own, environment) = (Incarnation(10), Environment::new(1, None, 1));
+        let (file, found) = Record::open(disk).unwrap();
+        let files = Files::open(disk, file, &identity, own, &settings, environment).unwrap();
+        let record = files.record(found, &settings, (own, last));
+        (files, record)
+    }
+
+    #[test]
+    fn a_founding_that_is_cut_off_does_not_pass_for_a_cluster_of_an_older_release() {
+        for call in 1.. {
+            let disk = MemDisk::new();
+            let (mut files, mut record) = open(&disk, Mark::ZERO);
+            files.store(&record, Standing::Empty).unwrap();
+            let (id, founders) = (HistoryId(9), None);
+            (record.standing, record.history) =
+                (Standing::Admitted, Some(History { id, founders }));
+            record.set_disk(NodeId(2), Incarnation(20));
+            disk.fail_call(call, DiskFault::Crash);
+            if files.store(&record, Standing::Empty).is_ok() {
+                return assert!(call > 5, "{call}");
+            }
+            disk.power_loss(|| true);
+            // A first primary records its epoch before it is admitted.
+            let found = open(&disk, Mark(1)).1;
+            assert!(
+                found == record || found.is_blank(),
+                "call {call}: {found:?}"
+            );
+        }
     }
 }

@@ -391,7 +391,9 @@ impl<D: Disk> Admission<D> {
         let has_founded = std::mem::take(&mut self.has_founded);
         if self.own.record != before {
             let files = self.files.as_mut();
-            match files.map_or(Ok(()), |files| files.store(&self.own.record)) {
+            match files.map_or(Ok(()), |files| {
+                files.store(&self.own.record, before.standing)
+            }) {
                 Ok(()) => {
                     self.own.serial += 1;
                     outcome.changed = true;

@@ -160,6 +160,17 @@ fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
         let at = Moment(rng.below(plan.heals.0 / 2));
         extra.extend(unmet_successor(at, victim, member(&mut rng), plan.members));
     }
+    if plan.allows_repairs() && plan.members > 2 && rng.one_in(4) {
+        // A new disk loses a file, perhaps before it is readmitted.
+        let (at, lasts) = (rng.below(plan.heals.0 / 2), Duration::from_millis(10));
+        let later = Moment(at).after(rng.duration(lasts * 20, lasts * 200));
+        let faults = [
+            (Moment(at), HistoryFault::Lose(victim)),
+            (later, HistoryFault::Damage(victim, Rot::Lost)),
+        ];
+        extra
+            .extend(faults.map(|(at, it)| ExtraFault::new(at, lasts, ExtraFaultKind::History(it))));
+    }
     extra.sort_by_key(|fault| fault.at);
     extra
 }

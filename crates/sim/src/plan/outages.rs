@@ -34,10 +34,9 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan, has_learners: boo
     plan.heals = Moment::START.after(at);
     // The first primary keeps its role without a quorum, so no new leader takes over.
     if rng.one_in(3) {
+        let spared = Fault::Kill(plan.cluster().first_primary());
         let faults = &mut plan.faults;
-        faults.retain(|it| {
-            it.at != Moment::START.after(serving) || !matches!(it.fault, Fault::Kill(0))
-        });
+        faults.retain(|it| it.at != Moment::START.after(serving) || it.fault != spared);
     }
 }
 

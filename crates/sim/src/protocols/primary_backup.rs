@@ -60,13 +60,11 @@ impl Protocol for PrimaryBackupProtocol {
         let Cluster {
             members,
             learners,
-            seed,
             limits,
             ..
         } = &member.cluster;
-        let first = Rng::new(*seed).below(members.len() as u64);
         PrimaryBackupConfig {
-            primary: members[first as usize],
+            primary: members[member.cluster.first_primary()],
             heartbeat_interval: limits.heartbeat_interval,
             patience: limits.election_timeout,
             window: Limit {

@@ -338,7 +338,9 @@ impl World<'_> {
         let Some(leader) = running.state.status.leader.filter(is_other) else {
             return Ok(());
         };
-        let holds = running.has_asked || running.state.has_caught_up;
+        // A former leader has asked itself, without a message.
+        let state = &running.state;
+        let holds = running.has_asked || state.has_read_index || state.has_caught_up;
         let what = || format!("it follows {leader}, and has not asked");
         self.ensure(holds, at, "a member catches up by itself (L8)", what)?;
         let slot = &self[self.place(index(leader), at.log)];

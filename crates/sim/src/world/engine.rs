@@ -100,6 +100,7 @@ pub(super) struct State {
     pub(super) is_disputed: bool,
     pub(super) is_resting: bool,
     pub(super) has_caught_up: bool,
+    pub(super) has_read_index: bool,
     pub(super) has_switched: bool,
     pub(super) has_taken_back: bool,
     /// `true` if messages with entries wait for the engine to accept them.
@@ -286,6 +287,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             is_disputed: replica.disputed_since().is_some(),
             is_resting: replica.is_resting(),
             has_caught_up: replica.has_caught_up(),
+            has_read_index: replica.has_read_index(),
             has_switched: replica.has_switched(),
             has_taken_back: replica.has_taken_back(),
             has_waiting_entries: !self.inputs.entries.is_empty(),

@@ -81,7 +81,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn compare_clocks(&mut self, Clock { now, wall }: Clock) {
         let voters = self.log.configuration().voters();
         let time = &mut self.time;
-        time.compare = Some(now + Timekeeping::COMPARE_EVERY);
+        let due = time.compare.replace(now + Timekeeping::COMPARE_EVERY);
         let shown = time.clocks.shown(now, (self.config.id, wall), &voters);
         let median = median(&shown, voters.len());
         if let Some(median) = median {
@@ -98,6 +98,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if status.last > status.committed
             && !(time.clocks).hears_majority(now, within, self.config.id, &voters)
         {
+            time.reads.on_resumed(time.log_time.at(now));
+        }
+        // So is a pause of its process. While anything can expire, it wakes more often than this.
+        if due.is_some_and(|due| now.since(due) > within.max(self.config.retry_interval)) {
             time.reads.on_resumed(time.log_time.at(now));
         }
     }

@@ -39,6 +39,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.reads.is_restored()
     }
 
+    /// Returns `true` while this member has a read index with which it can catch up, and has yet to
+    /// apply it.
+    #[doc(hidden)]
+    pub fn has_read_index(&self) -> bool {
+        self.reads.has_read_index()
+    }
+
     /// Accepts a client's read. The result is one [`Effect::Read`] or [`Effect::Fail`] with `ticket`.
     ///
     /// Reads that need no message are answered at once. Others are sent with the next [`Self::flush`].
@@ -123,6 +130,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         self.end_takeover(clock, out);
+        if self.has_commands_before_jump() {
+            self.time.reads.hold_until(self.leading.status.committed);
+        }
         if let Some(takeover) = &mut self.time.reads.takeover {
             // Members repeat their questions.
             if takeover.questions.len() < ReadTime::MOST {
@@ -140,6 +150,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.answer(clock.now, (asker, false), Err(why), out);
             }
         }
+    }
+
+    /// Returns `true` if this leader has yet to apply commands from before a jump of log time. What
+    /// they set may have expired.
+    fn has_commands_before_jump(&self) -> bool {
+        self.leads()
+            && self.time.reads.is_behind_jump()
+            && self.failed_command().is_none()
+            && self.backlog.runs.iter().any(|run| !run.batch.is_noop())
     }
 
     /// Handles the questions that a new leader has held, once it knows what has expired.

@@ -75,6 +75,10 @@ struct Round {
     refusal: Option<Instant>,
     /// Time of the first question. The answer may belong to it.
     asked: Option<Instant>,
+    /// Log index up to which this member knew the log to be committed when it asked.
+    known: Position,
+    /// Log time of the first answer. The reads began before it.
+    answered: Option<Timestamp>,
     state: State,
 }
 
@@ -92,6 +96,8 @@ enum State {
 impl Reads {
     /// Largest number of rounds in progress. Further reads wait for the next round.
     const ROUNDS_MAX: usize = 32;
+    /// Delay of an expiry that commands under way do not explain, in milliseconds.
+    const OVERDUE: u64 = 1_000;
 
     pub(crate) fn new(config: &ReplicaConfig) -> Self {
         Self {
@@ -230,6 +236,8 @@ impl Reads {
             deadline: now + self.config.request_timeout,
             refusal: None,
             asked: None,
+            known: Position::ZERO,
+            answered: None,
             state: State::New,
         };
         round.refusal = self.refusal(&round);
@@ -269,7 +277,9 @@ impl Reads {
             State::From(asked, from) => asked != epoch && from.at > committed,
         };
         let round = self.rounds.iter_mut().find(due)?;
-        round.asked.get_or_insert(now);
+        if round.asked.is_none() {
+            (round.asked, round.known) = (Some(now), committed);
+        }
         let again = now + self.config.retry_interval.max(self.answer);
         round.state = State::Asked(epoch, again);
         Some(Question {
@@ -290,11 +300,41 @@ impl Reads {
             return;
         };
         match (round.state, answer) {
-            (State::Asked(epoch, _), Ok(from)) => round.state = State::From(epoch, from),
+            (State::Asked(epoch, _), Ok(from)) => {
+                round.state = State::From(epoch, from);
+                round.answered.get_or_insert(from.time);
+            }
             (State::Asked(epoch, _), Err(_)) => {
                 round.state = State::Asked(epoch, now + self.config.retry_after);
             }
             (State::New | State::From(..), _) => {}
+        }
+    }
+
+    /// Asks again for the reads that would see something that had expired long before they began.
+    /// `wakeup` returns the first expiry in the state at `applied`.
+    ///
+    /// The leader has only looked at what was committed when it was asked. Commands that have
+    /// waited through an outage are committed later, with their old timestamps.
+    pub(crate) fn repeat_outdated(
+        &mut self,
+        applied: Position,
+        wakeup: impl Fn() -> Option<Timestamp>,
+    ) {
+        let is_strict = |(_, call): &(Ticket, ReadOptions)| {
+            matches!(call.level, ReadLevel::Linearizable | ReadLevel::Lease)
+        };
+        for round in &mut self.rounds {
+            if let (State::From(epoch, from), Some(began)) = (round.state, round.answered)
+                && from.at <= applied
+                && round.known < applied
+                && wakeup().is_some_and(|end| end.plus_millis(Self::OVERDUE) <= began)
+                && round.reads.iter().any(is_strict)
+            {
+                // A late answer to the former question must not count.
+                round.number = self.number.advance();
+                (round.known, round.state) = (applied, State::Asked(epoch, Instant::ZERO));
+            }
         }
     }
 
@@ -444,6 +484,12 @@ impl Reads {
     /// Returns `true` if the state includes everything that this member has ever shown.
     pub(crate) const fn is_restored(&self) -> bool {
         self.freshness.restored
+    }
+
+    /// Returns `true` if a round that will restore the state has been answered.
+    pub(crate) fn has_read_index(&self) -> bool {
+        let is_answered = |round: &Round| !round.lease && round.answered.is_some();
+        self.rounds.iter().any(is_answered)
     }
 
     /// Returns the number of pending reads.

@@ -7,6 +7,10 @@
 //! A new leader cannot tell yet what should have expired: its state lacks the last entries, and after an outage its log time is
 //! still that of the last entry. So it holds all questions until it has applied the log that it began with, and has set its time.
 //!
+//! A leader that outlasts an outage goes on answering, because it may never commit the commands of
+//! that time. If it does, it applies them before its next answer, and a member whose read would see
+//! what they have set asks again.
+//!
 //! The remaining time to live is computed from the current log time, which the leader sends with its answer.
 
 use alloc::collections::VecDeque;
@@ -35,7 +39,7 @@ pub(crate) struct ReadTime {
     answers: VecDeque<(NodeId, Serial, Timestamp)>,
 }
 
-/// Beginning of a leadership, during which no question is answered.
+/// Beginning of a leadership or end of an outage, during which no question is answered.
 #[derive(Debug)]
 pub(crate) struct Takeover {
     /// Last log index at the beginning.
@@ -56,6 +60,16 @@ impl ReadTime {
         self.takeover = last.map(|last| Takeover {
             last,
             since: now,
+            questions: Vec::new(),
+        });
+    }
+
+    /// Holds all questions until `last` is applied, unless they are held already.
+    pub(crate) fn hold_until(&mut self, last: Position) {
+        self.takeover.get_or_insert(Takeover {
+            last,
+            // The wait for the clocks of the others is over.
+            since: Instant::ZERO,
             questions: Vec::new(),
         });
     }
