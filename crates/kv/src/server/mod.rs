@@ -86,6 +86,7 @@ pub use admin::users::{InvalidUsers, Right, Users, hash_password};
 use cluster::host::{Arrival, ShardHost, observe_each_start, on_accept_error};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
+use connection::all_keys::MapReaders;
 use connection::budget::Budget;
 use connection::clients::Clients;
 pub use connection::descriptors::raise_descriptor_limit;
@@ -273,12 +274,6 @@ impl Server {
         }
     }
 
-    #[cfg(test)]
-    async fn serve_member<M: Member>(self, member: M, closing: watch::Receiver<bool>) {
-        let router = Arc::new(Router::new(member.id(), member, &self.config, false));
-        self.serve_router(router, mpsc::channel(1).1, closing).await;
-    }
-
     async fn serve_router<M: Member>(
         mut self,
         router: Arc<Router<M>>,
@@ -300,6 +295,7 @@ impl Server {
             admission: AdmissionQueue::new(),
             slow_reads: Arc::new(Semaphore::new(SLOW_READS_MAX)),
             clients: Clients::default(),
+            map_readers: MapReaders::default(),
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,
@@ -309,7 +305,8 @@ impl Server {
             never = shared.admission.attend() => match never {},
             never = state.stay_attached(member) => match never {},
             never = state.events.deliver(|| router.map().is_leaderless(0)) => match never {},
-            never = admin::sentinel::announce_leaders(&state.events, member) => match never {},
+            never = admin::sentinel::announce_primaries(&router) => match never {},
+            never = admin::isolation::watch_primaries(&router) => match never {},
             never = evaluator.serve(member.clone()) => match never {},
             () = take_all((&self.listener, arrived, self.tls), &router, &shared, closing) => {}
         }

@@ -118,9 +118,9 @@ pub(super) fn printable(text: &str) -> String {
 pub(super) fn address_of(member: &Fields, is_local: bool) -> Option<&str> {
     let address = get(member, "client_address");
     // On this host, another program may listen there, and would get the password.
-    let is_hidden = address
-        .parse::<SocketAddr>()
-        .is_ok_and(|it| it.ip().is_loopback() && !is_local);
+    let socket = address.parse::<SocketAddr>();
+    let is_loopback = socket.is_ok_and(|it| it.ip().is_loopback());
+    let is_hidden = (is_loopback || address.starts_with("localhost:")) && !is_local;
     (address.contains(':') && !is_hidden).then_some(address)
 }
 

@@ -197,3 +197,38 @@ fn clients_are_sent_to_the_announced_address() {
         });
     }
 }
+
+#[test]
+fn sentinels_name_a_host_that_has_the_data_set() {
+    let cluster = Cluster::new();
+    let hosts = [1, 2, 3].map(|id| {
+        let announced = format!("host{id}:{id}000");
+        cluster.start_founder(id, &["--announce-addr", &announced])
+    });
+    let ask = "SENTINEL get-master-addr-by-name any\n";
+    await_change(&hosts[0], "SHARD 0 HOSTS 2");
+    for (host, id) in hosts.iter().zip(1..) {
+        host.until(ask, "*2\r\n$5\r\nhost2\r\n$4\r\n2000\r\n");
+        assert_eq!(host.ask("ROLE\n").contains("master"), id == 2);
+    }
+}
+
+#[test]
+fn a_host_that_is_cut_off_says_so_and_names_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = start_three(dir.path(), &["--allow-faults"]);
+    create(&hosts[0], "1 CREATE raft CLUSTER");
+    create(&hosts[0], "2 CREATE primary-backup CLUSTER");
+    let ask = |database, what| hosts[0].ask(&format!("SELECT {database}\nCLUSTER {what}\n"));
+    for id in 1..=2 {
+        await_change(&hosts[0], &format!("SHARD {id} HOSTS 1 2 3"));
+        until(|| ask(id, "NODES").contains("myself,master"));
+    }
+    assert_eq!(hosts[0].ask("QUORATE FAULT * both cut\n"), OK);
+    for id in 1..=2 {
+        until(|| ask(id, "INFO").contains("cluster_state:fail"));
+        until(|| ask(id, "NODES").contains("myself,slave"));
+    }
+    assert_eq!(hosts[0].ask("QUORATE FAULT * both clear\n"), OK);
+    until(|| (1..=2).all(|id| ask(id, "INFO").contains("cluster_state:ok")));
+}

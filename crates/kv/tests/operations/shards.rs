@@ -286,7 +286,7 @@ fn commands_about_all_keys_and_sessions_are_right_after_a_split() {
         listed.sort();
         assert!(listed.iter().eq(&keys));
     }
-    until(|| ask::<u64>(client, "DBSIZE") == 300);
+    assert_eq!(ask::<u64>(client, "DBSIZE"), 300);
     assert_eq!(
         member
             .ask("SET other 1\nSELECT 1\nFLUSHDB\nDBSIZE\nSELECT 0\nDBSIZE\n")
@@ -318,21 +318,6 @@ fn a_drained_host_sends_clients_on_deletes_its_shards_and_can_be_removed() {
     until(|| !cluster.data(3).join("logs/shard-1.head").exists());
     until(|| hosts[0].ask("QUORATE REMOVE 3\n").contains("configured"));
     hosts[1].until("GET zero\n", "$1\r\n0\r\n");
-
-    // A client that has taken a host for the leader is told once that it is no longer.
-    hosts[0].until(
-        "QUORATE DATABASE 2 CREATE raft SHARDS 2 HOSTS 1 2\n",
-        "+OK\r\n",
-    );
-    for order in ["SHARD 3 HOSTS 1 2", "SHARD 4 HOSTS 1 2"] {
-        change(&hosts[0], order);
-    }
-    assert!(hosts[1].ask("SELECT 2\nKEYS *\n").contains("-CLUSTERDOWN "));
-    let client = &mut connect(&format!("{}/2", hosts[0].client));
-    change(&hosts[0], "SHARD 4 HOSTS 2 1");
-    let mut size = || redis::cmd("DBSIZE").query::<u64>(client);
-    until(|| size().is_err());
-    assert_eq!(size().unwrap(), 0);
 }
 
 #[test]
@@ -346,11 +331,11 @@ fn scans_and_flushes_with_the_map_from_before_an_election_reach_all_keys() {
         let (_, last) = info.trim_end().rsplit_once("cluster_my_epoch:").unwrap();
         last.parse::<u64>().unwrap()
     };
-    // A change that has ended shows another epoch than it did while it was open.
+    change(&hosts[0], "SHARD 1 HOSTS 2 1");
     let before = epoch();
     change(&hosts[0], "SHARD 1 HOSTS 1 2");
+    until(|| epoch() > before);
     change(&hosts[0], "SHARD 2 HOSTS 2 1");
-    until(|| epoch() == before + 4);
     // These keys are in different shards.
     hosts[0].until("SELECT 1\nSET a 1\nSET b 1\n", &"+OK\r\n".repeat(3));
     for host in &hosts[..2] {
@@ -369,12 +354,15 @@ fn scans_and_flushes_with_the_map_from_before_an_election_reach_all_keys() {
 fn cluster_info_fails_on_each_host_while_a_shard_has_no_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let mut hosts = start_three(dir.path(), &QUIET);
-    hosts[0].until(
-        "QUORATE DATABASE 1 CREATE raft HOSTS 2 3 CLUSTER\n",
-        "+OK\r\n",
-    );
+    for how in ["1 CREATE raft", "2 CREATE primary-backup"] {
+        let create = format!("QUORATE DATABASE {how} HOSTS 2 3 CLUSTER\n");
+        hosts[0].until(&create, "+OK\r\n");
+    }
     let all_say = |hosts: &[Member], state: &str| {
-        let says = |host: &Member| host.ask("SELECT 1\nCLUSTER INFO\n").contains(state);
+        let says = |host: &Member| {
+            let said = host.ask("SELECT 1\nCLUSTER INFO\nSELECT 2\nCLUSTER INFO\n");
+            said.matches(state).count() == 2
+        };
         until(|| hosts.iter().all(says));
     };
     all_say(&hosts, "cluster_state:ok");

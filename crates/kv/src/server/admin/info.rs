@@ -7,11 +7,14 @@ use bytes::Bytes;
 use quorate_core::{Policy, RoleKind, WriteAck};
 
 use super::member::Member;
+use super::redis_cluster::Viewpoint;
 use super::status::{Status, StoreStatus};
 use crate::catalog::ShardId;
 use crate::server::commands::answer::Answer;
 use crate::server::memory::resident;
+use crate::server::shard::address::ClientAddress;
 use crate::server::shard::router::{Map, Router};
+use crate::server::shard::topology::{Role, Topology};
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
@@ -62,20 +65,16 @@ async fn keyspace<M: Member>(map: &Map<M>) -> String {
     lines
 }
 
-/// Answers `INFO` for a client that has selected `database`.
+/// Answers `INFO`.
 pub(crate) async fn info<M: Member>(
     router: &Router<M>,
     sections: &[Bytes],
-    database: u16,
+    client: Viewpoint,
     process: Process,
 ) -> Answer {
     let (status, map) = (router.first.member.status().await, router.map());
-    let is_cluster = map.is_cluster(database);
-    let role = if status.node.log.role == RoleKind::Leader {
-        "master"
-    } else {
-        "slave"
-    };
+    let is_cluster = map.is_cluster(client.database);
+    let role = Replication::of(&map, &status, client).lines();
     let mut keys = String::new();
     if is_wanted(sections, "keyspace") {
         keys = keyspace(&map).await;
@@ -111,7 +110,7 @@ pub(crate) async fn info<M: Member>(
         ("Persistence", "loading:0\r\n".to_owned()),
         (
             "Replication",
-            format!("role:{role}\r\nmaster_repl_offset:{}\r\n", status.commit()),
+            format!("{role}master_repl_offset:{}\r\n", status.commit()),
         ),
         (
             "Cluster",
@@ -124,31 +123,102 @@ pub(crate) async fn info<M: Member>(
     Answer::text(shown.collect::<Vec<_>>().join("\r\n"))
 }
 
-/// Answers `ROLE`. The leader is the master, although every member takes writes.
-pub(crate) fn role(status: &Status) -> Answer {
-    let (log, offset) = (&status.node.log, Answer::count(status.commit().get()));
-    if log.role == RoleKind::Leader {
-        return Answer::Array(vec![
-            Answer::text("master"),
-            offset,
-            Answer::Array(Vec::new()),
-        ]);
+/// Part of this host in the data set of a client. Every host of a shard takes writes all the same.
+enum Replication {
+    Master {
+        replicas: Vec<ClientAddress>,
+    },
+    Slave {
+        master: Option<ClientAddress>,
+        is_connected: bool,
+    },
+}
+
+impl Replication {
+    fn of(map: &Map<impl Member>, status: &Status, client: Viewpoint) -> Self {
+        let (log, offset) = (&status.node.log, client.offset);
+        if map.is_first_log(client.database) {
+            let master = (log.leader).and_then(|id| status.addresses.get(&id)?.1.as_ref());
+            return match log.role {
+                RoleKind::Leader => Self::Master { replicas: vec![] },
+                _ => Self::Slave {
+                    master: master.map(|it| it.with_offset(offset)),
+                    is_connected: log.leader.is_some(),
+                },
+            };
+        }
+        let topology = Topology::new(map, client.database);
+        if let Some(master) = topology.role(map.own).follows() {
+            return Self::Slave {
+                master: map.address(master, offset),
+                is_connected: topology.led_by(master).all(|it| map.is_served(it.id)),
+            };
+        }
+        let roles = topology.roles().into_iter();
+        let replicas = roles.filter(|(_, role)| *role == Role::Replica(map.own));
+        let replicas = replicas.filter_map(|(id, _)| map.address(id, offset));
+        Self::Master {
+            replicas: replicas.collect(),
+        }
     }
-    let leader = log
-        .leader
-        .and_then(|id| status.addresses.get(&id)?.1.as_ref());
-    let state = if log.leader.is_none() {
-        "connect"
-    } else {
-        "connected"
-    };
-    Answer::Array(vec![
-        Answer::text("slave"),
-        Answer::text(leader.map_or("", |address| &address.host)),
-        Answer::Integer(leader.map_or(0, |address| address.port.into())),
-        Answer::text(state),
-        offset,
-    ])
+
+    /// Returns the lines of `INFO`.
+    fn lines(&self) -> String {
+        match self {
+            Self::Master { replicas } => {
+                let mut lines = format!("role:master\r\nconnected_slaves:{}\r\n", replicas.len());
+                for (at, ClientAddress { host, port }) in replicas.iter().enumerate() {
+                    let _ = write!(
+                        lines,
+                        "slave{at}:ip={host},port={port},state=online,offset=0,lag=0\r\n"
+                    );
+                }
+                lines
+            }
+            Self::Slave {
+                master,
+                is_connected,
+            } => {
+                let (host, port) = master.as_ref().map_or(("", 0), |it| (&it.host, it.port));
+                let link = if *is_connected { "up" } else { "down" };
+                format!(
+                    "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\n"
+                )
+            }
+        }
+    }
+}
+
+/// Answers `ROLE`.
+pub(crate) async fn role<M: Member>(router: &Router<M>, client: Viewpoint) -> Answer {
+    let status = router.first.member.status().await;
+    let offset = Answer::count(status.commit().get());
+    Answer::Array(match Replication::of(&router.map(), &status, client) {
+        Replication::Master { replicas } => {
+            let replica = |ClientAddress { host, port }| {
+                Answer::Array(
+                    [host, port.to_string(), "0".into()]
+                        .map(Answer::text)
+                        .into(),
+                )
+            };
+            let replicas = Answer::Array(replicas.into_iter().map(replica).collect());
+            vec![Answer::text("master"), offset, replicas]
+        }
+        Replication::Slave {
+            master,
+            is_connected,
+        } => {
+            let (host, port) = master.map_or_else(Default::default, |it| (it.host, it.port));
+            vec![
+                Answer::text("slave"),
+                Answer::text(host),
+                Answer::Integer(port.into()),
+                Answer::text(if is_connected { "connected" } else { "connect" }),
+                offset,
+            ]
+        }
+    })
 }
 
 /// Answers `WAIT` with the number of voters besides the leader that have each acknowledged write,

@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 mod fault;
 pub(crate) mod health;
 pub(crate) mod info;
+pub(crate) mod isolation;
 mod listing;
 pub(crate) mod log;
 pub(crate) mod member;
@@ -20,6 +21,7 @@ pub(crate) mod users;
 use bytes::Bytes;
 use quorate_core::Durability;
 
+use crate::catalog::Catalog;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::describe::{NAMES_MAX, too_many_names};
 use crate::server::config::{Limits, ServerConfig};
@@ -32,7 +34,7 @@ fn usage(how: &str) -> Answer {
 
 /// Answers `CONFIG GET pattern…` with the settings that tools read. Nothing can be set, and events for all keys are
 /// always on.
-pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
+pub(crate) fn config(words: &[Bytes], config: &ServerConfig, catalog: &Catalog) -> Answer {
     if let [set, name, _] = words
         && set.eq_ignore_ascii_case(b"set")
         && name.eq_ignore_ascii_case(b"notify-keyspace-events")
@@ -50,6 +52,8 @@ pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
         connections_max,
         ..
     } = config.limits;
+    // Tools try each number below this one.
+    let databases = (catalog.data_sets.keys().next_back()).map_or(1, |last| last + 1);
     let parameters = [
         (
             "appendonly",
@@ -60,7 +64,7 @@ pub(crate) fn config(words: &[Bytes], config: &ServerConfig) -> Answer {
             }
             .into(),
         ),
-        ("databases", "1".into()),
+        ("databases", databases.to_string()),
         ("maxclients", connections_max.to_string()),
         ("notify-keyspace-events", "AKE".into()),
         ("proto-max-bulk-len", value_bytes_max.to_string()),

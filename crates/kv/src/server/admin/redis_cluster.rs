@@ -1,54 +1,54 @@
 //! `CLUSTER`, as far as clients need it to find the shards.
-//!
-//! In Redis Cluster, a node is a primary or a replica. So a host that leads one shard is never named as a replica of another.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
 
-use crate::catalog::Catalog;
 use crate::server::commands::answer::Answer;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
-use crate::server::shard::router::{Map, Router};
+use crate::server::shard::router::Router;
+use crate::server::shard::topology::{Role, Topology};
 use crate::server::support::Deadline;
 use crate::store::{Slots, slot_of};
 
-/// Host to which clients are sent, with its slots, and the hosts that stand for its replicas.
-struct Primary {
-    id: NodeId,
-    slots: Vec<Slots>,
-    replicas: Vec<NodeId>,
+/// Data set and port for which a client asks where to go.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Viewpoint {
+    pub(crate) database: u16,
+    /// Distance of its port from the client port.
+    pub(crate) offset: u16,
+    /// Address at which it has reached this host.
+    pub(crate) reached: Option<SocketAddr>,
 }
 
-/// Data set as clients see it.
-struct Topology {
-    own: NodeId,
-    epoch: u64,
-    /// Number of the slots that are served, as far as this host can tell.
-    served: u16,
-    primaries: Vec<Primary>,
-    /// Other hosts that are up, as primaries without slots. Clients expect every node to list itself.
-    spare: Vec<Primary>,
-    /// Address of each host, and `true` if it is up.
-    hosts: BTreeMap<NodeId, (ClientAddress, bool)>,
+/// Hosts of a data set, as one client is told them.
+struct Nodes<'a, M> {
+    topology: Topology<'a, M>,
+    roles: BTreeMap<NodeId, Role>,
+    client: Viewpoint,
 }
 
-/// Answers `CLUSTER …` for a client that has selected `database`, at the port with this `offset`.
+/// Returns `true` if these words behind `CLUSTER` ask for the map.
+pub(crate) fn asks_for_map(words: &[Bytes]) -> bool {
+    let names: [&[u8]; 3] = [b"slots", b"shards", b"nodes"];
+    names.iter().any(|it| words[0].eq_ignore_ascii_case(it))
+}
+
+/// Answers `CLUSTER …`.
 pub(crate) async fn answer<M: Shard>(
     router: &Router<M>,
     words: &[Bytes],
-    database: u16,
-    offset: u16,
+    client: Viewpoint,
     deadline: Deadline,
 ) -> Answer {
-    let topology = match router
-        .map_with(|map| map.is_cluster(database), deadline)
-        .await
-    {
-        Ok(map) if map.is_cluster(database) => topology(&map, database, offset),
+    let database = client.database;
+    let map = router.map_with(|map| map.is_cluster(database), deadline);
+    let map = match map.await {
+        Ok(map) if map.is_cluster(database) => map,
         Ok(_) => {
             return Answer::err(format_args!(
                 "This instance has cluster support disabled: order QUORATE DATABASE {database} CLUSTER"
@@ -56,80 +56,25 @@ pub(crate) async fn answer<M: Shard>(
         }
         Err(refusal) => return refusal,
     };
+    let nodes = || {
+        let topology = Topology::new(&map, database);
+        Nodes {
+            roles: topology.roles(),
+            topology,
+            client,
+        }
+    };
     match (&words[0].to_ascii_lowercase()[..], &words[1..]) {
         (b"keyslot", [key]) => Answer::Integer(slot_of(key).into()),
-        (b"myid", []) => Answer::text(name(topology.own)),
-        (b"slots", []) => topology.slots(),
-        (b"shards", []) => topology.shards(),
-        (b"nodes", []) => Answer::text(topology.nodes()),
-        (b"info", []) => Answer::text(topology.info()),
+        (b"myid", []) => Answer::text(name(map.own)),
+        (b"slots", []) => nodes().slots(),
+        (b"shards", []) => nodes().shards(),
+        (b"nodes", []) => Answer::text(nodes().lines()),
+        (b"info", []) => Answer::text(nodes().info()),
         _ => Answer::err(
             "of CLUSTER, only INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS are offered: try QUORATE HELP",
         ),
     }
-}
-
-fn topology<M: Shard>(map: &Map<M>, database: u16, offset: u16) -> Topology {
-    let (mut primaries, mut hosts) = (BTreeMap::new(), BTreeMap::new());
-    let mut served = 0;
-    for (id, shard) in map.shards(database) {
-        let mut servers = map.servers(shard);
-        if map.is_served(id) {
-            served += shard.slots.len();
-        } else {
-            // This host may be the one that is cut off.
-            servers.sort_by_key(|(host, _)| (!map.hosts[host].is_up, *host == map.own));
-        }
-        let Some((id, _)) = servers.first() else {
-            continue;
-        };
-        let primary = primaries.entry(*id).or_insert_with(|| Primary {
-            id: *id,
-            slots: Vec::new(),
-            replicas: servers.iter().map(|(id, _)| *id).collect(),
-        });
-        primary.slots.push(shard.slots);
-        // A client may read at a replica, so that has to hold all shards of its primary.
-        (primary.replicas).retain(|id| servers.iter().any(|(other, _)| other == id));
-        for (id, address) in servers {
-            let address = address.with_offset(offset);
-            hosts.insert(id, (address, map.hosts[&id].is_up));
-        }
-    }
-    let mut named: Vec<_> = primaries.keys().copied().collect();
-    for primary in primaries.values_mut() {
-        (primary.replicas).retain(|id| !named.contains(id) && hosts[id].1);
-        named.extend(&primary.replicas);
-    }
-    let mut spare = Vec::new();
-    for (&id, host) in &map.hosts {
-        if let Some(address) = &host.address
-            && host.is_up
-            && !named.contains(&id)
-        {
-            hosts.insert(id, (address.with_offset(offset), true));
-            spare.push(Primary {
-                id,
-                slots: Vec::new(),
-                replicas: Vec::new(),
-            });
-        }
-    }
-    Topology {
-        spare,
-        own: map.own,
-        epoch: epoch(&map.catalog),
-        served,
-        primaries: primaries.into_values().collect(),
-        hosts,
-    }
-}
-
-/// Returns a number that rises when a change is ordered, and again when it ends, because hosts gain slots then.
-///
-/// A client that finds it unchanged after a scan takes all slots of that host for scanned.
-fn epoch(catalog: &Catalog) -> u64 {
-    2 * u64::from(catalog.last_change) - catalog.open_changes().count() as u64
 }
 
 /// Returns the id of a host in the form that clients expect.
@@ -141,102 +86,118 @@ fn bounds(slots: Slots) -> [Answer; 2] {
     [slots.start(), slots.end() - 1].map(|slot| Answer::Integer(slot.into()))
 }
 
-impl Primary {
-    fn hosts(&self) -> impl Iterator<Item = NodeId> {
-        [self.id].into_iter().chain(self.replicas.iter().copied())
-    }
+fn fields<const N: usize>(fields: [(&str, Answer); N]) -> Answer {
+    Answer::Map(fields.map(|(name, it)| (Answer::text(name), it)).into())
 }
 
-impl Topology {
+impl<M: Shard> Nodes<'_, M> {
+    fn address(&self, id: NodeId) -> Option<ClientAddress> {
+        let map = self.topology.map;
+        let reached = self.client.reached.filter(|_| id == map.own);
+        (map.address(id, self.client.offset)).or_else(|| reached.map(ClientAddress::from))
+    }
+
+    /// Returns `true` if a host is heard, or if it is known to serve although its link is down.
+    fn is_alive(&self, id: NodeId) -> bool {
+        let map = self.topology.map;
+        map.is_up(id) || self.topology.led_by(id).any(|it| map.is_served(it.id))
+    }
+
     fn slots(&self) -> Answer {
         let node = |id| {
-            let (ClientAddress { host, port }, _) = &self.hosts[&id];
-            let port = Answer::Integer((*port).into());
-            Answer::Array(vec![Answer::text(host), port, Answer::text(name(id))])
+            let ClientAddress { host, port } = self.address(id)?;
+            let (host, port) = (Answer::text(host), Answer::Integer(port.into()));
+            Some(Answer::Array(vec![host, port, Answer::text(name(id))]))
         };
-        let mut ranges = BTreeMap::new();
-        for primary in &self.primaries {
-            for slots in &primary.slots {
-                let range = bounds(*slots).into_iter().chain(primary.hosts().map(node));
-                ranges.insert(slots.start(), Answer::Array(range.collect()));
-            }
-        }
-        Answer::Array(ranges.into_values().collect())
+        let ranges = self.topology.ranges.iter().filter_map(|range| {
+            let primary = range.primary?;
+            let replicas = (self.roles.iter()).filter(|(_, role)| **role == Role::Replica(primary));
+            let replicas = replicas.filter_map(|(id, _)| node(*id));
+            let all = bounds(range.slots).into_iter().chain([node(primary)?]);
+            Some(Answer::Array(all.chain(replicas).collect()))
+        });
+        Answer::Array(ranges.collect())
     }
 
     fn shards(&self) -> Answer {
-        let map = |fields: Vec<(&str, Answer)>| {
-            let named = |(name, value)| (Answer::text(name), value);
-            Answer::Map(fields.into_iter().map(named).collect())
-        };
-        let shard = |primary: &Primary| {
-            let node = |id| {
-                let (ClientAddress { host, port }, is_up) = &self.hosts[&id];
-                let role = if id == primary.id {
-                    "master"
-                } else {
-                    "replica"
-                };
-                map(vec![
-                    ("id", Answer::text(name(id))),
-                    ("port", Answer::Integer((*port).into())),
-                    ("ip", Answer::text(host)),
-                    ("endpoint", Answer::text(host)),
-                    ("role", Answer::text(role)),
-                    ("replication-offset", Answer::Integer(0)),
-                    (
-                        "health",
-                        Answer::text(if *is_up { "online" } else { "failed" }),
-                    ),
-                ])
+        let node = |id| {
+            let (ClientAddress { host, port }, role) = (self.address(id)?, self.roles[&id]);
+            let health = match role {
+                _ if !self.is_alive(id) => "failed",
+                // Clients do not read at such a replica.
+                Role::Bystander(_) => "loading",
+                _ => "online",
             };
-            let slots = primary.slots.iter().copied().flat_map(bounds);
-            map(vec![
-                ("slots", Answer::Array(slots.collect())),
-                ("nodes", Answer::Array(primary.hosts().map(node).collect())),
-            ])
+            let role = role.follows().map_or("master", |_| "replica");
+            Some(fields([
+                ("id", Answer::text(name(id))),
+                ("port", Answer::Integer(port.into())),
+                ("ip", Answer::text(host.clone())),
+                ("endpoint", Answer::text(host)),
+                ("role", Answer::text(role)),
+                ("replication-offset", Answer::Integer(0)),
+                ("health", Answer::text(health)),
+            ]))
         };
-        Answer::Array(self.primaries.iter().map(shard).collect())
+        let shard = |primary: NodeId| {
+            let others = (self.roles.iter()).filter(|(_, role)| role.follows() == Some(primary));
+            let others = others.filter_map(|(id, _)| node(*id));
+            let nodes = [node(primary)?].into_iter().chain(others).collect();
+            let slots = self.topology.led_by(primary);
+            let slots = slots.flat_map(|it| bounds(it.slots)).collect();
+            Some(fields([
+                ("slots", Answer::Array(slots)),
+                ("nodes", Answer::Array(nodes)),
+            ]))
+        };
+        let primaries = (self.roles.iter()).filter(|(_, role)| role.follows().is_none());
+        Answer::Array(primaries.filter_map(|(id, _)| shard(*id)).collect())
     }
 
-    fn nodes(&self) -> String {
+    fn lines(&self) -> String {
         let mut text = String::new();
-        for primary in self.primaries.iter().chain(&self.spare) {
-            for id in primary.hosts() {
-                let (ClientAddress { host, port }, is_up) = &self.hosts[&id];
-                let own = if id == self.own { "myself," } else { "" };
-                let link = if *is_up { "connected" } else { "disconnected" };
-                let (role, of, slots) = if id == primary.id {
-                    ("master", "-".to_owned(), &primary.slots[..])
-                } else {
-                    ("slave", name(primary.id), &[][..])
-                };
-                let (name, epoch) = (name(id), self.epoch);
-                let _ = write!(
-                    text,
-                    "{name} {host}:{port}@0 {own}{role} {of} 0 0 {epoch} {link}"
-                );
-                for slots in slots {
-                    let _ = write!(text, " {slots}");
-                }
-                text.push('\n');
+        for (&id, role) in &self.roles {
+            let (address, is_alive) = (self.address(id), self.is_alive(id));
+            let flags = [
+                (id == self.topology.map.own).then_some("myself"),
+                Some(role.follows().map_or("master", |_| "slave")),
+                (!is_alive).then_some("fail"),
+                address.is_none().then_some("noaddr"),
+            ];
+            let flags = flags.into_iter().flatten().collect::<Vec<_>>().join(",");
+            let (host, port) = address.map_or_else(Default::default, |it| (it.host, it.port));
+            let primary = role.follows().map_or_else(|| "-".to_owned(), name);
+            let link = if is_alive { "" } else { "dis" };
+            let (name, epoch) = (name(id), self.topology.epoch(id));
+            let _ = write!(
+                text,
+                "{name} {host}:{port}@0 {flags} {primary} 0 0 {epoch} {link}connected"
+            );
+            for range in self.topology.led_by(id) {
+                let _ = write!(text, " {}", range.slots);
             }
+            text.push('\n');
         }
         text
     }
 
     fn info(&self) -> String {
-        let all = self.primaries.iter().flat_map(|it| &it.slots);
-        let assigned = all.map(|slots| slots.len()).sum::<u16>();
-        let (ok, epoch) = (self.served.min(assigned), self.epoch);
+        let Topology { map, ranges, .. } = &self.topology;
+        let named = || ranges.iter().filter(|it| it.primary.is_some());
+        let assigned = named().map(|it| it.slots.len()).sum::<u16>();
+        let served = named().filter(|it| map.is_served(it.id));
+        let ok = served.map(|it| it.slots.len()).sum::<u16>();
         let state = if ok == Slots::COUNT { "ok" } else { "fail" };
-        let nodes = self.primaries.iter().flat_map(Primary::hosts).count() + self.spare.len();
+        let size = self.roles.values().filter(|it| **it == Role::Primary);
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{ok}\r\n\
-             cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{nodes}\r\ncluster_size:{}\r\n\
-             cluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n",
+             cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\n\
+             cluster_current_epoch:{}\r\ncluster_my_epoch:{}\r\n",
             assigned - ok,
-            self.primaries.len()
+            self.roles.len(),
+            size.count(),
+            map.history.epoch,
+            self.topology.epoch(map.own),
         )
     }
 }

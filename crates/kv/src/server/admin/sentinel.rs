@@ -1,58 +1,47 @@
-//! `SENTINEL`: lets clients with a list of fixed addresses find the leader.
+//! `SENTINEL`: lets clients with a list of fixed addresses find the primary of their data set.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::future::pending;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::member::Admin;
+use super::member::Member;
+use super::redis_cluster::Viewpoint;
 use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::wrong_number;
-use crate::server::events::Events;
 use crate::server::shard::address::ClientAddress;
+use crate::server::shard::router::Router;
 
 /// Name of the service, by which some clients look for it.
 const NAME: &str = "mymaster";
 /// Time for which a member waits for the address of a leader that has only just started.
 const WAIT_MAX: Duration = Duration::from_millis(500);
+/// Time after which primaries are compared again. A shard can begin to serve without a new map.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Tells each new leader to subscribers. Never returns.
-pub(crate) async fn announce_leaders(events: &Events, member: &impl Admin) -> Infallible {
-    let mut leadership = member.leadership();
-    let mut announced = leadership.borrow().leader;
-    while leadership.changed().await.is_ok() {
-        let leader = leadership.borrow_and_update().leader;
-        if leader.is_none() || leader == announced {
-            continue;
-        }
-        let former = std::mem::replace(&mut announced, leader);
-        if events.follows_leader().await {
-            let Some(new) = find_leader(member, None).await else {
-                // A client that connects again also asks again.
-                events.end_following().await;
-                continue;
-            };
-            let old = former.and_then(|id| member.client_address(id));
-            let old = old.as_ref().unwrap_or(&new);
-            let text = format!("{NAME} {} {} {} {}", old.host, old.port, new.host, new.port);
-            events.announce_leader(&text).await;
-        }
+/// Returns the primary of a data set, or of its first slots, unless it does not serve.
+fn primary(router: &Router<impl Member>, database: u16) -> Option<NodeId> {
+    let map = router.map();
+    if map.is_first_log(database) {
+        return router.first.member.leadership().borrow().leader;
     }
-    pending().await
+    let id = map.owner(database, 0).filter(|id| map.is_served(*id))?;
+    map.primary(id)
 }
 
-/// Returns the address of the leader. `own` is the one at which a client has reached this member.
-async fn find_leader(member: &impl Admin, own: Option<SocketAddr>) -> Option<ClientAddress> {
+fn known_address(router: &Router<impl Member>, host: NodeId) -> Option<ClientAddress> {
+    // Without a catalog, the map has no hosts.
+    (router.map().address(host, 0)).or_else(|| router.first.member.client_address(host))
+}
+
+/// Returns the client port of a host. Waits a moment if the host has not told it yet.
+async fn address_of(router: &Router<impl Member>, host: NodeId) -> Option<ClientAddress> {
     let until = Instant::now() + WAIT_MAX;
     loop {
-        let leader = member.leadership().borrow().leader?;
-        let own = own
-            .filter(|_| leader == member.id())
-            .map(ClientAddress::from);
-        let address = own.or_else(|| member.client_address(leader));
+        let address = known_address(router, host);
         if address.is_some() || Instant::now() >= until {
             return address;
         }
@@ -60,13 +49,71 @@ async fn find_leader(member: &impl Admin, own: Option<SocketAddr>) -> Option<Cli
     }
 }
 
-/// Answers `SENTINEL …`. `own` is the address at which the client has reached this member.
+/// Tells subscribers of each new primary of their data set. Never returns.
+pub(crate) async fn announce_primaries(router: &Router<impl Member>) -> Infallible {
+    let (mut leadership, mut maps) = (router.first.member.leadership(), router.maps.subscribe());
+    let mut announced = BTreeMap::new();
+    loop {
+        let map = router.map();
+        for &database in map.catalog.data_sets.keys() {
+            if let Some(new) = primary(router, database)
+                && let former = announced.insert(database, new)
+                && former != Some(new)
+            {
+                announce(router, database, former.unwrap_or(new), new).await;
+            }
+        }
+        tokio::select! {
+            Ok(()) = leadership.changed() => {}
+            Ok(()) = maps.changed() => {}
+            () = sleep(CHECK_EVERY) => {}
+        }
+    }
+}
+
+async fn announce(router: &Router<impl Member>, database: u16, old: NodeId, new: NodeId) {
+    // Clients that have subscribed while this host had no shard of their data set are with the
+    // first log.
+    let (map, first) = (router.map(), &router.first.state);
+    let mut states = map.routes.values().map(|route| &route.state);
+    let own = states.find(|it| database > 0 && it.events.database == database);
+    for events in own.into_iter().chain([first]).map(|state| &state.events) {
+        if !events.follows_primary(database).await {
+            continue;
+        }
+        let (new, old) = (address_of(router, new).await, known_address(router, old));
+        let text = |offset| {
+            let [old, new] = [old.as_ref().or(new.as_ref())?, new.as_ref()?];
+            let [old, new] = [old, new].map(|it| it.with_offset(offset));
+            Some(format!(
+                "{NAME} {} {} {} {}",
+                old.host, old.port, new.host, new.port
+            ))
+        };
+        events.announce_primary(database, text).await;
+    }
+}
+
+/// Answers `SENTINEL …`.
 pub(crate) async fn answer(
     words: &[Bytes],
-    member: &impl Admin,
-    own: Option<SocketAddr>,
+    router: &Router<impl Member>,
+    client: Viewpoint,
 ) -> Answer {
-    let leader = find_leader(member, own);
+    let leader = async {
+        let primary = primary(router, client.database)?;
+        match client
+            .reached
+            .filter(|_| primary == router.first.member.id())
+        {
+            Some(own) => Some(own.into()),
+            None => Some(
+                address_of(router, primary)
+                    .await?
+                    .with_offset(client.offset),
+            ),
+        }
+    };
     match (&words[0].to_ascii_lowercase()[..], &words[1..]) {
         (b"get-master-addr-by-name", [_]) => {
             leader

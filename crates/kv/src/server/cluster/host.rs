@@ -257,10 +257,10 @@ impl ShardHost {
         {
             return;
         }
-        let map = Arc::new(Map::new(self.id, Some(catalog), hosts, first, &others));
+        let map = Map::new(self.id, Some(catalog), hosts, first, &others);
         drop(open);
         // First, because a new subscriber checks the map after it has subscribed.
-        self.router.maps.send_replace(Arc::clone(&map));
+        let map = self.router.publish(map);
         end_subscriptions(&former, &map);
         self.router.news().send_replace(());
     }

@@ -81,24 +81,45 @@ fn command_info(name: &[u8]) -> Answer {
     let arity = if exact { least } else { -least };
     let none = || Answer::Array(Vec::new());
     let [from, to, step] = spec.keys.positions();
-    let flag = match spec.access {
-        Access::Read => Some("readonly"),
-        Access::Write => Some("write"),
-        Access::Data if spec.keys == Keys::Counted => Some("movablekeys"),
-        Access::Data | Access::Server => None,
-    };
+    let flags = [
+        (spec.access == Access::Read || name.ends_with("_ro")).then_some("readonly"),
+        (spec.access == Access::Write).then_some("write"),
+        (spec.keys == Keys::Counted).then_some("movablekeys"),
+    ];
     Answer::Array(vec![
         Answer::text(name),
         Answer::Integer(arity),
-        Answer::Array(flag.map(Answer::Simple).into_iter().collect()),
+        Answer::Array(flags.into_iter().flatten().map(Answer::Simple).collect()),
         Answer::Integer(from),
         Answer::Integer(to),
         Answer::Integer(step),
         none(),
-        none(),
+        Answer::Array(tips(name).iter().copied().map(Answer::text).collect()),
         none(),
         none(),
     ])
+}
+
+/// Returns the tips by which a cluster client chooses the hosts for a command, and joins their
+/// answers. Without them it would ask one host for all keys.
+fn tips(name: &str) -> &'static [&'static str] {
+    const ALL: &str = "request_policy:all_shards";
+    const SPLIT: &str = "request_policy:multi_shard";
+    const SUM: &str = "response_policy:agg_sum";
+    const SUCCEEDED: &str = "response_policy:all_succeeded";
+    const SPECIAL: &str = "response_policy:special";
+    const VARIES: &str = "nondeterministic_output";
+    match name {
+        "dbsize" => &[ALL, SUM],
+        "flushall" | "flushdb" => &[ALL, SUCCEEDED],
+        "keys" => &[ALL, "nondeterministic_output_order"],
+        "randomkey" => &[ALL, SPECIAL, VARIES],
+        "scan" => &[VARIES, "request_policy:special", SPECIAL],
+        "del" | "exists" | "touch" | "unlink" => &[SPLIT, SUM],
+        "mget" => &[SPLIT],
+        "mset" => &[SPLIT, SUCCEEDED],
+        _ => &[],
+    }
 }
 
 /// Answers `TIME` with the clock of this member.

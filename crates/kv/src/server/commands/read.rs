@@ -154,8 +154,9 @@ impl Read {
         self.all_keys(&mut |key| store.ownership().serves(key))
     }
 
-    /// Joins the answers of several shards to a read that names no keys.
-    pub(crate) fn merge(&self, answers: Vec<Answer>, bytes_max: usize) -> Answer {
+    /// Joins the answers of several shards to a read that names no keys. Also returns the cursor
+    /// of a scan that has further pages.
+    pub(crate) fn merge(&self, answers: Vec<Answer>, bytes_max: usize) -> (Answer, Option<u64>) {
         let (mut count, mut next, mut keys) = (0, None::<u64>, Vec::new());
         for answer in answers {
             match (answer, &self.query) {
@@ -173,7 +174,7 @@ impl Read {
                 (answer, _) => keys.extend(Some(answer).filter(|it| *it != Answer::Nil)),
             }
         }
-        match self.query {
+        let answer = match self.query {
             Query::Scan { .. } => {
                 // All shards scan in the same order, so the page ends where the shortest does.
                 let is_before = |key: &[u8]| next.is_none_or(|next| scan_position(key) < next);
@@ -190,6 +191,15 @@ impl Read {
             Query::Random(_) if keys.is_empty() => Answer::Nil,
             Query::Random(seed) => keys.swap_remove(seed as usize % keys.len()),
             _ => Answer::Integer(count),
+        };
+        (answer, next)
+    }
+
+    /// Returns the cursor of a scan.
+    pub(crate) const fn cursor(&mut self) -> Option<&mut u64> {
+        match &mut self.query {
+            Query::Scan { cursor, .. } => Some(cursor),
+            _ => None,
         }
     }
 
@@ -326,6 +336,12 @@ impl Read {
             Query::Random(seed) => {
                 work.spend(overdue * 2)?;
                 store.random_key(*seed).map_or(Answer::Nil, Answer::Bulk)
+            }
+            // After a split, the store still has keys that the new shard counts.
+            _ if store.ownership().purge_from.is_some() => {
+                let view = store.view();
+                work.spend(view.len() * Work::KEY)?;
+                Answer::count(view.entries().count() as u64)
             }
             _ => {
                 work.spend(overdue)?;

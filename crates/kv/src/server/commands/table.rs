@@ -259,7 +259,7 @@ pub(crate) static COMMANDS: [CommandSpec; 87] = [
     spec("select", 1..=1, Server, Keys::None, super::select,
         "connection", "Chooses a data set."),
     spec("sentinel", 1..=MANY, Server, Keys::None, |a| alone(Alone::Sentinel(a.words.to_vec())),
-        "sentinel", "Returns the address of the leader."),
+        "sentinel", "Returns the address of the primary of this data set."),
     spec("set", 2..=MANY, Write, Keys::First, set::set,
         "string", "Sets a key."),
     spec("setbit", 3..=3, Write, Keys::First, |a| Ok(a.change(change::setbit)),

@@ -1,9 +1,11 @@
 //! `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` in a data set that speaks Redis Cluster.
 //!
-//! Clients ask every host that their map names first for a shard. That map may be older than an election, which sends no
-//! client elsewhere. So a command covers all shards of this host, unless it has to count each key once.
+//! Clients ask every host that their map names as a primary. That map may be old, because any host
+//! of a shard serves it and so sends no client elsewhere. A command therefore covers all shards of
+//! this host, unless it has to count each key once.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::Mutex;
 
 use quorate_core::{ReadLevel, RequestError};
 
@@ -11,76 +13,174 @@ use super::Connection;
 use super::reads::Asking;
 use super::routing::HOPS_MAX;
 use crate::server::admin::member::Member;
-use crate::server::commands::answer::{Answer, MOVING, refused};
+use crate::server::commands::answer::{Answer, MOVING, Shape, refused};
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Request, Write};
+use crate::server::shard::topology::{Range, Role, Topology, covers};
+use crate::server::support::lock;
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
-const OLD_MAP: &str = "CLUSTERDOWN other hosts lead shards that you may expect here: nothing was done. \
-    Ask for CLUSTER SLOTS, and then each host that it names first";
+const OLD_MAP: &str = "CLUSTERDOWN other hosts have keys that you may expect here: nothing was done. \
+    Ask for CLUSTER SLOTS, and begin again on each host that it names first";
 
-/// Shards that a command covers.
-#[derive(Clone, Copy)]
-pub(super) enum Scope {
-    /// Those for which the map names this host first.
-    Primary,
-    /// Those that this host serves.
-    Held,
+/// Number of machines from which on [`MapReaders`] forgets them all.
+const MAP_READERS_MAX: usize = 10_000;
+
+/// Machines whose clients have asked this host for the map, each with the epoch of the last one.
+#[derive(Debug, Default)]
+pub(crate) struct MapReaders(Mutex<HashMap<String, u64>>);
+
+/// Scan that a connection has under way.
+pub(super) struct Scan {
+    /// Cursor of its next page.
+    cursor: u64,
+    /// Slots that all its pages have covered.
+    covered: Vec<Slots>,
+    /// Slots of which this host was the primary at its beginning.
+    led: Vec<Slots>,
+}
+
+/// Returns `true` if a request is about all keys, and waits for a leader.
+pub(super) fn needs_all_shards(request: &Request) -> bool {
+    match request {
+        Request::Read(read, terms) => !read.names_keys() && terms.is_plain(),
+        Request::Write(write) => matches!(write.shape, Shape::Plain("flushall" | "flushdb")),
+        _ => false,
+    }
+}
+
+fn slots_of<'a>(ranges: impl Iterator<Item = &'a Range>) -> Vec<Slots> {
+    ranges.map(|it| it.slots).collect()
+}
+
+/// Returns the shards that a read covers on this host. With `may_repeat`, other hosts may cover
+/// them, too.
+///
+/// # Errors
+/// The answer, if a client would take these keys for all that it does not get elsewhere.
+fn scope(topology: &Topology<'_, impl Member>, may_repeat: bool) -> Result<Vec<Slots>, Answer> {
+    let (map, own) = (topology.map, topology.map.own);
+    if let Some(Range { id, .. }) = topology.ranges.iter().find(|it| it.primary.is_none()) {
+        return Err(map.moved(*id, 0, 0));
+    }
+    // With one cut link, a copy can be without a leader for long while the others serve.
+    let is_out_of_reach = |it: &Range| {
+        !map.has_leader(it.id) && map.substitute(it.id).is_some_and(|it| !map.is_up(it))
+    };
+    let held = topology.held_by(own);
+    let (role, last_led) = (topology.role(own), topology.last_led(own));
+    Ok(match role {
+        Role::Primary if may_repeat => slots_of(held.filter(|it| !is_out_of_reach(it))),
+        // Hosts may differ on the primary of a shard that does not serve, so that none would count
+        // it.
+        Role::Primary => slots_of(held.filter(|it| {
+            let leader = map.catalog.shards[&it.id].leader;
+            [it.primary, leader].contains(&Some(own)) || !map.is_served(it.id)
+        })),
+        // For clients that still take it for the primary, it stands for the host that has taken
+        // over.
+        Role::Replica(heir)
+            if !may_repeat
+                && !last_led.is_empty()
+                && covers(&slots_of(topology.led_by(heir)), last_led) =>
+        {
+            slots_of(topology.led_by(heir))
+        }
+        Role::Replica(_) | Role::Empty => slots_of(held),
+        Role::Bystander(_) => {
+            let held = slots_of(held);
+            if held.is_empty() || !covers(&held, last_led) {
+                return Err(Answer::Error(OLD_MAP.into()));
+            }
+            held
+        }
+    })
 }
 
 impl<M: Member> Connection<M> {
-    /// Answers a request about all keys.
-    pub(super) async fn on_all_keys(&mut self, request: Request) -> Answer {
-        let scope = match &request {
-            Request::Read(read, _) if !read.may_repeat_keys() => Scope::Primary,
-            _ => Scope::Held,
-        };
-        let own = self.own_slots(scope);
-        let lists = matches!(&request, Request::Read(read, _) if !read.is_dbsize());
-        if self.has_lost_slots(scope, &own) || (lists && own.is_empty()) {
-            return Answer::Error(OLD_MAP.into());
+    /// Reads the catalog after a start, or refuses the requests that need it. The first log would
+    /// answer them for its own keys, although database 0 may have further shards.
+    pub(super) async fn await_all_shards(&mut self, requests: &mut [Request]) {
+        let first = &self.routing.router.first;
+        if self.routing.is_cluster() || self.routing.database > 0 || first.member.is_leaderless() {
+            return;
         }
+        let is_needed = first.policy.read_level != ReadLevel::Local;
+        if let Err(refusal) = self.routing.confirm(is_needed, self.calls.deadline).await {
+            for request in requests.iter_mut().filter(|it| needs_all_shards(it)) {
+                *request = Request::Unfit(refusal.clone());
+            }
+        }
+    }
+
+    /// Answers a request about all keys.
+    pub(super) async fn on_all_keys(&mut self, request: Request) -> Result<Answer, Answer> {
+        // The client may have its map from a host that knows more.
+        let is_arriving = self.routing.map.is_arriving(self.routing.database, None);
+        (self.routing.confirm(is_arriving, self.calls.deadline)).await?;
         match request {
-            Request::Read(read, terms) => self.read_all(&read, terms, scope).await,
+            Request::Read(_, terms) if !terms.is_plain() => Err(Answer::err(
+                "a log index belongs to one shard: read all keys without a level",
+            )),
+            Request::Read(read, _) => self.read_all(read).await,
             Request::Write(write) => self.flush_all(&write).await,
             _ => unreachable!("only these are about all keys"),
         }
     }
 
-    /// Returns `true` if this host has led other slots than its `own` when the client connected, or last asked for this `scope`.
-    ///
-    /// With its old map, it would miss these slots without a sign.
-    fn has_lost_slots(&mut self, scope: Scope, own: &[Slots]) -> bool {
-        let (map, listed) = (&self.routing.map, &mut self.routing.listed[scope as usize]);
-        let Some(former) = listed.replace(Arc::clone(&map.catalog)) else {
-            return false;
-        };
-        let is_kept = |old: Slots| {
-            let common = |new: &Slots| {
-                Slots::new(old.start().max(new.start()), old.end().min(new.end())).len()
-            };
-            own.iter().map(common).sum::<u16>() == old.len()
-        };
-        former.serving().any(|(_, shard)| {
-            shard.data_set == self.routing.database
-                && shard.leader == Some(map.own)
-                && !is_kept(shard.slots)
-        })
+    pub(super) fn topology(&self) -> Topology<'_, M> {
+        Topology::new(&self.routing.map, self.routing.database)
     }
 
-    /// Returns the slots of each shard in a scope.
-    fn own_slots(&self, scope: Scope) -> Vec<Slots> {
-        let map = &self.routing.map;
-        let own = map
-            .shards(self.routing.database)
-            .filter(|(_, shard)| match scope {
-                Scope::Primary => {
-                    (map.servers(shard).first()).is_some_and(|(id, _)| *id == map.own)
-                }
-                Scope::Held => map.holds(shard),
-            });
-        own.map(|(_, shard)| shard.slots).collect()
+    /// Notes that the client gets the present map. Most clients ask for it on a connection of its
+    /// own.
+    pub(super) fn on_map_told(&mut self) {
+        self.known_epoch = self.routing.router.map().history.epoch;
+        let mut readers = lock(&self.shared.map_readers.0);
+        if readers.len() >= MAP_READERS_MAX {
+            readers.clear();
+        }
+        readers.insert(self.caller.machine().into(), self.known_epoch);
+    }
+
+    /// Returns `true` if a host that the client may not know as a primary has taken over a shard
+    /// from this one. No redirection tells it, so it would count the others and miss that shard.
+    fn has_old_map(&self) -> bool {
+        let (topology, own) = (self.topology(), self.routing.map.own);
+        let readers = lock(&self.shared.map_readers.0);
+        let known = readers.get(self.caller.machine()).copied();
+        topology.last_handover(own) > self.known_epoch.max(known.unwrap_or(0))
+            && topology.role(own) == Role::Primary
+    }
+
+    /// Returns the scan that `read` begins or continues, if this host has these slots now. It
+    /// begins anew if this host has become the primary of slots that its earlier pages lack.
+    ///
+    /// # Errors
+    /// The answer, if slots that the client expects here have left. It may have scanned their new
+    /// host already.
+    fn continue_scan(&self, read: &mut Read, held: &[Slots]) -> Result<Option<Scan>, Answer> {
+        let Some(cursor) = read.cursor() else {
+            return Ok(None);
+        };
+        let led = slots_of(self.topology().led_by(self.routing.map.own));
+        let mut scan = Scan {
+            cursor: *cursor,
+            covered: held.to_vec(),
+            led,
+        };
+        if let Some(former) = self.scan.as_ref().filter(|it| it.cursor == *cursor) {
+            if !covers(held, &former.led) {
+                return Err(Answer::Error(OLD_MAP.into()));
+            } else if covers(&former.covered, &scan.led) {
+                scan.covered.retain(|it| covers(&former.covered, &[*it]));
+                scan.led.clone_from(&former.led);
+            } else {
+                *cursor = 0;
+            }
+        }
+        Ok(Some(scan))
     }
 
     /// Returns `true` if a shard has not been split since the map gave it these slots. Otherwise
@@ -99,17 +199,21 @@ impl<M: Member> Connection<M> {
         false
     }
 
-    async fn read_all(&mut self, read: &Read, terms: Terms, scope: Scope) -> Answer {
-        if !terms.is_plain() {
-            return Answer::err("a log index belongs to one shard: read all keys without a level");
+    async fn read_all(&mut self, mut read: Read) -> Result<Answer, Answer> {
+        if !read.may_repeat_keys() && self.has_old_map() {
+            // Only once, because the client may get its map from another host.
+            self.known_epoch = self.routing.map.history.epoch;
+            return Err(Answer::Error(OLD_MAP.into()));
         }
         'again: for _ in 0..HOPS_MAX {
+            let shards = scope(&self.topology(), read.may_repeat_keys())?;
+            let scan = self.continue_scan(&mut read, &shards)?;
             let mut answers = Vec::new();
-            for slots in self.own_slots(scope) {
-                let reads = [read.clone()].into();
+            for slots in shards {
+                let (terms, reads) = (Terms::default(), [read.clone()].into());
                 for answer in self.ask(slots.start(), &mut Asking { terms, reads }).await {
                     match answer {
-                        Answer::Error(_) => return without_redirection(answer),
+                        Answer::Error(_) => return Err(without_redirection(answer)),
                         answer => answers.push(answer),
                     }
                 }
@@ -117,16 +221,23 @@ impl<M: Member> Connection<M> {
                     continue 'again;
                 }
             }
-            return read.merge(answers, self.shared.config.limits.answer_bytes_max);
+            let bytes_max = self.shared.config.limits.answer_bytes_max;
+            let (answer, next) = read.merge(answers, bytes_max);
+            if let Some(scan) = scan {
+                self.scan = next.map(|cursor| Scan { cursor, ..scan });
+            }
+            return Ok(answer);
         }
-        Answer::Error(MOVING.into())
+        Err(Answer::Error(MOVING.into()))
     }
 
-    async fn flush_all(&mut self, write: &Write) -> Answer {
-        if self.own_slots(Scope::Primary).is_empty() {
-            return Answer::Error("READONLY this host leads no shard of this database".into());
+    async fn flush_all(&mut self, write: &Write) -> Result<Answer, Answer> {
+        let topology = self.topology();
+        if topology.role(topology.map.own).follows().is_some() {
+            let refusal = "READONLY this host is not the primary of any shard of this database";
+            return Err(Answer::Error(refusal.into()));
         }
-        let mut left = self.own_slots(Scope::Held);
+        let mut left = scope(&topology, true)?;
         let (mut has_flushed, mut hops) = (false, 0);
         while let Some(slots) = left.pop() {
             let refusal = match self.flush_from(write, slots).await {
@@ -143,13 +254,13 @@ impl<M: Member> Connection<M> {
                 Ok(None) => Answer::Error(MOVING.into()),
                 Err(refusal) => without_redirection(refusal),
             };
-            return if has_flushed {
+            return Err(if has_flushed {
                 refused(RequestError::Unknown)
             } else {
                 refusal
-            };
+            });
         }
-        Answer::OK
+        Ok(Answer::OK)
     }
 
     /// Empties the shard with the first of these slots. Returns the end of its slots, or `None` if it has refused.

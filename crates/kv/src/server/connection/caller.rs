@@ -6,6 +6,7 @@ use super::clients::Clients;
 use crate::server::admin::info;
 use crate::server::commands::answer::{Answer, Protocol};
 use crate::server::commands::arguments::{is_one_of, syntax_error};
+use crate::server::shard::topology::Role;
 
 /// Name and protocol version of a connection.
 #[derive(Debug)]
@@ -29,13 +30,20 @@ impl Caller {
         }
     }
 
+    /// Returns its address without the port.
+    pub(crate) fn machine(&self) -> &str {
+        self.address.rsplit_once(':').map_or("", |(host, _)| host)
+    }
+
     /// Resets name, protocol version and user.
     pub(crate) fn reset(&mut self) {
         (self.name, self.protocol, self.user) = (Bytes::new(), Protocol::default(), None);
     }
 
     /// `HELLO [version [AUTH user password] [SETNAME name]]`
-    pub(crate) fn hello(&mut self, words: &[Bytes], is_cluster: bool) -> Answer {
+    ///
+    /// `role` is that of this host, if the data set speaks Redis Cluster.
+    pub(crate) fn hello(&mut self, words: &[Bytes], role: Option<Role>) -> Answer {
         let (mut protocol, mut name) = (self.protocol, None);
         let mut words = words.iter();
         if let Some(version) = words.next() {
@@ -58,6 +66,9 @@ impl Caller {
             }
         }
         self.protocol = protocol;
+        let mode = info::mode(role.is_some());
+        // Plain drivers read this to learn if they may write. Every member takes writes.
+        let role = role.and_then(Role::follows).map_or("master", |_| "replica");
         Answer::Map(vec![
             (Answer::text("server"), Answer::text("quorate")),
             (
@@ -66,9 +77,8 @@ impl Caller {
             ),
             (Answer::text("proto"), Answer::Integer(protocol.number())),
             (Answer::text("id"), Answer::count(self.id)),
-            (Answer::text("mode"), Answer::text(info::mode(is_cluster))),
-            // Drivers read this to learn if they may write. Every member takes writes.
-            (Answer::text("role"), Answer::text("master")),
+            (Answer::text("mode"), Answer::text(mode)),
+            (Answer::text("role"), Answer::text(role)),
             (Answer::text("modules"), Answer::Array(Vec::new())),
         ])
     }

@@ -11,6 +11,7 @@ use super::calls::LogIndex;
 use super::{Connection, End};
 use crate::server::admin::log::LogCommand;
 use crate::server::admin::member::Member;
+use crate::server::admin::redis_cluster::Viewpoint;
 use crate::server::admin::{self, backup, catalog, info, redis_cluster, sentinel};
 use crate::server::commands::Alone;
 use crate::server::commands::answer::{Answer, NO_DATABASE, failure};
@@ -23,10 +24,7 @@ impl<M: Member> Connection<M> {
         let (router, database) = (&*self.routing.router, self.routing.database);
         let answer = match alone {
             Alone::Select(database) => return self.select(database).await,
-            Alone::Cluster(words) => {
-                let (offset, deadline) = (self.routing.entrance.offset, self.calls.deadline);
-                redis_cluster::answer(router, &words, database, offset, deadline).await
-            }
+            Alone::Cluster(words) => Box::pin(self.cluster(&words)).await,
             Alone::Hello(words) => {
                 let answer = self.hello(words).await;
                 self.describe();
@@ -38,9 +36,13 @@ impl<M: Member> Connection<M> {
                 self.describe();
                 answer
             }
-            Alone::Config(words) => admin::config(&words, &self.shared.config),
-            Alone::Info(sections) => info::info(router, &sections, database, self.process()).await,
-            Alone::Role => info::role(&router.first.member.status().await),
+            Alone::Config(words) => {
+                admin::config(&words, &self.shared.config, &router.map().catalog)
+            }
+            Alone::Info(sections) => {
+                info::info(router, &sections, self.viewpoint(), self.process()).await
+            }
+            Alone::Role => info::role(router, self.viewpoint()).await,
             Alone::Wait => info::acknowledged(router, database).await,
             Alone::Quorate(words) => Box::pin(self.quorate(&words))
                 .await
@@ -49,11 +51,7 @@ impl<M: Member> Connection<M> {
                 let scripts = Arc::clone(&router.first.evaluator.scripts);
                 self.calls.on_thread(move || scripts.order(&words)).await
             }
-            Alone::Sentinel(words) => {
-                let own = self.stream.local_addr().ok();
-                let own = own.filter(|_| router.announced.is_none());
-                sentinel::answer(&words, &router.first.member, own).await
-            }
+            Alone::Sentinel(words) => Box::pin(self.sentinel(&words)).await,
             Alone::Subscribe(order) => return self.subscribe(order).await.map(|()| None),
             Alone::Multi | Alone::Discard | Alone::Unwatch | Alone::Exec | Alone::Watch(_) => {
                 unreachable!("they wait for nothing, or go to the shard of their keys")
@@ -80,6 +78,38 @@ impl<M: Member> Connection<M> {
         self.routing.refresh();
         self.reply(answer).await?;
         Ok(None)
+    }
+
+    fn viewpoint(&self) -> Viewpoint {
+        let is_announced = self.routing.router.announced.is_some();
+        Viewpoint {
+            database: self.routing.database,
+            offset: self.routing.entrance.offset,
+            reached: self.stream.local_addr().ok().filter(|_| !is_announced),
+        }
+    }
+
+    /// Tries to confirm a map that may be outdated, before a client is told where to go.
+    async fn check_map(&mut self) {
+        if self.routing.is_in_doubt(None) {
+            let _ = self.routing.confirm(false, self.calls.deadline).await;
+        }
+    }
+
+    async fn cluster(&mut self, words: &[Bytes]) -> Answer {
+        self.check_map().await;
+        if redis_cluster::asks_for_map(words) {
+            self.on_map_told();
+        }
+        let (router, deadline) = (&self.routing.router, self.calls.deadline);
+        redis_cluster::answer(router, words, self.viewpoint(), deadline).await
+    }
+
+    async fn sentinel(&mut self, words: &[Bytes]) -> Answer {
+        if self.routing.router.first.member.knows_leader() {
+            self.check_map().await;
+        }
+        sentinel::answer(words, &self.routing.router, self.viewpoint()).await
     }
 
     /// Answers `SELECT`.

@@ -80,7 +80,9 @@ impl<M: Member> Connection<M> {
         if self.shared.users.is_some() && self.caller.user.is_none() {
             return Answer::Error("NOAUTH HELLO needs AUTH <user> <password> here".into());
         }
-        self.caller.hello(&words, self.routing.is_cluster())
+        let role = || self.topology().role(self.routing.map.own);
+        let role = self.routing.is_cluster().then(role);
+        self.caller.hello(&words, role)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Connection of one client.
 
 pub(super) mod admission;
-mod all_keys;
+pub(super) mod all_keys;
 pub(super) mod budget;
 mod caller;
 mod calls;
@@ -80,6 +80,7 @@ pub(crate) struct Shared {
     /// A permit for each thread that may answer slow reads.
     pub(crate) slow_reads: Arc<Semaphore>,
     pub(crate) clients: Clients,
+    pub(crate) map_readers: all_keys::MapReaders,
     pub(crate) metrics: ServerMetrics,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
@@ -99,6 +100,10 @@ pub(crate) struct Connection<M> {
     ended: oneshot::Receiver<()>,
     caller: Caller,
     multi: Multi,
+    /// Epoch of the last map that the client is taken to know: when it connected, or asked here.
+    known_epoch: u64,
+    /// Scan of several shards that the client has begun last.
+    scan: Option<all_keys::Scan>,
     /// Events for the client, if it listens.
     listening: Option<Listening>,
     /// Copy of the state that the client is fetching.
@@ -139,12 +144,14 @@ impl<M: Member> Connection<M> {
         shared.metrics.on_connected();
         Self {
             stream,
+            known_epoch: router.map().history.epoch,
             routing: Routing::new(router, entrance),
             calls: Calls::new(Arc::clone(&shared)),
             caller: Caller::new(id, address),
             shared,
             ended,
             multi: Multi::default(),
+            scan: None,
             listening: None,
             worked: 0,
             recent_bytes: 0,

@@ -5,12 +5,14 @@
 //! has to wait for the answers before it. Two rules avoid most of that: reads among writes are
 //! proposed, too, and small reads and writes behind a script join its job.
 
+use std::convert::identity;
 use std::io;
 
 use bytes::Bytes;
 use quorate_core::ReadLevel;
 use tokio::time::Instant;
 
+use super::all_keys::needs_all_shards;
 use super::settle::{Open, Pending, Then};
 use super::{Connection, End};
 use crate::catalog::ShardId;
@@ -34,8 +36,8 @@ const KEYS_MAX: usize = 16;
 /// Next step for a request of this round.
 enum Step {
     Answer(Answer),
-    /// Rejected, because this member has no leader.
-    Leaderless,
+    /// Rejected, because this member has no leader. The connection ends.
+    Leaderless(Answer),
     /// Work for the shard of a slot.
     Shard(u16, Work),
     /// `WATCH` for keys in a slot.
@@ -114,7 +116,10 @@ fn needs_leader<M>(request: &Request, route: &Route<M>) -> bool {
 
 impl<M: Member> Connection<M> {
     /// Executes the requests of a round and writes the answers in order.
-    pub(super) async fn execute(&mut self, requests: Vec<Request>) -> io::Result<Option<End>> {
+    pub(super) async fn execute(&mut self, mut requests: Vec<Request>) -> io::Result<Option<End>> {
+        if self.routing.router.is_unconfirmed() && requests.iter().any(needs_all_shards) {
+            Box::pin(self.await_all_shards(&mut requests)).await;
+        }
         let mut open = Open::new(requests.len(), M::propose);
         let mut mode = self.mode(&requests).await;
         let (mut sent_away, mut late) = (false, false);
@@ -134,9 +139,9 @@ impl<M: Member> Connection<M> {
             }
             let pending = match step {
                 Step::Answer(answer) => Pending::Ready(answer),
-                Step::Leaderless => {
+                Step::Leaderless(refusal) => {
                     sent_away = true;
-                    Pending::Ready(Answer::Error(NO_LEADER.into()))
+                    Pending::Ready(refusal)
                 }
                 Step::Shard(slot, work) => {
                     let started = self.start(slot, work, late, &mut open).await;
@@ -145,7 +150,8 @@ impl<M: Member> Connection<M> {
                 Step::Watch(slot, keys) => Pending::Ready(self.watch(slot, keys).await),
                 Step::AllKeys(_) if late => Pending::Ready(Answer::Error(LATE.into())),
                 Step::AllKeys(request) => {
-                    Pending::Ready(Box::pin(self.on_all_keys(*request)).await)
+                    let answer = Box::pin(self.on_all_keys(*request)).await;
+                    Pending::Ready(answer.unwrap_or_else(identity))
                 }
                 Step::Attend(alone) => match self.attend(alone).await? {
                     Some(end) => return Ok(Some(end)),
@@ -212,7 +218,7 @@ impl<M: Member> Connection<M> {
     /// Returns `true` if the `open` requests have to be answered before `step`.
     fn has_to_wait<F>(&self, step: &Step, open: &Open<M, F>) -> bool {
         let (slot, work) = match step {
-            Step::Answer(_) | Step::Leaderless => return false,
+            Step::Answer(_) | Step::Leaderless(_) => return false,
             Step::Watch(..) | Step::AllKeys(_) | Step::Attend(_) => return true,
             Step::Shard(slot, work) => (*slot, work),
         };
@@ -292,12 +298,23 @@ impl<M: Member> Connection<M> {
         let aim = self.multi.aim.with(aim)?;
         let is_in_session = matches!(request, Request::Write(write) if write.place.is_some());
         if let (Aim::Slot(slot), false) = (aim, is_in_session) {
-            self.routing.find(slot)?;
+            self.routing.find_surely(slot)?;
         }
         if is_cluster {
             self.multi.aim = aim;
         }
         Ok(aim)
+    }
+
+    /// Returns the step for a request whose shard has no leader.
+    fn reject(&self, id: ShardId, slot: u16) -> Step {
+        let refusal = self.routing.without_leader(id, slot);
+        // Cluster clients need the connection for the other shards.
+        if self.routing.is_cluster() {
+            Step::Answer(refusal)
+        } else {
+            Step::Leaderless(refusal)
+        }
     }
 
     fn plan(&mut self, request: Request, slot: u16, mut mode: Mode) -> Step {
@@ -310,7 +327,7 @@ impl<M: Member> Connection<M> {
                 if route.keys_can_move {
                     self.multi.on_refusal(&request, budget);
                 }
-                return Step::Leaderless;
+                return self.reject(route.id, slot);
             }
             (mode.proposes_reads, mode.joins) = (false, false);
         }
@@ -380,7 +397,3 @@ impl<M: Member> Connection<M> {
         Ok(true)
     }
 }
-
-/// Answer of a member that has heard no leader for long. Clients that know `LOADING` connect again and repeat the command.
-const NO_LEADER: &str = "LOADING NOTLEADER this member has heard no leader for 2 s: nothing was done. \
-    Connect to another member";

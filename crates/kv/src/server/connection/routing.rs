@@ -9,8 +9,8 @@ use quorate_core::ReadLevel;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::catalog::{Catalog, ShardId};
-use crate::server::commands::answer::{Answer, MOVING};
+use crate::catalog::ShardId;
+use crate::server::commands::answer::{Answer, MOVING, NO_ANSWER, refused};
 use crate::server::shard::Shard;
 use crate::server::shard::address::Entrance;
 use crate::server::shard::router::{LOOK_EVERY, Map, Route, Router};
@@ -29,8 +29,6 @@ pub(super) struct Routing<M> {
     pub(super) router: Arc<Router<M>>,
     pub(super) map: Arc<Map<M>>,
     maps: watch::Receiver<Arc<Map<M>>>,
-    /// Catalog that the client is taken to know when it asks for all keys, for each `Scope`.
-    pub(super) listed: [Option<Arc<Catalog>>; 2],
     pub(super) database: u16,
     pub(super) entrance: Entrance,
 }
@@ -43,7 +41,6 @@ impl<M: Shard> Routing<M> {
             map: router.map(),
             router,
             maps,
-            listed: [None, None],
             database: entrance.database,
             entrance,
         }
@@ -54,10 +51,51 @@ impl<M: Shard> Routing<M> {
     pub(super) fn refresh(&mut self) {
         if self.maps.has_changed().unwrap_or(false) {
             self.map = Arc::clone(&self.maps.borrow_and_update());
-            for listed in self.listed.iter_mut().filter(|it| it.is_none()) {
-                *listed = self.map.stored_catalog().cloned();
-            }
         }
+    }
+
+    /// Returns `true` if other hosts may already send clients here for a slot, or with `None` for
+    /// any, although this host's map does not.
+    pub(super) fn is_in_doubt(&self, slot: Option<u16>) -> bool {
+        self.router.is_unconfirmed() || self.map.is_arriving(self.database, slot)
+    }
+
+    /// Takes a map that has all that was ordered before.
+    ///
+    /// # Errors
+    /// The answer to a request, if that fails and `is_needed`. Otherwise it waits only briefly,
+    /// because shards go on while the catalog has no leader.
+    pub(super) async fn confirm(&mut self, is_needed: bool, round: Deadline) -> Result<(), Answer> {
+        let mut at = round.latest_start();
+        if !is_needed {
+            at = at.min(Instant::now() + round.span / 4);
+        }
+        let outcome = if self.router.first.member.is_leaderless() {
+            Err(refused(NO_ANSWER))
+        } else {
+            self.router.update_map(Deadline { at, ..round }).await
+        };
+        self.refresh();
+        if is_needed { outcome } else { Ok(()) }
+    }
+
+    /// Returns the answer for a slot whose shard has heard no leader on this host for long.
+    pub(super) fn without_leader(&self, id: ShardId, slot: u16) -> Answer {
+        let (map, offset) = (&self.map, self.entrance.offset);
+        // Cluster clients ask for the map again after these words, and others connect again after
+        // `LOADING`.
+        let word = match self.is_cluster() {
+            true if map.substitute(id).is_some() => return map.moved(id, slot, offset),
+            true => "CLUSTERDOWN",
+            false => "LOADING",
+        };
+        let other = map.primary(id).filter(|it| *it != map.own);
+        let other = other.and_then(|it| map.address(it, offset));
+        let other = other.map_or_else(String::new, |it| format!(", such as {it}"));
+        Answer::Error(format!(
+            "{word} NOTLEADER this member has heard no leader for 2 s: nothing was done. \
+             Connect to another member{other}"
+        ))
     }
 
     /// Takes the latest map, and makes sure that there is no catalog if it has none.
@@ -86,6 +124,14 @@ impl<M: Shard> Routing<M> {
         self.map.route(self.database, slot, self.entrance.offset)
     }
 
+    /// Does the same, but returns `None` for a redirection that might come back.
+    pub(super) fn find_surely(&self, slot: u16) -> Result<Option<&Route<M>>, Answer> {
+        match self.find(slot) {
+            Err(_) if self.is_in_doubt(Some(slot)) => Ok(None),
+            found => found,
+        }
+    }
+
     /// Returns the way for a request in `slot`, which shards have refused so many times. After a
     /// refusal, it first waits until a shard serves the slot.
     ///
@@ -98,7 +144,7 @@ impl<M: Shard> Routing<M> {
         deadline: Deadline,
     ) -> Result<&Route<M>, Answer> {
         let moving = || Answer::Error(MOVING.into());
-        let waits = refusals > 0 || self.find(slot)?.is_none();
+        let waits = refusals > 0 || self.find_surely(slot)?.is_none();
         if refusals > HOPS_MAX || (waits && !Box::pin(self.await_served(slot, deadline)).await?) {
             return Err(moving());
         }
@@ -110,6 +156,10 @@ impl<M: Shard> Routing<M> {
         let (mut news, latest) = (self.router.news().subscribe(), deadline.latest_start());
         while Instant::now() < latest {
             self.refresh();
+            if self.find(slot).is_err() && self.is_in_doubt(Some(slot)) {
+                let is_arriving = self.map.is_arriving(self.database, Some(slot));
+                self.confirm(is_arriving, deadline).await?;
+            }
             if let Some(route) = self.find(slot)? {
                 let serves = move |store: &KvStore, _| {
                     let own = store.ownership();
@@ -119,6 +169,11 @@ impl<M: Shard> Routing<M> {
                 if let Ok(Ok((true, _))) = timeout_at(latest, read).await {
                     return Ok(true);
                 }
+            } else if let Some(id) = self.owner(slot)
+                && self.is_cluster()
+                && self.map.substitute(id).is_some()
+            {
+                return Err(self.map.moved(id, slot, self.entrance.offset));
             }
             let _ = timeout_at(latest.min(Instant::now() + LOOK_EVERY), news.changed()).await;
         }

@@ -12,7 +12,7 @@ use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, Protocol, refused};
 use crate::server::commands::subscription::{Subscription, Topic, database_of, slot_of_events};
 use crate::server::commands::{Alone, Request};
-use crate::server::events::Subscriber;
+use crate::server::events::{Audience, Subscriber};
 use crate::server::shard::ShardState;
 
 /// Number of events that are written before other tasks run.
@@ -51,8 +51,12 @@ impl<M: Member> Connection<M> {
             }
         }
         let (state, id) = (Arc::clone(self.events_state()), self.caller.id);
+        let audience = Audience {
+            database: self.routing.database,
+            offset: self.routing.entrance.offset,
+        };
         let Listening { client, state } = self.listening.get_or_insert_with(|| Listening {
-            client: state.events.subscriber(id),
+            client: state.events.subscriber(id, audience),
             state,
         });
         let events = &state.events;
@@ -95,7 +99,9 @@ impl<M: Member> Connection<M> {
         self.routing.await_catalog(self.calls.deadline).await?;
         for name in &order.channels {
             let slot = slot_of_events(order.topic, name);
-            slot.map(|slot| self.routing.find(slot)).transpose()?;
+            if let Some(slot) = slot {
+                self.routing.route(slot, 0, self.calls.deadline).await?;
+            }
         }
         let map = &self.routing.map;
         let shards = map

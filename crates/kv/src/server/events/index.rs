@@ -146,10 +146,14 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::events::Audience;
 
     #[test]
     fn an_event_is_compared_only_with_patterns_that_name_a_part_of_its_key() {
-        let (mut index, listener) = (Index::default(), Arc::new(Listener::new(1, Arc::default())));
+        let (mut index, listener) = (
+            Index::default(),
+            Arc::new(Listener::new(1, Audience::default(), Arc::default())),
+        );
         let forms = [
             "__keyspace@0__:job:#:*",
             "__keyspace@*__:job:#:*",

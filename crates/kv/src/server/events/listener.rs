@@ -81,10 +81,18 @@ impl Event {
     }
 }
 
+/// Data set whose primary a client follows, and the distance of its port from the client port.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Audience {
+    pub(crate) database: u16,
+    pub(crate) offset: u16,
+}
+
 /// Subscribed client.
 #[derive(Debug)]
 pub(crate) struct Listener {
     pub(super) id: u64,
+    pub(super) audience: Audience,
     queue: Mutex<Queue>,
     /// Size of the events for all clients, in bytes.
     all_bytes: Arc<AtomicUsize>,
@@ -101,9 +109,10 @@ struct Queue {
 }
 
 impl Listener {
-    pub(super) fn new(id: u64, all_bytes: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(id: u64, audience: Audience, all_bytes: Arc<AtomicUsize>) -> Self {
         Self {
             id,
+            audience,
             queue: Mutex::default(),
             all_bytes,
             woken: Notify::new(),
@@ -196,7 +205,7 @@ mod tests {
     fn clients_that_take_no_events_cost_a_limited_number_of_bytes() {
         let all = Arc::<AtomicUsize>::default();
         let listeners: Vec<_> = (0..20)
-            .map(|id| Listener::new(id, Arc::clone(&all)))
+            .map(|id| Listener::new(id, Audience::default(), Arc::clone(&all)))
             .collect();
         let subject: Arc<[u8]> = [b'k'; 1000].into();
         for _ in 0..2 * BYTES_MAX / 1000 {

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use self::changes::{Changes, Piece};
 use self::index::Index;
+pub(crate) use self::listener::Audience;
 use self::listener::{Channel, Event, Listener};
 use crate::server::commands::subscription::Topic;
 use crate::store::KeyChange;
@@ -78,9 +79,9 @@ impl Subscriber {
 
 impl Events {
     /// Returns a client without subscriptions. All that it gets must be ended before it is dropped.
-    pub(crate) fn subscriber(&self, id: u64) -> Subscriber {
+    pub(crate) fn subscriber(&self, id: u64, audience: Audience) -> Subscriber {
         Subscriber {
-            listener: Arc::new(Listener::new(id, Arc::clone(&self.queued_bytes))),
+            listener: Arc::new(Listener::new(id, audience, Arc::clone(&self.queued_bytes))),
             names: Default::default(),
             bytes: 0,
         }
@@ -117,38 +118,43 @@ impl Events {
         }
     }
 
-    /// Returns the clients that wait for `+switch-master`.
-    async fn followers(&self) -> Vec<Arc<Listener>> {
-        let (mut name, mut found) = (Vec::new(), Vec::new());
+    /// Calls `tell` for each subscription to `+switch-master` of a client of this data set.
+    async fn followers(&self, database: u16, mut tell: impl FnMut(&Listener, Option<&Arc<[u8]>>)) {
+        let mut name = Vec::new();
         Channel::SwitchMaster.write(&[], &mut name);
         let index = self.index.lock().await;
-        index.find(&name, u64::MAX, |listener, _| {
-            found.push(Arc::clone(listener));
+        index.find(&name, u64::MAX, |listener, pattern| {
+            if listener.audience.database == database {
+                tell(listener, pattern);
+            }
         });
-        found
     }
 
-    pub(crate) async fn follows_leader(&self) -> bool {
-        !self.followers().await.is_empty()
+    pub(crate) async fn follows_primary(&self, database: u16) -> bool {
+        let mut is_followed = false;
+        self.followers(database, |_, _| is_followed = true).await;
+        is_followed
     }
 
-    /// Disconnects those clients, because the address of the new leader is not known.
-    pub(crate) async fn end_following(&self) {
-        for listener in self.followers().await {
-            listener.end("TRYAGAIN the leader has changed: connect again and ask for it");
-        }
-    }
-
-    /// Tells `+switch-master`.
-    pub(crate) async fn announce_leader(&self, text: &str) {
-        let index = self.index.lock().await;
-        tell(
-            &index,
-            Channel::SwitchMaster,
-            text.as_bytes(),
-            u64::MAX,
-            &mut Vec::new(),
-        );
+    /// Tells `+switch-master`, with the `text` for the offset of each client's port. Without one,
+    /// it disconnects the client, which then asks again.
+    pub(crate) async fn announce_primary(
+        &self,
+        database: u16,
+        text: impl Fn(u16) -> Option<String>,
+    ) {
+        let tell = |listener: &Listener, pattern: Option<&Arc<[u8]>>| {
+            let Some(text) = text(listener.audience.offset) else {
+                return listener
+                    .end("TRYAGAIN the leader has changed: connect again and ask for it");
+            };
+            listener.push(Event {
+                channel: Channel::SwitchMaster,
+                subject: text.as_bytes().into(),
+                pattern: pattern.cloned(),
+            });
+        };
+        self.followers(database, tell).await;
     }
 
     /// Tells subscribers of changes. Never returns.
@@ -296,7 +302,7 @@ mod tests {
                 &Command::set(format!("{number:01000}").as_bytes(), b"").encode(),
             );
         }
-        let mut client = events.subscriber(1);
+        let mut client = events.subscriber(1, Audience::default());
         events
             .subscribe(&mut client, Topic::Channel, &"__keyevent@0__:del".into())
             .await;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Time for which commands wait for an election. After that they are rejected at once.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Set while this member has no leader, so that clients should use another member.
 #[derive(Clone, Debug, Default)]

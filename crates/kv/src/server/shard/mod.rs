@@ -8,6 +8,7 @@ pub(crate) mod node;
 pub(crate) mod readers;
 pub(crate) mod router;
 pub(crate) mod space;
+pub(crate) mod topology;
 pub(crate) mod turns;
 pub(crate) mod version;
 

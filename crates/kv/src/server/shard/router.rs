@@ -2,17 +2,19 @@
 //!
 //! There is always a map. A cluster without a catalog has one with a single shard, the first log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_core::{Durability, NodeId, Policy, ReadLevel};
+use quorate_core::{Durability, NodeId, Policy, ReadLevel, WriteAck};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ShardState;
 use super::address::ClientAddress;
 use super::evaluator::Evaluator;
+use super::topology::History;
 use crate::catalog::{Catalog, Shard, ShardId};
 use crate::server::commands::answer::{Answer, NO_ANSWER, NO_DATABASE, refused};
 use crate::server::commands::script::Scripts;
@@ -36,6 +38,8 @@ pub(crate) struct Route<M> {
     pub(crate) index_base: u64,
     /// `true` if its keys can move to another shard. The map sets it.
     pub(crate) keys_can_move: bool,
+    /// Set while this host is its primary, and is cut off from the backups that it needs.
+    pub(crate) is_isolated: Arc<AtomicBool>,
 }
 
 impl<M> Route<M> {
@@ -54,6 +58,7 @@ impl<M> Route<M> {
             state,
             index_base: 0,
             keys_can_move: false,
+            is_isolated: Arc::default(),
         }
     }
 }
@@ -75,6 +80,7 @@ pub(crate) struct Map<M> {
     pub(crate) hosts: BTreeMap<NodeId, KnownHost>,
     /// Logs that are open on this host.
     pub(crate) routes: BTreeMap<ShardId, Arc<Route<M>>>,
+    pub(crate) history: History,
     /// Shards of each data set in the order of their slots, so that a request needs one search.
     spans: BTreeMap<u16, Vec<Span<M>>>,
 }
@@ -86,6 +92,8 @@ struct Span<M> {
     id: ShardId,
     is_held: bool,
     is_led: bool,
+    /// `true` while it moves here. Other hosts may learn first that it has arrived.
+    is_arriving: bool,
     route: Option<Arc<Route<M>>>,
 }
 
@@ -114,14 +122,20 @@ impl<M: super::Shard> Map<M> {
             catalog,
             is_stored,
             hosts,
+            history: History::default(),
             spans: BTreeMap::new(),
         };
+        let changes = map.catalog.open_changes().map(|(_, change)| change);
+        let wanted = changes.filter(|it| it.goal.hosts.contains(&own));
+        let wanted: BTreeSet<_> = wanted.map(|it| it.shard).collect();
         for (id, shard) in map.catalog.serving() {
+            let is_open = map.routes.contains_key(&id) && !shard.leaving.contains(&own);
             let span = Span {
                 start: shard.slots.start(),
                 id,
                 is_held: map.holds(shard),
                 is_led: shard.leader == Some(own),
+                is_arriving: !map.holds(shard) && (is_open || wanted.contains(&id)),
                 route: map.routes.get(&id).cloned(),
             };
             let spans = map.spans.entry(shard.data_set).or_default();
@@ -149,13 +163,27 @@ impl<M: super::Shard> Map<M> {
 
     /// Returns the answer that sends a request for `slot` to a host of shard `id`.
     pub(crate) fn moved(&self, id: ShardId, slot: u16, offset: u16) -> Answer {
-        Answer::Error(match self.servers(&self.catalog.shards[&id]).first() {
-            Some((_, address)) => {
-                let address = address.with_offset(offset);
-                format!("MOVED {slot} {}:{}", address.host, address.port)
-            }
+        let primary = self.primary(id);
+        Answer::Error(match primary.and_then(|it| self.address(it, offset)) {
+            Some(ClientAddress { host, port }) => format!("MOVED {slot} {host}:{port}"),
             None => format!("CLUSTERDOWN no host of shard {id} is known: nothing was done"),
         })
+    }
+
+    /// Returns the host that serves a shard whose copy on this host does not.
+    ///
+    /// That is only ever its leader, which sends no client on. So redirections do not go round.
+    pub(crate) fn substitute(&self, id: ShardId) -> Option<NodeId> {
+        let leader = self.catalog.shards[&id].leader.filter(|it| *it != self.own);
+        leader.filter(|_| self.is_served(id) && self.primary(id) == leader)
+    }
+
+    /// Returns `true` if the shard of a slot moves here, or with `None` any shard of the data set.
+    pub(crate) fn is_arriving(&self, database: u16, slot: Option<u16>) -> bool {
+        match slot {
+            Some(slot) => self.span(database, slot).is_some_and(|it| it.is_arriving),
+            None => self.spans(database).iter().any(|it| it.is_arriving),
+        }
     }
 
     fn spans(&self, database: u16) -> &[Span<M>] {
@@ -190,6 +218,12 @@ impl<M: super::Shard> Map<M> {
         data_set.is_some_and(|it| it.is_cluster)
     }
 
+    /// Returns `true` if a data set is the first log, as in a cluster without a catalog. Its
+    /// primary is then the leader of that log.
+    pub(crate) fn is_first_log(&self, database: u16) -> bool {
+        !self.is_cluster(database) && self.owner(database, 0) == Some(ShardId::FIRST)
+    }
+
     /// Returns `true` if this host has a shard of a data set that has heard no leader for long.
     pub(crate) fn is_leaderless(&self, database: u16) -> bool {
         let held = self.spans(database).iter().filter(|it| it.is_held);
@@ -200,14 +234,27 @@ impl<M: super::Shard> Map<M> {
     /// Returns `true` if a shard serves, as far as this host can tell: by its copy, or else by its links to those of others.
     pub(crate) fn is_served(&self, id: ShardId) -> bool {
         let shard = &self.catalog.shards[&id];
-        let is_up = |id: &NodeId| self.hosts.get(id).is_some_and(|it| it.is_up);
-        if self.holds(shard) {
-            (self.routes.get(&id)).is_some_and(|it| !it.member.is_leaderless())
+        let is_held = self.holds(shard);
+        let has_leader = is_held && self.has_leader(id);
+        let is_up = |host: &NodeId| self.is_up(*host) && (*host != self.own || has_leader);
+        let has_quorum = 2 * shard.hosts.iter().filter(|it| is_up(it)).count() > shard.hosts.len();
+        if is_held && !has_leader && !self.has_leader(ShardId::FIRST) {
+            // A link can be open and carry nothing.
+            false
         } else if shard.policy.protocol.is_consensus() {
-            2 * shard.hosts.iter().filter(|id| is_up(id)).count() > shard.hosts.len()
+            has_leader || has_quorum
         } else {
-            shard.leader.as_ref().is_some_and(is_up)
+            // A primary stays one without its backups.
+            let has_primary = has_leader || shard.leader.as_ref().is_some_and(is_up);
+            has_primary && (has_quorum || shard.hosts.is_empty() || !asks_quorum(shard.policy))
         }
+    }
+
+    /// Returns `true` if a log is open on this host, and has heard a leader lately.
+    pub(crate) fn has_leader(&self, id: ShardId) -> bool {
+        let route = self.routes.get(&id);
+        route
+            .is_some_and(|it| !it.member.is_leaderless() && !it.is_isolated.load(Ordering::Relaxed))
     }
 
     /// Returns the number of data sets that have a port of their own.
@@ -227,15 +274,44 @@ impl<M: super::Shard> Map<M> {
         shard.hosts.is_empty() || shard.hosts.contains(&self.own)
     }
 
-    /// Returns the hosts of a shard whose addresses are known. Clients are sent to the first: the leader, or one that is up.
-    pub(crate) fn servers(&self, shard: &Shard) -> Vec<(NodeId, &ClientAddress)> {
-        let has_it = |id: &NodeId| shard.hosts.is_empty() || shard.hosts.contains(id);
-        let hosts = self.hosts.iter().filter(|(id, _)| has_it(id));
-        let mut servers: Vec<_> = hosts
-            .filter_map(|(id, host)| Some((*id, host.address.as_ref()?)))
-            .collect();
-        servers.sort_by_key(|(id, _)| (!self.hosts[id].is_up, Some(*id) != shard.leader));
-        servers
+    /// Returns `true` if `host` serves a shard.
+    pub(crate) fn is_host(&self, id: ShardId, host: NodeId) -> bool {
+        let hosts = &self.catalog.shards[&id].hosts;
+        hosts.is_empty() || hosts.contains(&host)
+    }
+
+    pub(crate) fn is_up(&self, host: NodeId) -> bool {
+        self.hosts.get(&host).is_some_and(|it| it.is_up)
+    }
+
+    /// Returns the address of a host's port at this `offset`.
+    pub(crate) fn address(&self, host: NodeId, offset: u16) -> Option<ClientAddress> {
+        Some(self.hosts.get(&host)?.address.as_ref()?.with_offset(offset))
+    }
+
+    /// Returns the host to which clients are sent for a shard.
+    ///
+    /// All hosts have to name the same, or `KEYS` and `DBSIZE` on the primaries would not add up.
+    /// So a host goes by its own links only while it has reason to doubt the leader in its map.
+    pub(crate) fn primary(&self, id: ShardId) -> Option<NodeId> {
+        let shard = &self.catalog.shards[&id];
+        let (is_served, is_informed) = (self.is_served(id), self.has_leader(ShardId::FIRST));
+        let is_known = |host: &NodeId| *host == self.own || self.hosts[host].address.is_some();
+        let hosts = self
+            .hosts
+            .keys()
+            .copied()
+            .filter(|it| self.is_host(id, *it));
+        hosts.filter(is_known).min_by_key(|&host| {
+            let (is_up, is_leader) = (self.is_up(host), shard.leader == Some(host));
+            if is_served || is_informed {
+                let is_alive = is_up || (is_leader && is_served && is_informed);
+                (false, !is_alive, !is_leader)
+            } else {
+                // This host is cut off. If any hosts serve, they are among those it does not hear.
+                (host == self.own, is_up, !is_leader)
+            }
+        })
     }
 }
 
@@ -252,6 +328,8 @@ pub(crate) struct Router<M> {
     pub(crate) announced: Option<ClientAddress>,
     /// `true` if the server can run further logs.
     has_host: bool,
+    /// `true` once a quorum has confirmed a map since the start.
+    was_confirmed: AtomicBool,
 }
 
 impl<M: super::Shard> Router<M> {
@@ -266,7 +344,22 @@ impl<M: super::Shard> Router<M> {
             config: config.clone(),
             announced: None,
             has_host,
+            was_confirmed: AtomicBool::new(!has_host || !can_have_catalog(config.policy)),
         }
+    }
+
+    /// Gives the connections a new map, which continues the epochs of the former one.
+    pub(crate) fn publish(&self, mut map: Map<M>) -> Arc<Map<M>> {
+        let hosts: Vec<_> = map.hosts.keys().copied().collect();
+        map.history = self.map().history.after(&map.catalog, &hosts);
+        let map = Arc::new(map);
+        self.maps.send_replace(Arc::clone(&map));
+        map
+    }
+
+    /// Returns `true` while the map may be from long before the start of this process.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        !self.was_confirmed.load(Ordering::Acquire)
     }
 
     /// Returns the latest map.
@@ -281,8 +374,7 @@ impl<M: super::Shard> Router<M> {
 
     /// Fails with the reason if this cluster cannot have data sets.
     pub(crate) fn can_shard(&self) -> Result<(), Answer> {
-        let policy = self.first.policy;
-        if !policy.protocol.is_consensus() || policy.durability != Durability::Fsync {
+        if !can_have_catalog(self.first.policy) {
             return Err(Answer::err(
                 "the catalog of data sets is in the first log, which needs raft or paxos, and fsync, for that",
             ));
@@ -309,7 +401,9 @@ impl<M: super::Shard> Router<M> {
 
     /// Waits until the map has all that was ordered before.
     pub(crate) async fn update_map(&self, deadline: Deadline) -> Result<(), Answer> {
-        self.await_map(ReadLevel::Linearizable, deadline).await
+        self.await_map(ReadLevel::Linearizable, deadline).await?;
+        self.was_confirmed.store(true, Ordering::Release);
+        Ok(())
     }
 
     /// Waits until the map has the catalog that a read of this `level` returns.
@@ -336,4 +430,15 @@ impl<M: super::Shard> Router<M> {
         });
         updated.await.unwrap_or(Err(NO_ANSWER)).map_err(refused)
     }
+}
+
+/// Returns `true` if a first log with this policy never loses an entry, as the catalog needs.
+fn can_have_catalog(policy: Policy) -> bool {
+    policy.protocol.is_consensus() && policy.durability == Durability::Fsync
+}
+
+/// Returns `true` if the leader of a log with this policy serves only with a majority of its
+/// voters.
+pub(crate) const fn asks_quorum(policy: Policy) -> bool {
+    matches!(policy.write_ack, WriteAck::Quorum | WriteAck::All)
 }

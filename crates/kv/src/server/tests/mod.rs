@@ -8,6 +8,7 @@ mod reads;
 mod routing;
 #[cfg(feature = "scripts")]
 mod scripts;
+mod topology;
 mod transactions;
 mod unread;
 
@@ -27,7 +28,7 @@ use quorate_node::{
 use quorate_raft::{Raft, RaftConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::{Limits, Server, ServerConfig};
@@ -36,8 +37,10 @@ use crate::server::admin::member::{Admin, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::status::{Status, StoreStatus};
+use crate::server::cluster::host::Arrival;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
+use crate::server::shard::router::Router;
 use crate::store::{KvSnapshot, Observer, Reply};
 
 /// Member that applies every write at once, but answers only when the test allows it.
@@ -286,6 +289,8 @@ fn config() -> ServerConfig {
 /// Running server, with the means to close it.
 struct Running {
     address: String,
+    /// Takes clients that have connected at the port of a data set.
+    arrivals: mpsc::Sender<Arrival>,
     close: watch::Sender<bool>,
     serving: JoinHandle<()>,
 }
@@ -305,13 +310,19 @@ async fn updated(version: u16, allowed: usize) -> (Fake, Running, Client) {
 }
 
 fn run(member: &Fake, server: Server) -> Running {
-    let address = server.local_addr().unwrap().to_string();
-    let (close, closing) = watch::channel(false);
-    let serving = tokio::spawn(server.serve_member(member.clone(), closing));
+    let router = Router::new(member.id(), member.clone(), &server.config, false);
+    run_router(&Arc::new(router), server)
+}
+
+fn run_router(router: &Arc<Router<Fake>>, server: Server) -> Running {
+    let (address, (close, closing)) = (server.local_addr().unwrap(), watch::channel(false));
+    let (arrivals, arrived) = mpsc::channel(1);
+    let serving = server.serve_router(Arc::clone(router), arrived, closing);
     Running {
-        address,
+        address: address.to_string(),
+        arrivals,
         close,
-        serving,
+        serving: tokio::spawn(serving),
     }
 }
 

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_core::{NodeId, Policy};
-use tokio::sync::{mpsc, watch};
 
-use super::{Client, Fake, Running, Server, UNLIMITED, config};
+use super::{Client, Fake, Running, Server, UNLIMITED, config, run_router};
 use crate::catalog::{Catalog, Order, ShardId};
 use crate::server::shard::router::{Map, Route, Router};
 
@@ -26,14 +25,9 @@ async fn serve(first: &Fake, second: &Fake) -> (Running, Client) {
     let (state, scripts) = (Arc::default(), Arc::default());
     let route = Route::new(ShardId::new(1), second.clone(), state, config(), scripts);
     let map = Map::new(own, catalog, BTreeMap::new(), &router.first, &[&route]);
-    router.maps.send_replace(Arc::new(map));
+    router.publish(map);
     let server = Server::bind("127.0.0.1:0", config()).await.unwrap();
-    let (address, (close, closing)) = (server.local_addr().unwrap(), watch::channel(false));
-    let running = Running {
-        address: address.to_string(),
-        close,
-        serving: tokio::spawn(server.serve_router(router, mpsc::channel(1).1, closing)),
-    };
+    let running = run_router(&router, server);
     let client = Client::connect(&running).await;
     (running, client)
 }
