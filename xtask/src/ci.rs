@@ -192,19 +192,16 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
     ]
 }
 
-/// Real processes under load and faults, an unmodified client, and the deployment files.
-fn clusters() -> Result<Vec<Step>> {
+/// Real processes under load and faults, unmodified clients, and the deployment files.
+fn clusters(all: bool) -> Result<Vec<Step>> {
     const LAB: &str = "quorate-lab";
     let server = target()?.join("debug/quorate-kv");
     let demo = "demo --seconds 9 --fault kill,corrupt-state,pause --clients 16 --server";
+    let mut clients = script("Redis clients", "crates/kv/tests/clients/run.sh");
+    clients.arguments.extend(all.then(|| "--all".to_owned()));
     let mut steps = vec![
         built("demo", LAB, demo),
-        script("Redis clients", "crates/kv/tests/clients/run.sh").needs(&[
-            needs::VENV,
-            needs::NODE,
-            needs::NPM,
-            needs::REDIS_CLI,
-        ]),
+        clients.needs(&[needs::VENV, needs::NODE, needs::NPM, needs::REDIS_CLI]),
         script("deployment files", "deploy/check.sh")
             .needs(&[
                 needs::VENV,
@@ -245,7 +242,7 @@ fn run_steps(all: bool) -> Result<()> {
         .probe()
         .and_then(|hash| seed_of(&hash))
         .unwrap_or(0);
-    let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters()?).collect();
+    let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters(all)?).collect();
     let mut simulations = simulations(seed);
     // One job, so that it takes little from the simulator, which ends last.
     let mut cross = vec![

@@ -1,8 +1,10 @@
-"""shards.py SERVER: redis-cli -c and the cluster clients of redis-py and ioredis against four shards, across a split and a kill."""
+"""shards.py SERVER [LIBRARY…]: redis-cli -c, the cluster client of redis-py and those of cluster.js against four shards, across a split, a move and a kill."""
 
 import contextlib
 import itertools
+import json
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -64,11 +66,30 @@ class Hosts:
             return False
         return all(client(port).execute_command("QUORATE", "SHARDS") == shards for port in self.ports.values())
 
+    def first_shard(self) -> dict[str, str]:
+        return next(shard for shard in self.shards() if shard["slots"].startswith("0-"))
+
+    def fail_over(self) -> None:
+        """Lets another host lead a shard. The former leader goes on as a follower."""
+        shard = self.first_shard()
+        heir = followers(shard)[0]
+        client(self.ports[int(shard["leader"])]).execute_command("QUORATE", "SHARD", shard["shard"], "TRANSFER", heir)
+        until(lambda: self.first_shard()["leader"] == heir and self.agree())
+
     def kill_a_leader(self) -> None:
         id = next(int(shard["leader"]) for shard in self.shards() if shard["leader"] != "1")
         self.processes[id].kill()
         del self.ports[id]
         until(self.agree)
+
+
+def followers(shard: dict[str, str]) -> list[str]:
+    return [id for id in shard["hosts"].split(",") if id != shard["leader"]]
+
+
+def strangers(shard: dict[str, str]) -> str:
+    """Returns the hosts that do not have a shard."""
+    return " ".join(str(id) for id in HOSTS if str(id) not in shard["hosts"].split(","))
 
 
 def port_with_neighbour() -> int:
@@ -82,9 +103,9 @@ def cli(port: int, *words: str) -> str:
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=30, check=False).stdout.strip()
 
 
-def ioredis(stack: contextlib.ExitStack, port: int) -> Callable[..., str]:
-    """Starts ioredis, and returns a function that lets it run a command or `tests`."""
-    command = ["node", Path(__file__).with_name("ioredis_cluster.js"), str(port)]
+def javascript(stack: contextlib.ExitStack, library: str, port: int) -> Callable[..., str]:
+    """Starts a client of cluster.js, and returns a function that gives it a line."""
+    command = ["node", Path(__file__).with_name("cluster.js"), library, str(port)]
     node = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
     stack.callback(node.kill)
 
@@ -96,11 +117,20 @@ def ioredis(stack: contextlib.ExitStack, port: int) -> Callable[..., str]:
 
 
 def python(r: RedisCluster) -> Callable[..., str]:
+    """Returns a function that takes the same lines, except `tests`."""
+    scan: Iterator[str] = iter([])
+
     def ask(*words: str) -> str:
+        nonlocal scan
         try:
-            answer = r.execute_command(*words)
-        except (redis.RedisError, redis.exceptions.RedisClusterException) as error:
-            return repr(error)
+            if words == ("scan",):
+                r.nodes_manager.initialize()
+                scan = r.scan_iter(count=7)
+                return json.dumps([next(scan)])
+            answer = json.dumps(list(scan)) if words == ("rest",) else r.execute_command(*words)
+        # `scan_iter` raises KeyError for a primary that has left the map.
+        except (redis.RedisError, redis.exceptions.RedisClusterException, KeyError) as error:
+            return json.dumps(repr(error))
         return "OK" if answer is True else answer
 
     return ask
@@ -113,7 +143,7 @@ def check_keys(r: RedisCluster) -> None:
         try:
             return bool(r.flushdb()) and r.dbsize(target_nodes=r.PRIMARIES) == 0
         except redis.exceptions.ClusterDownError:
-            # A host that has lost a shard says so once on each connection.
+            # A host that has handed a shard to a replica may say so once on each connection.
             return False
 
     until(flush)
@@ -215,6 +245,21 @@ def write_across(event: Callable[[], None], writers: list[Writer]) -> None:
 
 
 @contextlib.contextmanager
+def scans(clients: dict[str, Callable[..., str]], wanted: list[str], may_fail: bool) -> Iterator[None]:
+    """Begins a scan with each client, and finishes it after the body. It must find all keys, or fail so that a new one does."""
+    first = {name: json.loads(ask("scan")) for name, ask in clients.items()}
+    yield
+    for name, ask in clients.items():
+        found, rest = first[name], json.loads(ask("rest"))
+        if isinstance(rest, str):
+            # The scan of valkey-glide follows the map by itself.
+            assert may_fail and name != "glide", (name, rest)
+            print(f"     {name} begins again after {rest[:90]}")
+            found, rest = json.loads(ask("scan")), json.loads(ask("rest"))
+        assert isinstance(rest, list) and not set(wanted) - set(found + rest), (name, len(set(found + rest)))
+
+
+@contextlib.contextmanager
 def step(name: str) -> Iterator[None]:
     began = time.monotonic()
     yield
@@ -233,30 +278,41 @@ def main(stack: contextlib.ExitStack) -> None:
     port = hosts.ports[1]
     resp2 = RedisCluster("127.0.0.1", port, decode_responses=True, protocol=2)
     resp3 = RedisCluster("127.0.0.1", port, decode_responses=True, protocol=3)
-    node = ioredis(stack, port)
-    clients = {"resp2": python(resp2), "resp3": python(resp3), "ioredis": node, "cli": lambda *words: cli(port, *words)}
+    others = {library: javascript(stack, library, port) for library in sys.argv[2:]}
+    libraries = {"resp2": python(resp2), "resp3": python(resp3), **others}
+    clients = {**libraries, "cli": lambda *words: cli(port, *words)}
 
     def check_all() -> None:
         for r in (resp2, resp3):
             check_keys(r)
             check_transactions(r)
-        assert node("tests", *TAGS) == "OK"
+        for name, ask in others.items():
+            assert ask("tests", *TAGS) == "OK", name
         check_cli(port)
-        assert all("myself" in cli(other, "cluster", "nodes") for other in hosts.ports.values())
+        for nodes in (cli(other, "cluster", "nodes") for other in hosts.ports.values()):
+            assert nodes.count("myself") == 1 and len(nodes.splitlines()) == len(HOSTS), nodes
 
     def split_and_move() -> None:
         shard = hosts.shards()[-1]
         hosts.change(f"SHARD {shard['shard']} SPLIT")
-        others = [str(id) for id in HOSTS if str(id) not in shard["hosts"].split(",")]
-        hosts.change(f"SHARD {hosts.shards()[-1]['shard']} HOSTS {' '.join(others)} {shard['leader']}")
+        hosts.change(f"SHARD {hosts.shards()[-1]['shard']} HOSTS {strangers(shard)} {shard['leader']}")
+
+    def move_from_the_primary() -> None:
+        # Some clients scan one primary after the other, and are at this one now.
+        shard = hosts.first_shard()
+        hosts.change(f"SHARD {shard['shard']} HOSTS {strangers(shard)} {followers(shard)[0]}")
 
     with step("cluster clients"):
         check_all()
     with step("a data set on its own port"):
         check_data_set_on_its_port(hosts, resp2)
+    assert resp2.mset_nonatomic(dict.fromkeys(KEYS, 1))
+    for event, may_fail in ((hosts.fail_over, False), (move_from_the_primary, True)):
+        with step(f"scans across {event.__name__}"), scans(libraries, KEYS, may_fail):
+            event()
     writers = []
     for event in (split_and_move, hosts.kill_a_leader):
-        with step(f"writes across {event.__name__}"):
+        with step(f"writes and scans across {event.__name__}"), scans(libraries, KEYS, event != split_and_move):
             new = [Writer(f"{event.__name__}:{name}", ask) for name, ask in clients.items()]
             write_across(event, new)
             # Only the writes that were under way at a kill may fail.
