@@ -1,6 +1,7 @@
 #!/bin/bash
 # deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the manifests against their schema, the settings, the
-# alert rules, and the queries of the dashboard. Needs systemd-analyze, prometheus, promtool, and python3 with venv.
+# alert rules, and on a cluster that grows, the command of the pods and the queries of the dashboard.
+# Needs systemd-analyze, prometheus, promtool, and python3 with venv.
 set -eu
 server=$(realpath "$1")
 cd "$(dirname "$0")"
@@ -19,10 +20,11 @@ python3 -m venv "$work/python"
 "$work/python/bin/kubernetes-validate" --strict kubernetes.yaml
 
 # The settings are taken, but this member is alone and on loopback: it must not dial the hosts that the example names.
-sed -e "s|/var/lib/quorate|$work|; s|0.0.0.0:1[78]001|127.0.0.1:0|; s|^peers = .*|peers = \"1=127.0.0.1:1\"|" member.toml >"$work/member.toml"
-grep -q '^peers = "1=127.0.0.1:1"$' "$work/member.toml"
-timeout -s TERM 2 "$server" --config "$work/member.toml" --metrics-addr off >"$work/said" 2>"$work/log" || true
+sed -e "s|/var/lib/quorate|$work|; s|0.0.0.0:1[78]001|127.0.0.1:0|; s|^seeds = .*|seeds = \"1=127.0.0.1:1\"|" \
+    -e "s|^address = .*|address = \"127.0.0.1:1\"|" member.toml >"$work/member.toml"
+if grep internal "$work/member.toml"; then exit 1; fi
+timeout -s TERM 8 "$server" --config "$work/member.toml" --metrics-addr off >"$work/said" 2>"$work/log" || true
 grep -q '^ready id=1 ' "$work/said" || { cat "$work/log"; exit 1; }
 
-python3 dashboard.py "$server" prometheus
+"$work/python/bin/python" dashboard.py "$server" prometheus
 echo "deployment files: all are valid"

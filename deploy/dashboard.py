@@ -1,7 +1,11 @@
-"""dashboard.py QUORATE_KV PROMETHEUS: runs each query of grafana.json on three members under load. Each must return data."""
+"""dashboard.py QUORATE_KV PROMETHEUS: starts four hosts on loopback with the command of kubernetes.yaml, and puts them under load.
+
+The fourth must join by itself, each query of grafana.json must return data, and each metric of alerts.yaml must exist.
+"""
 import json
 import math
 import pathlib
+import re
 import socket
 import subprocess
 import sys
@@ -11,7 +15,12 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-TIME_MAX = 40
+import yaml
+
+TIME_MAX = 60
+PODS = 4
+# These have a series only while a goal is not met, and with certificates.
+RARE = {"quorate_cluster_log_unmet_goal", "quorate_certificate_expiry_timestamp_seconds"}
 
 
 def reserved_address():
@@ -24,16 +33,36 @@ def reserved_address():
     return address
 
 
+def read(name):
+    return pathlib.Path(__file__).with_name(name).read_text()
+
+
 def queries():
-    dashboard = json.loads(pathlib.Path(__file__).with_name("grafana.json").read_text())
-    return [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
+    panels = [target["expr"] for panel in json.loads(read("grafana.json"))["panels"] for target in panel["targets"]]
+    alerted = set(re.findall(r"quorate_\w+", read("alerts.yaml"))) - RARE
+    return panels + sorted(alerted) + [f'count(quorate_cluster_host_heard{{host="{PODS}"}} == 1) == {PODS}']
+
+
+def arguments(pod, work, clients, peers, metrics):
+    """Returns the arguments of a pod, with addresses on loopback in place of all its own."""
+    (hosts,) = (it for it in yaml.safe_load_all(read("kubernetes.yaml")) if it["kind"] == "StatefulSet")
+    (script,) = hosts["spec"]["template"]["spec"]["containers"][0]["args"]
+    variables = {"HOSTNAME": f"quorate-{pod}", "NAMESPACE": "default", "ZONE": ["a", "b", "c", ""][pod]}
+    line = subprocess.check_output(["sh", "-c", script.replace("exec quorate-kv", "echo")], env=variables, text=True)
+    line = re.sub(r"quorate-(\d+)\.quorate:18001", lambda name: peers[int(name[1])], line)
+    for old, new in ((f"quorate-{pod}.quorate.default.svc:17001", clients[pod]), ("0.0.0.0:17001", clients[pod]),
+                     ("0.0.0.0:18001", peers[pod]), ("0.0.0.0:19001", metrics[pod]), ("/data/member", f"{work}/{pod}")):
+        line = line.replace(old, new)
+    if set(re.findall(r"([\w.-]+):\d+", line)) != {"127.0.0.1"}:
+        sys.exit(f"an address is not on loopback: {line}")
+    return line.split()
 
 
 def write(address):
-    """Sends a few writes. A member that has no leader yet refuses them."""
+    """Makes a data set, and sends a few writes. A member that has no leader yet refuses them."""
     host, port = address.split(":")
     with socket.create_connection((host, port), timeout=5) as client:
-        client.sendall(b"SET a 1\r\n" * 20 + b"QUIT\r\n")
+        client.sendall(b"QUORATE DATABASE 1 CREATE raft\r\n" + b"SET a 1\r\n" * 20 + b"QUIT\r\n")
         while client.recv(4096):
             pass
 
@@ -54,16 +83,14 @@ def has_data(prometheus, query):
 
 
 def main(server, program, work, started):
-    clients, peers, metrics, (prometheus,) = ([reserved_address() for _ in range(count)] for count in (3, 3, 3, 1))
-    members = ",".join(f"{number}={address}" for number, address in enumerate(peers, 1))
+    clients, peers, metrics, (prometheus,) = ([reserved_address() for _ in range(count)] for count in (PODS, PODS, PODS, 1))
     log = open(f"{work}/log", "w")
 
     def start(*words):
         started.append(subprocess.Popen(words, stdout=log, stderr=log))
 
-    for number in range(3):
-        start(server, "--id", str(number + 1), "--data", f"{work}/{number}", "--peers", members, "--peer-addr", peers[number],
-              "--client-addr", clients[number], "--metrics-addr", metrics[number])
+    for pod in range(PODS):
+        start(server, *arguments(pod, work, clients, peers, metrics))
     config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [{"job_name": "quorate", "static_configs": [{"targets": metrics}]}]}
     pathlib.Path(f"{work}/prometheus.yml").write_text(json.dumps(config))
     start(program, f"--config.file={work}/prometheus.yml", f"--storage.tsdb.path={work}/tsdb", f"--web.listen-address={prometheus}")

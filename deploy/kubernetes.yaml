@@ -1,5 +1,6 @@
-# Three members on three hosts. Pod quorate-N is member N + 1. The first start waits until all three run.
-# After a lost volume, --repair gets its data back from the others. After a change of members, name the present ones in --peers.
+# A cluster that manages itself. Pod quorate-N is host N + 1. The first start waits until the first three run.
+# To grow, raise `replicas`. To shrink, order QUORATE REMOVE for each of the highest ids, wait until those pods have ended with
+# exit code 77, and lower `replicas`. After a lost volume, a pod gets its data back from the others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,6 +39,7 @@ metadata:
   name: quorate
 spec:
   serviceName: quorate
+  # At least 3, and at most as many as there are nodes.
   replicas: 3
   podManagementPolicy: Parallel
   selector:
@@ -62,13 +64,20 @@ spec:
           # Build it with deploy/Dockerfile, and put the name that it has in your registry here.
           image: quorate-kv
           command: [sh, -c]
+          # Any pod that knows --cluster-name and reaches port 18001 may join: choose your own, or use certificates.
           args:
             - >-
-              exec quorate-kv --repair --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member
+              exec quorate-kv --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member --cluster-name quorate ${ZONE:+--zone $ZONE}
+              --seeds 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001
               --client-addr 0.0.0.0:17001 --peer-addr 0.0.0.0:18001 --metrics-addr 0.0.0.0:19001
-              --peers 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001
-          # A little less than the limit below, so that writes are refused before the pod is killed.
+              --address $HOSTNAME.quorate:18001 --announce-addr $HOSTNAME.quorate.$NAMESPACE.svc:17001
           env:
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Empty unless your Kubernetes copies this label from the node to the pod.
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # A little less than the limit below, so that writes are refused before the pod is killed.
             - {name: QUORATE_MAX_MEMORY, value: "4000000000"}
           resources:
             limits: {memory: 4Gi}
@@ -83,7 +92,7 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
-          # A pod is ready once all its logs are back. Wait for that before you replace the next volume.
+          # Ready means that the next pod may be stopped. Wait for that before you replace the next volume, too.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2

@@ -43,6 +43,10 @@ pub struct LogHealth {
     pub wanted_copies: usize,
     /// Number of the zones with a live copy.
     pub zones: usize,
+    /// Size of its largest copy, in MiB.
+    pub mebibytes: u64,
+    /// `true` from the beginning of a change until its former hosts have left.
+    pub is_changing: bool,
     /// Goals that are not met.
     pub unmet: Vec<UnmetGoal>,
 }
@@ -91,9 +95,12 @@ impl Health {
                 "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
             ))
         });
+        let logs = catalog
+            .all_logs()
+            .filter(|it| !catalog.is_being_filled(it.0, it.1));
         Self {
             catalog: log((LogId::CATALOG, &survey.own_log)),
-            logs: catalog.all_logs().map(log).collect(),
+            logs: logs.map(log).collect(),
             hosts: catalog.members().map(host).collect(),
             problems: waiting
                 .chain(full)
@@ -226,6 +233,10 @@ impl LogHealth {
             .filter(|it| survey.heard.is_live(**it, copy));
         let zones: BTreeSet<_> = live.map(|it| survey.catalog.zone_of(*it)).collect();
         let outage = outage(survey, plan, copy, log).map(|why| Goal::Service.unmet(why));
+        let sizes = log
+            .hosts
+            .iter()
+            .filter_map(|it| survey.heard.copy(*it, copy));
         let mut this = Self {
             id: copy.log,
             name: log.name.clone(),
@@ -235,6 +246,8 @@ impl LogHealth {
             live_copies: survey.live(copy, log),
             wanted_copies: log.copies.into(),
             zones: zones.len(),
+            mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),
+            is_changing: log.change.is_some() || !log.leaving.is_empty(),
             unmet: outage.into_iter().collect(),
         };
         if log.history.is_some() {
@@ -273,7 +286,7 @@ fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Opti
             .count()
     };
     Some(if log.is_restoring {
-        "it begins from a backup, and serves once it has its copies".to_owned()
+        "it begins from a backup, and serves once a majority of its hosts has that".to_owned()
     } else if log.history.is_none() {
         let founders = survey.founders(log, plan, &[].into()).err();
         founders.unwrap_or_else(|| "it is being founded".to_owned())
@@ -310,7 +323,8 @@ fn placement(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> O
     let last = survey
         .catalog
         .changes
-        .get(&log.change.unwrap_or(log.placed));
+        .get(&log.change.unwrap_or(log.placed))
+        .filter(|it| it.source.is_none());
     match (unmet, last.map(|it| (&it.state, it))) {
         (unmet, Some((state, change))) if change.is_open() => {
             let percent = if let ChangeState::Running { percent, .. } = state {
@@ -332,7 +346,9 @@ fn placement(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> O
         }
         (None, _) => {
             let host = log.leaving.first()?;
-            Some(Goal::Copies.unmet(format!("host {host} is leaving it")))
+            let is_drained = survey.catalog.state_of(*host) != HostState::Active;
+            let goal = if is_drained { Goal::Drain } else { Goal::Hosts };
+            Some(goal.unmet(format!("host {host} is leaving it")))
         }
         (unmet, _) => unmet,
     }

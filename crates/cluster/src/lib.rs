@@ -39,5 +39,5 @@ pub use catalog::{
 pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use health::{Health, HostHealth, LogHealth};
 pub use keeper::Keeper;
-pub use planner::{Goal, UnmetGoal};
+pub use planner::{Forecast, Goal, UnmetGoal};
 pub use settings::Settings;

@@ -25,6 +25,12 @@ pub struct Settings {
     pub kinds: BTreeSet<String>,
     /// Time after which the copies of a silent host are replaced. Default: five minutes.
     pub replace_after: Duration,
+    /// `true` if the program opens the log of the catalog, and lets operators change its members.
+    /// That log then keeps the voters that they add. Default: `false`.
+    pub is_embedded: bool,
+    /// `false` if a quorum of the catalog counts at once after a start, although it may consist of
+    /// older copies. Default: `true`.
+    pub listens: bool,
 }
 
 impl Settings {
@@ -38,6 +44,8 @@ impl Settings {
             trusts_peers: false,
             kinds: BTreeSet::new(),
             replace_after: Duration::from_secs(300),
+            is_embedded: false,
+            listens: true,
         }
     }
 }

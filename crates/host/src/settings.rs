@@ -32,6 +32,9 @@ pub struct Settings {
     /// `true` if the member founds nothing. An empty one is a learner of the voters that its log
     /// names, and any other goes on with the members that it knows. Default: `false`.
     pub joins: bool,
+    /// `true` if the voters that the log names may be any present members. An empty member then joins
+    /// their cluster whoever has founded it, and listens for one before it founds. Default: `false`.
+    pub has_seeds: bool,
     /// Quiet time after which the log [rests](quorate_core::Replica::rest_after). Default: never.
     pub rests_after: Option<Duration>,
     /// `false` if a sole founder founds at once although it `repairs`.
@@ -53,6 +56,7 @@ impl Settings {
             repairs: false,
             learns_cluster: false,
             joins: false,
+            has_seeds: false,
             rests_after: None,
             listens: true,
         }

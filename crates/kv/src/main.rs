@@ -20,9 +20,11 @@ use quorate_core::{Durability, Founders, Position};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
-use quorate_kv::server::{AnnouncedAddress, Server, ServerMetrics, Users, raise_descriptor_limit};
+use quorate_kv::server::{
+    AnnouncedAddress, ClusterOptions, Server, ServerMetrics, Users, raise_descriptor_limit,
+};
 use quorate_kv::store::keep_spare_memory;
-use quorate_node::{Host, LogFailure, Node, StartError, StopReason};
+use quorate_node::{ClusterEnd, Host, LogFailure, Node, StartError, StopReason};
 use rustix::process::Signal;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -117,6 +119,7 @@ struct Surroundings {
     tls: Option<ForClients>,
     max_memory: Option<u64>,
     announced: Option<AnnouncedAddress>,
+    cluster: ClusterOptions,
 }
 
 /// Reads the settings, the users and the certificates, and starts the log output.
@@ -124,6 +127,9 @@ fn prepare() -> Result<(Options, Settings, Surroundings), End> {
     let all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
     let options = &all.member;
     let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
+    let cluster = all
+        .cluster(&settings)
+        .map_err(|error| End::new(78, error))?;
     settings.node.network = certificates::network(options, &settings.node.advertise)?;
     let (users, tls) = (access::users(options)?, ForClients::open(options)?);
     let filter = options.log.as_deref().unwrap_or("info");
@@ -145,6 +151,7 @@ fn prepare() -> Result<(Options, Settings, Surroundings), End> {
     });
     let surroundings = Surroundings {
         announced: announced.transpose()?,
+        cluster,
         metrics: metrics::Endpoint::of(options),
         users,
         tls,
@@ -193,7 +200,7 @@ async fn run(
     raise_descriptor_limit();
     let disk = SyncDelay::default();
     let (host, node) = tokio::select! {
-        started = start::start(options, settings, &disk) => started?,
+        started = start::start(options, settings, &disk, surroundings.cluster.manages) => started?,
         // Nothing is lost: a start can be cut off anywhere, and a repair is repeated.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");
@@ -219,9 +226,10 @@ async fn run(
         )
         .await
     };
-    let serving = serving.await;
-    if serving.is_ok() {
+    let (mut serving, mut is_removed) = (serving.await, false);
+    if let Ok(serving) = &mut serving {
         tokio::select! {
+            Ok(()) = serving => is_removed = true,
             _ = node.stopped() => {}
             // Only a new start can tell what the journal of the shards holds then, and clients would
             // stay with a host that goes on without its shards.
@@ -231,6 +239,10 @@ async fn run(
     }
     let failure = host.failure();
     host.stop().await;
+    if is_removed {
+        let why = "this host was removed from the cluster: order QUORATE ADD, or give an empty one a new id";
+        return Err(End::new(ClusterEnd::REMOVED, why));
+    }
     let (mut serving, stopped) = (serving?, node.stopped().await);
     // Clients that wait hear that the member has stopped before the process ends.
     close.send_replace(true);
@@ -308,6 +320,7 @@ async fn serve(
         .map_err(unheard)?
         .with_disk(disk)
         .with_metrics(counters)
+        .with_cluster(surroundings.cluster)
         .with_answer_time(settings.node.replica.request_timeout + ANSWER_GRACE);
     let server = match host {
         Some(host) => server.with_host(host, start::shard_logs(settings)),

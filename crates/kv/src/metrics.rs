@@ -53,8 +53,8 @@ impl Endpoint {
                 let sources = (node.clone(), server.clone(), options.clone());
                 let (first, host) = (node.clone(), host.cloned());
                 let logs = {
-                    let host = host.clone();
-                    move || crate::shard_metrics::counted_logs(first.clone(), host.clone())
+                    let server = server.clone();
+                    move || crate::shard_metrics::counted_logs(first.clone(), server.clone())
                 };
                 let more = move || {
                     let (node, server, options) = sources.clone();
@@ -63,7 +63,9 @@ impl Endpoint {
                         let files = tokio::task::spawn_blocking(move || of_files(&options));
                         let text = server.text(&node).await + &files.await.unwrap_or_default();
                         match host {
-                            Some(host) => text + &crate::shard_metrics::text(&node, &host).await,
+                            Some(host) => {
+                                text + &crate::shard_metrics::text(&node, &host, &server).await
+                            }
                             None => text,
                         }
                     }

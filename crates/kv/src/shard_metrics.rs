@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_core::StateMachine;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Catalog, Change, ShardId, State};
+use quorate_kv::server::ServerMetrics;
 use quorate_node::{Host, Node};
 use tokio::time::{Instant, timeout_at};
 
@@ -15,11 +16,12 @@ use tokio::time::{Instant, timeout_at};
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the metrics in the text format of Prometheus. There are none without a catalog.
-pub(crate) async fn text(first: &Node<KvStore>, host: &Host) -> String {
-    let Ok(Some(catalog)) = first.inspect(|store, _| store.catalog().cloned()).await else {
+pub(crate) async fn text(first: &Node<KvStore>, host: &Host, server: &ServerMetrics) -> String {
+    let Some(catalog) = server.catalog() else {
         return String::new();
     };
-    renamed(&host.metrics().await) + &of_stores(&catalog, first, host).await + &of_changes(&catalog)
+    let logs = renamed(&host.metrics().await) + &of_stores(&catalog, first, server).await;
+    logs + &of_changes(&catalog) + &server.cluster_text().await
 }
 
 /// Returns the shards in which this host votes, with their members if they run.
@@ -28,15 +30,20 @@ pub(crate) async fn text(first: &Node<KvStore>, host: &Host) -> String {
 /// is being founded or filled has no data to lose, and would make all its hosts unready at once.
 pub(crate) async fn counted_logs(
     first: Node<KvStore>,
-    host: Option<Host>,
+    server: ServerMetrics,
 ) -> Option<Vec<(String, Option<Node<KvStore>>)>> {
-    let catalog = first.inspect(|store, _| store.catalog().cloned());
-    let (Some(catalog), Some(host)) = (catalog.await.ok()?, host) else {
+    let stored = first
+        .inspect(|store, _| store.catalog().cloned())
+        .await
+        .ok()?;
+    // The server follows the first log a moment later, and may have stored a later catalog.
+    let known = [server.catalog(), stored].into_iter().flatten();
+    let Some(catalog) = known.max_by_key(|it| (it.last_change, it.last_shard)) else {
         return Some(Vec::new());
     };
     let own = first.status().borrow().id;
     let logs = catalog.logs_of(own).into_iter().filter_map(|id| {
-        let (shard, node) = (&catalog.shards[&id], host.get(&format!("shard-{id}")));
+        let (shard, node) = (&catalog.shards[&id], server.shard(id));
         // During a move, hosts vote before the catalog names them.
         let votes = |node: &Node<KvStore>| node.status().borrow().configuration.votes(own);
         let is_voter = shard.hosts.contains(&own) || node.as_ref().is_some_and(votes);
@@ -56,19 +63,25 @@ fn renamed(of_host: &str) -> String {
             return line.to_owned();
         }
         let line = line.replacen("quorate_", "quorate_shard_", 1);
-        line.replacen("{log=\"shard-", "{shard=\"", 1)
+        let Some((name, rest)) = line.split_once("{log=\"shard-") else {
+            return line;
+        };
+        // A log that was founded again has a further number.
+        let (copy, rest) = rest.split_once('"').unwrap_or_default();
+        let shard = copy.split('-').next().unwrap_or_default();
+        format!("{name}{{shard=\"{shard}\"{rest}")
     };
     let lines = lines.filter(|line| !line.contains(&first));
     lines.map(rename).collect()
 }
 
-async fn of_stores(catalog: &Catalog, first: &Node<KvStore>, host: &Host) -> String {
+async fn of_stores(catalog: &Catalog, first: &Node<KvStore>, server: &ServerMetrics) -> String {
     let (own, deadline) = (first.status().borrow().id, Instant::now() + ANSWER_MAX);
     let mut asked = Vec::new();
     for (id, shard) in catalog.serving() {
         let node = match id {
             ShardId::FIRST => Some(first.clone()),
-            _ if shard.hosts.contains(&own) => host.get(&format!("shard-{id}")),
+            _ if shard.hosts.contains(&own) => server.shard(id),
             _ => continue,
         };
         let size = |store: &KvStore, _| (store.dbsize(), store.snapshot_bytes().unwrap_or(0));

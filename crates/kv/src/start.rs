@@ -17,10 +17,12 @@ pub(crate) async fn start(
     options: &Options,
     settings: &Settings,
     disk: &SyncDelay,
+    has_seeds: bool,
 ) -> Result<(Host, Node<KvStore>), End> {
     let mut config = HostConfig::from(settings.node.clone())
         .repair(options.repair.unwrap_or(false))
-        .learns_cluster(options.cluster.is_none());
+        .learns_cluster(options.cluster.is_none())
+        .has_seeds(has_seeds);
     if settings.server.allow_faults {
         config = config.delay_syncs(disk.clone());
     }

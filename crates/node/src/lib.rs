@@ -93,6 +93,12 @@
 #![forbid(unsafe_code)]
 
 mod builder;
+/// Parts of a [`Cluster`] for a program that keeps the catalog within a state of its own.
+#[cfg(feature = "policy")]
+#[doc(hidden)]
+pub mod embedded {
+    pub use crate::cluster::{Asker, Driver, OpenCopy, Program, open_copy};
+}
 #[cfg(feature = "policy")]
 mod cluster;
 mod config;

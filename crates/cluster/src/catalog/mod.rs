@@ -8,7 +8,7 @@ mod spec;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -106,6 +106,9 @@ pub struct Catalog {
     pub is_managed: bool,
     /// Wanted number of voters in the log of the catalog. Default: 3.
     pub voters: u8,
+    /// `true` if it only describes the catalog of an older program, which still decides. Keepers
+    /// open and delete their copies then, and move nothing.
+    pub is_inherited: bool,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -193,9 +196,9 @@ pub struct Log {
     pub birth: u32,
     /// Hosts of the present founding. With primary-backup, the first is the first primary.
     pub founders: Vec<NodeId>,
-    /// Id of its history. It serves nothing without one.
+    /// Id of its history, or [`Log::UNRECORDED`]. It serves nothing without one.
     pub history: Option<u64>,
-    /// `true` while it begins from a backup on one host. It serves once it has its other copies.
+    /// `true` while it begins from a backup. It serves once a majority has copies.
     pub is_restoring: bool,
     /// Number of its open change.
     pub change: Option<u32>,
@@ -213,25 +216,30 @@ pub struct Log {
     pub evened_at: Option<Timestamp>,
 }
 
-/// One attempt to move a log. A log has at most one open change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One attempt to move a log, or to fill a new one. A log has at most one open change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {
     /// The log.
     pub log: LogId,
     /// Its hosts afterwards, in ascending order.
     pub hosts: Vec<NodeId>,
-    /// Reason for the move.
+    /// Host that leads it at the end, if an operator has named one.
+    pub leader: Option<NodeId>,
+    /// Log from which the program fills it. Neither moves meanwhile. `None` for a move.
+    pub source: Option<LogId>,
+    /// Reason for the change.
     pub why: String,
     /// Its state.
     pub state: ChangeState,
 }
 
 /// State of a change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ChangeState {
     /// No host works on it yet.
+    #[default]
     Waiting,
     /// A host works on it.
     Running {
@@ -259,6 +267,13 @@ impl Change {
 }
 
 impl Log {
+    /// History of a log that an older program has founded. Its leader records the true one.
+    pub const UNRECORDED: u64 = 0;
+
+    /// Returns `true` if a copy with this history belongs to the log.
+    pub(crate) fn has_history(&self, history: u64) -> bool {
+        [Some(history), Some(Self::UNRECORDED)].contains(&self.history)
+    }
     /// Returns `true` if its copies keep nothing over a restart.
     pub fn is_in_memory(&self) -> bool {
         self.policy.durability == Durability::Memory
@@ -276,6 +291,7 @@ impl Default for Catalog {
             last_change: 0,
             is_managed: true,
             voters: 3,
+            is_inherited: false,
         }
     }
 }
@@ -293,6 +309,8 @@ impl Catalog {
     pub const NAME_BYTES_MAX: usize = 128;
     /// Number of ended changes that are kept.
     const ENDED_MAX: usize = 256;
+    /// Number of moves that bring copies to one host at once.
+    pub(crate) const MOVES_MAX: u64 = 8;
 
     /// Returns the log with this name.
     pub fn find(&self, name: &str) -> Option<(LogId, &Log)> {
@@ -319,6 +337,31 @@ impl Catalog {
     pub fn open_changes(&self) -> impl Iterator<Item = (u32, &Change)> {
         let changes = self.changes.iter().map(|(id, change)| (*id, &**change));
         changes.filter(|(_, change)| change.is_open())
+    }
+
+    /// Returns the open changes that have their turn. A host gets only some copies at once, and
+    /// fills one log at a time, because that needs room for the data twice.
+    pub fn due(&self) -> impl Iterator<Item = (u32, &Change)> {
+        let (mut getting, mut filling) = (BTreeMap::<NodeId, u64>::new(), BTreeSet::new());
+        self.open_changes().filter(move |(_, change)| {
+            let (present, mut is_due) = (&self.logs[&change.log].hosts, true);
+            for host in &change.hosts {
+                if change.source.is_some() {
+                    is_due &= filling.insert(*host);
+                } else if !present.contains(host) {
+                    let count = getting.entry(*host).or_default();
+                    *count += 1;
+                    is_due &= *count <= Self::MOVES_MAX;
+                }
+            }
+            is_due
+        })
+    }
+
+    /// Returns `true` while the program fills a log from another. It is removed if that fails.
+    pub(crate) fn is_being_filled(&self, id: LogId, log: &Log) -> bool {
+        let change = self.change_of(log);
+        change.is_some_and(|(_, it)| it.source.is_some() && it.log == id)
     }
 
     /// Returns the hosts that a log has once its open change is done.

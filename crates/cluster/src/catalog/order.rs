@@ -75,6 +75,8 @@ pub enum Order {
         why: String,
         /// `true` if the move only evens out the hosts.
         evens: bool,
+        /// Host that is to lead afterwards.
+        leader: Option<NodeId>,
     },
     /// A host works on a change, and has done this percentage.
     Progress(u32, NodeId, u8),
@@ -97,6 +99,8 @@ pub enum Order {
         /// Epoch of the leader that says so.
         epoch: Epoch,
     },
+    /// An operator has given the hosts of a log these copies, which begin from a backup.
+    Replace(CopyId),
 }
 
 impl Order {
@@ -137,11 +141,52 @@ impl Catalog {
                 hosts,
                 why,
                 evens,
-            } => self.open(log, after, hosts, why, evens.then_some(time))?,
+                leader,
+            } => {
+                let change = Change {
+                    log,
+                    hosts,
+                    leader,
+                    why,
+                    ..Change::default()
+                };
+                self.open(change, after, evens.then_some(time))?
+            }
             order => self.edit(order).map(|()| 0)?,
         };
         self.serial += u64::from(counts);
         Ok(number)
+    }
+
+    /// Opens a change in which the program fills the new log `target` from `source`. The program
+    /// reports the progress and the end. If the change is undone, the new log is dropped.
+    ///
+    /// # Errors
+    /// The reason for a refusal.
+    pub fn fill(&mut self, target: LogId, source: LogId) -> Outcome {
+        let (number, hosts) = (self.last_change + 1, self.log(target)?.hosts.clone());
+        if source != LogId::CATALOG {
+            let log = self.log(source)?;
+            if log.change.is_some() || log.hosts != hosts {
+                return Err(format!("log {source} has changed meanwhile"));
+            }
+            log.change = Some(number);
+        }
+        let log = self.log(target)?;
+        (log.change, log.leader) = (Some(number), None);
+        self.serial += 1;
+        Ok(self.add_change(Change {
+            log: target,
+            hosts,
+            source: Some(source),
+            ..Change::default()
+        }))
+    }
+
+    /// Lists a host that an older program has known, unless it is listed.
+    pub fn inherit_host(&mut self, id: NodeId, record: HostRecord, state: HostState) {
+        let entry = || Arc::new(HostEntry { record, state });
+        self.hosts.entry(id).or_insert_with(entry);
     }
 
     /// Applies an order that makes nothing with a number.
@@ -175,7 +220,11 @@ impl Catalog {
                 lost,
                 founders,
             } => self.found(copy, lost, founders)?,
-            Order::Born(copy, history) => drop(self.founding(copy)?.history.get_or_insert(history)),
+            Order::Replace(copy) => self.replace(copy)?,
+            Order::Born(copy, history) => {
+                let known = &mut self.founding(copy)?.history;
+                *known = known.filter(|it| *it != Log::UNRECORDED).or(Some(history));
+            }
             Order::Release(id) => self.log(id)?.is_restoring = false,
             Order::Progress(number, host, percent) => self.progress(number, host, percent)?,
             Order::Inherit(copy, host) => {
@@ -387,18 +436,34 @@ impl Catalog {
     }
 
     fn found(&mut self, copy: CopyId, lost: Option<u64>, founders: Vec<NodeId>) -> Checked {
-        self.check_hosts(&founders, &[])?;
-        let log = self.log(copy.log)?;
+        let present = self.log(copy.log)?.hosts.clone();
+        self.check_hosts(&founders, &present)?;
+        let log = &self.logs[&copy.log];
+        let is_kept = log.is_restoring || self.is_being_filled(copy.log, log);
         let next = log.birth + u32::from(!log.founders.is_empty());
         // A log that has got its history meanwhile may have taken writes.
-        if (copy.birth, lost) != (next, log.history) || log.is_restoring {
+        if (copy.birth, lost) != (next, log.history) || is_kept {
             return Err(format!("log {} has changed meanwhile", copy.log));
         } else if lost.is_some() && !log.is_in_memory() {
             return Err("a log on disk is founded once".into());
         }
+        self.begin_anew(copy, founders)
+    }
+
+    fn replace(&mut self, copy: CopyId) -> Checked {
+        let log = self.log(copy.log)?;
+        if copy.birth != log.birth + 1 || log.history.is_none() || log.change.is_some() {
+            return Err(format!("log {} has changed meanwhile", copy.log));
+        }
+        log.is_restoring = true;
+        let founders = log.hosts.clone();
+        self.begin_anew(copy, founders)
+    }
+
+    fn begin_anew(&mut self, copy: CopyId, founders: Vec<NodeId>) -> Checked {
         self.undo_change_of(copy.log, "the log was lost")?;
         let log = self.log(copy.log)?;
-        (log.birth, log.history) = (next, None);
+        (log.birth, log.history) = (copy.birth, None);
         (log.hosts, log.leaving) = (sorted(founders.iter().copied()), Vec::new());
         (log.leader, log.is_leader_named) = (Some(founders[0]), false);
         (log.settled, log.settled_in) = (Position::ZERO, Epoch::default());
@@ -407,33 +472,26 @@ impl Catalog {
         Ok(())
     }
 
-    fn open(
-        &mut self,
-        id: LogId,
-        after: u32,
-        hosts: Vec<NodeId>,
-        why: String,
-        evens_at: Option<Timestamp>,
-    ) -> Outcome {
+    fn open(&mut self, mut change: Change, after: u32, evens_at: Option<Timestamp>) -> Outcome {
+        let id = change.log;
         let (number, log) = (self.last_change + 1, self.log(id)?);
         if log.change.is_some() || log.placed != after || log.history.is_none() {
             return Err(format!("log {id} has changed meanwhile"));
         }
-        self.check_hosts(&hosts, &self.logs[&id].hosts)?;
+        self.check_hosts(&change.hosts, &self.logs[&id].hosts)?;
         let log = self.log(id)?;
         (log.change, log.evened_at) = (Some(number), evens_at.or(log.evened_at));
-        let change = Change {
-            log: id,
-            hosts: sorted(hosts),
-            why,
-            state: ChangeState::Waiting,
-        };
+        change.hosts.sort_unstable();
+        Ok(self.add_change(change))
+    }
+
+    fn add_change(&mut self, change: Change) -> u32 {
         let ended = self.changes.iter().rev().filter(|(_, it)| !it.is_open());
         let old: Vec<_> = ended.skip(Self::ENDED_MAX).map(|(id, _)| *id).collect();
         self.changes.retain(|id, _| !old.contains(id));
-        self.changes.insert(number, Arc::new(change));
-        self.last_change = number;
-        Ok(number)
+        self.last_change += 1;
+        self.changes.insert(self.last_change, Arc::new(change));
+        self.last_change
     }
 
     fn progress(&mut self, number: u32, host: NodeId, percent: u8) -> Checked {
@@ -453,8 +511,10 @@ impl Catalog {
     fn finish(&mut self, number: u32, at: Position) -> Checked {
         let change = self.open_change(number)?;
         change.state = ChangeState::Done;
-        let (id, hosts) = (change.log, change.hosts.clone());
+        let (id, hosts, leader) = (change.log, change.hosts.clone(), change.leader);
+        self.release_source(number);
         let log = self.log(id)?;
+        log.leader = leader.or(log.leader);
         let former = std::mem::replace(&mut log.hosts, hosts);
         log.end_change(number, &former);
         (log.settled, log.heirs) = (log.settled.max(at), Vec::new());
@@ -470,7 +530,19 @@ impl Catalog {
         change.state = ChangeState::Undone(why);
         let (id, hosts) = (change.log, change.hosts.clone());
         self.log(id)?.end_change(number, &hosts);
+        if self.release_source(number) {
+            self.logs.remove(&id);
+        }
         Ok(())
+    }
+
+    /// Ends a change for the log from which it fills another. Returns `false` for a move.
+    fn release_source(&mut self, number: u32) -> bool {
+        let source = self.changes[&number].source;
+        if let Some(log) = source.and_then(|id| self.log(id).ok()) {
+            log.change = None;
+        }
+        source.is_some()
     }
 
     fn undo_change_of(&mut self, id: LogId, why: &str) -> Checked {

@@ -33,6 +33,7 @@ fn change(after: u32, hosts: [u64; 2]) -> Order {
         hosts: hosts.map(host).into(),
         why: "w".to_owned(),
         evens: false,
+        leader: None,
     }
 }
 
@@ -190,6 +191,7 @@ fn orders_and_catalogs_have_these_bytes() {
             at: Position(8),
             epoch: Epoch::default(),
         },
+        Order::Replace(COPY),
     ];
     let orders = [&first_orders()[3..], &later, &others].concat();
     let hex = |bytes: &[u8]| {

@@ -122,7 +122,7 @@ impl Keeper {
         let Some((copy, state)) = copy.and_then(|it| Some((it, it.log.as_ref()?))) else {
             return self.begin(id, log, copy, local);
         };
-        if let Some((own, named)) = state.history.zip(log.history).filter(|(a, b)| a != b) {
+        if let Some((own, named)) = foreign_history(log, state) {
             let why = format!("it has history {own:016x}, and the catalog names {named:016x}");
             return self.give_up(id, log, &why);
         }
@@ -133,14 +133,23 @@ impl Keeper {
         }
 
         let kept = self.copies.entry(id).or_default();
-        kept.is_of_history = state.history.is_some() && state.history == log.history;
+        let is_unrecorded = log.history == Some(Log::UNRECORDED);
+        kept.is_of_history = state.history.is_some_and(|it| log.has_history(it));
         kept.serves = kept.is_of_history && !log.is_restoring && self.is_informed;
         // A copy in memory may not know that it has lost everything, but its members are gone, too.
-        let has_data = !log.is_in_memory() || state.status.configured > Position::ZERO;
+        let known = if is_unrecorded {
+            state.status.last
+        } else {
+            state.status.configured
+        };
+        let has_data = !log.is_in_memory() || known > Position::ZERO;
         kept.is_whole =
             kept.is_of_history && has_data && !state.is_returning && copy.failure.is_none();
-        if log.history.is_none() {
+        let records = is_unrecorded && kept.is_whole && state.leads() && !self.catalog.is_inherited;
+        if log.history.is_none() || records {
             self.give_birth(id, log, state);
+        } else if self.catalog.is_inherited {
+            // Older programs lead in another way, so all changes wait until those are gone.
         } else if state.history.is_none() && kept.founds && log.is_in_memory() {
             // Only a founder that knew of no history may wait for other founders.
             self.give(id, Task::Remove);
@@ -164,12 +173,19 @@ impl Keeper {
         if !self.is_confirmed() && (!is_stored || log.hosts == [own]) {
             return self.hold(id, "it waits for a quorum of the catalog".to_owned());
         }
-        let founds = log.history.is_none() && log.founders.contains(&own);
+        // Older programs found a log in memory again under the same name, unless it moves.
+        let is_renewed = self.catalog.is_inherited && log.is_in_memory() && log.change.is_none();
+        let is_new = log.history.is_none() || is_renewed;
+        let mut founds = is_new && log.founders.contains(&own);
         if log.is_restoring && founds && local.imports.contains(&log.name) {
             return;
         } else if log.is_restoring && founds && !is_stored {
-            // The process that had the backup has ended. An empty log must not take its place.
-            return self.order(Order::Drop(id.log));
+            // An empty log must not take the place of the backup.
+            if log.birth == 0 {
+                // The process that had it has ended.
+                return self.order(Order::Drop(id.log));
+            }
+            founds = false;
         }
         let mut opening = opening_of(log);
         opening.founds = founds && self.is_confirmed();
@@ -201,7 +217,10 @@ impl Keeper {
     fn give_birth(&mut self, id: CopyId, log: &Log, state: &LogState) {
         self.is_busy = true;
         let Some(history) = state.history else {
-            if log.founders == [self.id()] && self.is_confirmed() {
+            // Founders of a replaced log that lack the backup take no part.
+            let is_enough =
+                log.founders == [self.id()] || (log.is_restoring && self.copies[&id].founds);
+            if is_enough && self.is_confirmed() {
                 self.give(id, Task::Found);
             }
             return;
@@ -316,7 +335,7 @@ impl Keeper {
         // A late order of a former leader can bring a member back. The leader then removes it again,
         // and tells the catalog. A configuration of an earlier epoch was never committed.
         let is_out = state.status.configured <= log.settled || state.status.epoch < log.settled_in;
-        if state.history.zip(log.history).is_some_and(|(a, b)| a != b) {
+        if foreign_history(log, state).is_some() {
             self.give_up(id, log, "it has another history than the catalog names");
         } else if is_out {
             // It may get an entry until it has stopped.
@@ -332,6 +351,12 @@ impl Keeper {
             self.give(id, Task::Open(opening_of(log)));
         }
     }
+}
+
+/// Returns the history of a copy and that of its log, if they differ.
+fn foreign_history(log: &Log, state: &LogState) -> Option<(u64, u64)> {
+    let both = state.history.zip(log.history);
+    both.filter(|(own, _)| !log.has_history(*own))
 }
 
 /// Returns the settings with which a host joins a log, or opens its copy.

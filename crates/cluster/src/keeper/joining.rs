@@ -44,6 +44,9 @@ impl Keeper {
             tracing::warn!("{why}");
         }
         self.joining.waits_for = waits_for;
+        if self.settings.is_embedded {
+            return;
+        }
         if let Some(state) = own.filter(|it| it.is_open).and_then(|it| it.log.as_ref()) {
             if state.history.is_none() && self.joining.founds && self.settings.seeds.len() == 1 {
                 self.give(CopyId::CATALOG, Task::Found);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::{Epoch, Instant, NodeId, VotingRole};
+use quorate_core::{AutoPromotion, Epoch, Instant, NodeId, VotingRole};
 
 use super::members::{Members, Step};
 use super::{Keeper, LINGER};
@@ -57,7 +57,7 @@ impl Keeper {
         let (catalog, now, epoch) = (Arc::clone(&self.catalog), self.now(), state.status.epoch);
         let kept = self.copies.entry(id).or_default();
         kept.orphan_since = None;
-        let changes = (log.change, log.placed);
+        let changes = (log.change.filter(|it| self.due.contains(it)), log.placed);
         let mut duty = match kept.duty.take().filter(|it| it.epoch == epoch) {
             Some(duty) if duty.changes == changes => duty,
             former => Duty::new(epoch, former.map_or(now, |it| it.since), changes, now),
@@ -66,6 +66,7 @@ impl Keeper {
         if self.is_confirmed_since(duty.since) {
             let members = self.members(id, state);
             match catalog.change_of(log) {
+                Some((_, change)) if change.source.is_some() || changes.0.is_none() => {}
                 Some(change) => self.run_change(id, log, change, &members, &mut duty),
                 None => self.tidy(id, log, &members, &duty),
             }
@@ -164,7 +165,12 @@ impl Keeper {
         if let Some(task) = self.pass_over(members).filter(|_| state.is_steady()) {
             self.give(id, task);
         } else if self.take_step(id, log, step) && new.clone().all(|it| members.is_live(it)) {
-            self.order(Order::Finish(number, state.status.configured));
+            // A host that is down or behind would never end the change.
+            let is_fit = |it: &NodeId| members.is_live(*it) && !members.behind.contains(it);
+            match change.leader.filter(|it| *it != self.id() && is_fit(it)) {
+                Some(next) if self.preferred(log).is_none() => self.give(id, Task::Transfer(next)),
+                _ => self.order(Order::Finish(number, state.status.configured)),
+            }
         }
     }
 
@@ -287,13 +293,21 @@ impl Keeper {
                 .is_some_and(|it| it.state == HostState::Removed)
         };
         let remove = || members.edit(|it| it.standing != VotingRole::Learner || !is_removed(it.id));
+        // Where operators change the members, too, they add the hosts that do not report yet.
+        let is_new = |id: &NodeId| {
+            let is_wanted =
+                catalog.state_of(*id) != HostState::Leaving || self.survey().holds_any(*id);
+            !self.settings.is_embedded || (self.heard.report(*id).is_some() && is_wanted)
+        };
+        let hosts = catalog.members().map(|it| it.0);
+        let hosts = hosts.filter(|id| !state.configuration.contains(*id));
+        let mut all = state.configuration.members().iter();
+        let has_heir = all.any(|it| matches!(it.wish, Some(AutoPromotion::Replace(_))));
         if !state.is_steady() {
             self.is_busy = true;
-        } else if let Some(task) =
-            remove().or_else(|| members.add(catalog.members().map(|it| it.0)))
-        {
+        } else if let Some(task) = remove().or_else(|| members.add(hosts.filter(is_new))) {
             self.give(id, task);
-        } else if state.configuration.voters() != voters {
+        } else if state.configuration.voters() != voters && !has_heir {
             self.watch(id);
             if let Step::Do(task) | Step::Share(_, task) = members.step(voters) {
                 self.give(id, task);

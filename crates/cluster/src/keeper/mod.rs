@@ -28,7 +28,7 @@ use crate::catalog::{Catalog, CopyId, Order};
 use crate::driver::{Action, Local, LogState, Task};
 use crate::health::Health;
 use crate::heard::Heard;
-use crate::planner::{Planner, Survey};
+use crate::planner::{Forecast, Planner, Survey};
 use crate::settings::Settings;
 
 /// Longest time between two turns while there is work, and while there is none.
@@ -71,6 +71,8 @@ pub struct Keeper {
     saved: u64,
     joining: Joining,
     copies: BTreeMap<CopyId, Kept>,
+    /// Numbers of the changes that have their turn.
+    due: BTreeSet<u32>,
     planner: Option<Planner>,
     sent: Sent,
     orders: Vec<Order>,
@@ -116,6 +118,7 @@ impl Keeper {
             pending: Pending::default(),
             joining: Joining::default(),
             copies: BTreeMap::new(),
+            due: BTreeSet::new(),
             planner: None,
             sent: Sent::new(run),
             orders: Vec::new(),
@@ -137,11 +140,14 @@ impl Keeper {
         self.join(local);
         let latest = self.heard.latest().map_or(0, |it| it.0);
         self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);
+        self.due = self.catalog.due().map(|it| it.0).collect();
         self.keep_copies(local);
         self.report(local);
         if let Some(own) = own {
-            self.admit();
-            self.plan(own);
+            if !self.catalog.is_inherited {
+                self.admit();
+                self.plan(own);
+            }
             self.ask_catalog(own);
         }
         self.orders.clear();
@@ -195,6 +201,11 @@ impl Keeper {
         &self.catalog
     }
 
+    /// Returns the history of the catalog. `None` while this host is empty.
+    pub const fn cluster(&self) -> Option<u64> {
+        self.cluster
+    }
+
     /// Returns the address of a host for clients. What it reports counts more than the catalog,
     /// which cannot change without a quorum.
     pub fn client_address(&self, host: NodeId) -> Option<&str> {
@@ -211,6 +222,21 @@ impl Keeper {
     /// Returns `true` if a copy may take the requests of clients.
     pub fn serves(&self, copy: CopyId) -> bool {
         self.copies.get(&copy).is_some_and(|it| it.serves)
+    }
+
+    /// Returns the reason for which a copy is kept closed.
+    pub fn held_for(&self, copy: CopyId) -> Option<&str> {
+        self.copies.get(&copy)?.held.as_deref()
+    }
+
+    /// Returns `true` if the keeper of a host is not silent, and has a confirmed catalog.
+    pub fn hears(&self, host: NodeId) -> bool {
+        self.heard.report(host).is_some_and(|it| it.is_confirmed)
+    }
+
+    /// Returns the choices of the planner for an order that has to name them at once.
+    pub fn forecast(&self) -> Forecast<'_> {
+        Forecast::new(self.survey())
     }
 
     /// Returns `true` if the next turn needs the [peers](LogState::peers) of a copy.
@@ -328,7 +354,7 @@ impl Keeper {
             return;
         }
         let is_needed = self.confirmed < Some(self.needs_read) && self.pending.read.is_none();
-        if is_needed && self.has_listened() {
+        if is_needed && (self.has_listened() || !self.settings.listens) {
             let latest = self.heard.latest().filter(|_| !self.is_confirmed());
             self.pending.read = Some((now, latest.map_or(0, |it| it.0)));
             self.pending.not_before = now

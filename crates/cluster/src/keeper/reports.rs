@@ -158,7 +158,7 @@ impl Keeper {
 
     /// Returns the hosts that get reports, and those that get calls.
     ///
-    /// Seeds are called for ever, so that they found no second cluster if they come back empty.
+    /// A cluster that manages itself calls its seeds for ever, so that they found no second cluster if they come back empty.
     fn receivers(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let seeds = self.settings.seeds.keys().copied();
         let logged = self.configuration.members().iter().map(|it| it.id);
@@ -169,6 +169,7 @@ impl Keeper {
         let known = self.catalog.members().map(|it| it.0);
         let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect();
         let called = seeds.clone().filter(|id| !members.contains(id));
+        let called = called.filter(|_| self.catalog.is_managed);
         let mut others: BTreeSet<_> = called
             .chain(self.joining.outsiders.keys().copied())
             .collect();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_core::{NodeId, Timestamp};
 
 use super::survey::{Loads, Survey};
-use crate::catalog::{CopyId, HostState, Log, LogId, Order, sorted};
+use crate::catalog::{CopyId, HostState, Log, LogId, sorted};
 
 /// Time for which a log stays after it was moved to even out the hosts, in milliseconds.
 const REST_MILLIS: u64 = 10 * 60 * 1000;
@@ -129,15 +129,20 @@ fn may_swap(survey: &Survey<'_>, one: &Movable<'_>, from: NodeId, to: NodeId) ->
         && survey.cut_links(to, hosts) == 0
 }
 
-/// Gives each log a preferred leader. If it `evens`, no host keeps two more than another could take.
+/// Returns the logs that should prefer another leader. If it `evens`, no host keeps two more than
+/// another could take.
 ///
 /// A silent host stays preferred, so that it gets its logs back after a restart.
-pub(super) fn choose_leaders(survey: &Survey<'_>, evens: bool, orders: &mut Vec<Order>) {
-    let mut leads = survey.leads();
+pub(super) fn choose_leaders(
+    survey: &Survey<'_>,
+    evens: bool,
+    is_live: impl Fn(NodeId, CopyId) -> bool,
+) -> Vec<(LogId, NodeId)> {
+    let (mut leads, mut chosen) = (survey.leads(), Vec::new());
     let logs = survey.catalog.all_logs();
     for (id, log) in logs.filter(|(_, log)| log.history.is_some() && log.change.is_none()) {
         let copy = CopyId::new(id, log.birth);
-        let is_fit = |host: &NodeId| survey.is_usable(*host) && survey.heard.is_live(*host, copy);
+        let is_fit = |host: &NodeId| survey.is_usable(*host) && is_live(*host, copy);
         let Some(best) =
             survey.choose_leader(log, log.hosts.iter().copied().filter(is_fit), &leads)
         else {
@@ -155,7 +160,8 @@ pub(super) fn choose_leaders(survey: &Survey<'_>, evens: bool, orders: &mut Vec<
         if is_better {
             log.leader.inspect(|it| *leads.entry(*it).or_default() -= 1);
             *leads.entry(best).or_default() += 1;
-            orders.push(Order::Prefer(id, best));
+            chosen.push((id, best));
         }
     }
+    chosen
 }

@@ -8,8 +8,10 @@
 //! | `survey.rs` | which hosts are dead, and which may get copies |
 //! | `needs.rs` | the next move of one log, or the reason for which it has to wait |
 //! | `balance.rs` | moves and leaders that even out the hosts |
+//! | `forecast.rs` | the same choices, for an order that has to name them at once |
 
 mod balance;
+mod forecast;
 mod needs;
 mod survey;
 #[cfg(test)]
@@ -20,11 +22,12 @@ use std::time::Duration;
 
 use quorate_core::{Configuration, Epoch, Instant, NodeId, Timestamp};
 
+pub use self::forecast::Forecast;
 pub(crate) use self::needs::Need;
 pub use self::needs::{Goal, UnmetGoal};
 pub(crate) use self::survey::Survey;
 use self::survey::{Failures, Loads};
-use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId, Order};
+use crate::catalog::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order};
 use crate::heard::SILENCE;
 
 /// Time without a sign of life after which a change is undone.
@@ -39,7 +42,7 @@ const FOUNDING_MAX: Duration = Duration::from_secs(15);
 /// Longest time between two plans.
 const PLAN_EVERY: Duration = Duration::from_millis(450);
 /// Number of small moves that a host sends, and that it gets, at once.
-const MOVES_MAX: u64 = 8;
+const MOVES_MAX: u64 = Catalog::MOVES_MAX;
 
 /// Timers of one leader of the catalog. The next one begins all anew.
 #[derive(Debug)]
@@ -132,7 +135,9 @@ impl Planner {
             }
         }
         if catalog.is_managed {
-            balance::choose_leaders(survey, evens, plan.orders);
+            let is_live = |host, copy| survey.heard.is_live(host, copy);
+            let chosen = balance::choose_leaders(survey, evens, is_live);
+            orders.extend(chosen.into_iter().map(|(id, host)| Order::Prefer(id, host)));
         }
     }
 
@@ -142,7 +147,7 @@ impl Planner {
     fn watch(&mut self, survey: &Survey<'_>, orders: &mut Vec<Order>) {
         let (catalog, now) = (survey.catalog, survey.now());
         let mut before = std::mem::take(&mut self.watched);
-        for (number, change) in catalog.open_changes() {
+        for (number, change) in catalog.due() {
             let same = before.remove(&number).filter(|seen| seen.0 == change.state);
             let seen = same.unwrap_or_else(|| (change.state.clone(), now));
             if now.since(seen.1) >= CHANGE_TIMEOUT {
@@ -150,7 +155,8 @@ impl Planner {
             }
             self.watched.insert(number, seen);
         }
-        for change in before.keys().filter_map(|it| catalog.changes.get(it)) {
+        let ended = before.keys().filter_map(|it| catalog.changes.get(it));
+        for change in ended.filter(|it| it.source.is_none()) {
             let Some(log) = catalog.logs.get(&change.log) else {
                 continue;
             };
@@ -174,7 +180,10 @@ impl Planner {
         for (id, log) in survey.catalog.all_logs() {
             let copy = CopyId::new(id, log.birth);
             let is_lost = survey.is_lost(copy, log);
-            if log.history.is_some() && !is_lost {
+            if let Some(next) = survey.replacement(copy, log) {
+                plan.orders.push(Order::Replace(next));
+            }
+            if (log.history.is_some() && !is_lost) || survey.catalog.is_being_filled(id, log) {
                 continue;
             }
             let since = *before.get(&(copy, is_lost)).unwrap_or(&now);
@@ -293,7 +302,11 @@ impl<'a> Plan<'a> {
             sending: Loads::new(),
             getting: Loads::new(),
         };
-        for (_, change) in survey.catalog.open_changes() {
+        for (_, change) in survey
+            .catalog
+            .open_changes()
+            .filter(|it| it.1.source.is_none())
+        {
             this.occupy(survey, change.log, &change.hosts, true);
         }
         this
@@ -352,6 +365,7 @@ impl<'a> Plan<'a> {
                 hosts,
                 why,
                 evens,
+                leader: None,
             });
         }
     }

@@ -272,7 +272,11 @@ impl Case<'_> {
         let condition = survey.heard.copy(host, self.copy).map(|it| &it.condition);
         let why = match condition {
             _ if survey.heard.report(host).is_none() => {
-                let next = if !survey.catalog.is_managed {
+                let next = if self.obstacle().is_some() {
+                    "start it".to_owned()
+                } else if survey.candidates(self.log).next().is_none() {
+                    "start it, or add a host that can replace it".to_owned()
+                } else if !survey.catalog.is_managed {
                     "start it, or drain it".to_owned()
                 } else if survey.is_braked() {
                     "so many are that none is replaced: start them, or drain those that are dead"

@@ -51,11 +51,16 @@ impl<'a> Survey<'a> {
         // Founders that the catalog has yet to learn of keep their votes.
         let unknown = voters.iter().filter(|id| !catalog.hosts.contains_key(id));
         let hosts = catalog.active().count() + unknown.count();
+        let kept = if settings.is_embedded {
+            voters.len()
+        } else {
+            0
+        };
         let own_log = Log {
             name: "catalog".to_owned(),
-            copies: hosts.clamp(1, catalog.voters.into()) as u8,
+            copies: hosts.clamp(1, kept.max(catalog.voters.into())) as u8,
             hosts: voters,
-            history: Some(0),
+            history: Some(Log::UNRECORDED),
             ..Log::default()
         };
         Self {
@@ -67,6 +72,15 @@ impl<'a> Survey<'a> {
             braked_at: since,
             holders,
         }
+    }
+
+    /// Returns the survey of the same hosts with another catalog.
+    pub(crate) fn with<'b>(&self, catalog: &'b Catalog) -> Survey<'b>
+    where
+        'a: 'b,
+    {
+        let voters = self.own_log.hosts.clone();
+        Survey::new(catalog, voters, self.heard, self.settings, self.since)
     }
 
     pub(crate) const fn now(&self) -> Instant {
@@ -252,6 +266,19 @@ impl<'a> Survey<'a> {
             || all.all(|host| is_empty(&host) || is_stranded(*host))
     }
 
+    /// Returns the next copies of a log, if an operator has put them on a majority of its hosts, and
+    /// on all that run. Each is to begin from a backup.
+    pub(crate) fn replacement(&self, copy: CopyId, log: &Log) -> Option<CopyId> {
+        let next = CopyId::new(copy.log, copy.birth + 1);
+        let mut running = log
+            .hosts
+            .iter()
+            .filter(|it| self.heard.report(**it).is_some());
+        let is_there = 2 * running.clone().count() > log.hosts.len()
+            && running.all(|it| self.heard.copy(*it, next).is_some());
+        (is_there && log.history.is_some() && log.change.is_none()).then_some(next)
+    }
+
     /// Chooses the founders of a log, with its leader first.
     ///
     /// # Errors
@@ -265,7 +292,8 @@ impl<'a> Survey<'a> {
         let mut named = log.wanted_hosts.clone();
         let stays =
             |it: &NodeId| self.catalog.state_of(*it) == HostState::Active && !self.is_dead(*it);
-        if named.is_empty() && log.is_pinned && log.hosts.iter().all(stays) {
+        let is_fixed = log.is_pinned || (!self.catalog.is_managed && log.history.is_some());
+        if named.is_empty() && is_fixed && log.hosts.iter().all(stays) {
             named.clone_from(&log.hosts);
         }
         if let Some(host) = named.iter().find(|it| !self.can_take(**it, log)) {
@@ -281,8 +309,26 @@ impl<'a> Survey<'a> {
         if let Some(host) = self.catalog.active().find(is_coming) {
             return Err(format!("host {host} is starting"));
         }
-        let (mut founders, copies) = (Vec::new(), usize::from(log.copies));
-        while founders.len() < copies {
+        let copies = usize::from(log.copies);
+        let founders = self.complete(log, Vec::new(), plan, failures);
+        if founders.len() <= copies / 2 {
+            let (kind, needed) = (&log.kind, copies / 2 + 1);
+            return Err(format!(
+                "it needs {needed} hosts that are heard, active, have room and know {kind:?}"
+            ));
+        }
+        Ok(founders)
+    }
+
+    /// Adds to the `founders` of a log until it has its copies or no host is left. Its leader is first.
+    pub(crate) fn complete(
+        &self,
+        log: &Log,
+        mut founders: Vec<NodeId>,
+        plan: &Plan<'_>,
+        failures: &Failures,
+    ) -> Vec<NodeId> {
+        while founders.len() < log.copies.into() {
             let rest = self.catalog.active().filter(|it| !founders.contains(it));
             let rest = rest.filter(|it| self.can_take(*it, log));
             let mut rest: Vec<_> = rest.collect();
@@ -296,15 +342,9 @@ impl<'a> Survey<'a> {
                 None => break,
             }
         }
-        if founders.len() <= copies / 2 {
-            let (kind, needed) = (&log.kind, copies / 2 + 1);
-            return Err(format!(
-                "it needs {needed} hosts that are heard, active, have room and know {kind:?}"
-            ));
-        }
         let leader = self.choose_leader(log, founders.iter().copied(), &plan.leads);
         founders.sort_by_key(|it| Some(*it) != leader);
-        Ok(founders)
+        founders
     }
 
     /// Returns the one of `hosts` that should lead a log: in its zone, and with the fewest others.

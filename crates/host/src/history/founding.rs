@@ -122,7 +122,7 @@ impl<D: Disk> Admission<D> {
             Duration::ZERO
         } else if present.len() + 1 < voters.len() {
             GRACE
-        } else if voters.len() == 1
+        } else if (voters.len() == 1 || self.start.settings.has_seeds)
             && self.own.founds == Founds::WithAll
             && self.start.settings.listens
         {

@@ -142,7 +142,7 @@ impl<D: Disk> Admission<D> {
         };
         if (is_joining && !is_founder) || own.voters == founders.voters {
             List::Fits
-        } else if !is_joining && !present.is_in_force(own) {
+        } else if !is_joining && !self.start.settings.has_seeds && !present.is_in_force(own) {
             List::Wrong
         } else {
             List::Replace(first_list(founders, id))

@@ -1,11 +1,13 @@
 //! Catalog of a cluster: its data sets, their shards, and the changes to them.
 //!
 //! The catalog is part of the state of the first log, of which every host is a member. It says what should be, and
-//! [`reconciler`](crate::reconciler) makes the logs of each host follow it. It decides every change: an entry of the catalog
+//! each host makes its logs follow. [`ClusterCatalog`] adds hosts and goals to it. It decides every change: an entry of the catalog
 //! completes or undoes it, and only then do the shards get their slots.
 //!
 //! The types are stored in snapshots and commands, so their fields and variants never change.
 
+mod cluster;
+mod inherit;
 mod order;
 mod plan;
 #[cfg(test)]
@@ -17,6 +19,7 @@ use std::fmt;
 use quorate_core::{NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
+pub use self::cluster::{ClusterCatalog, ClusterOrder};
 pub use self::order::Order;
 use crate::store::Slots;
 
@@ -160,6 +163,9 @@ pub enum State {
 }
 
 impl Change {
+    /// Reason of a change that an operator has undone.
+    pub(crate) const CANCELLED: &'static str = "an operator has cancelled it";
+
     /// Returns `true` until it is done or undone.
     pub const fn is_open(&self) -> bool {
         matches!(self.state, State::Waiting | State::Running { .. })
@@ -203,7 +209,7 @@ impl Catalog {
         (self.open_changes()).find(|(_, change)| change.shard == id || change.target == Some(id))
     }
 
-    /// Returns the open changes that have their turn. Those of one host run one after the other.
+    /// Returns the open changes that have their turn in version 0.1.2: those of one host run one after the other.
     pub fn due(&self) -> impl Iterator<Item = (u32, &Change)> {
         let mut busy = BTreeSet::<NodeId>::new();
         self.open_changes().filter(move |(_, change)| {

@@ -56,7 +56,7 @@ pub enum Order {
 }
 
 /// Number of the change or the data set, or an error for the operator.
-type Outcome = Result<u32, String>;
+pub(super) type Outcome = Result<u32, String>;
 
 impl Catalog {
     /// Applies an order. A refused one changes nothing.
@@ -67,7 +67,10 @@ impl Catalog {
         if let Order::Found(policy) = order {
             catalog.get_or_insert_with(|| Arc::new(Self::of_first_log(policy)));
         }
-        let this = Arc::make_mut(catalog.as_mut().ok_or("there is no catalog")?);
+        Arc::make_mut(catalog.as_mut().ok_or("there is no catalog")?).edit(order)
+    }
+
+    pub(super) fn edit(&mut self, order: Order) -> Outcome {
         match order {
             Order::Found(_) => Ok(0),
             Order::Create {
@@ -80,20 +83,20 @@ impl Catalog {
                     is_cluster: is_cluster || shards.len() > 1,
                     port_offset,
                 };
-                this.create(data_set, new, &shards)
+                self.create(data_set, new, &shards)
             }
             Order::Cluster {
                 data_set,
                 port_offset,
-            } => this.cluster(data_set, port_offset),
-            Order::Change { after, goals } => this.open(after, goals),
+            } => self.cluster(data_set, port_offset),
+            Order::Change { after, goals } => self.open(after, goals),
             Order::Drain(host, is_drained) => {
-                this.drained.remove(&host);
-                this.drained.extend(is_drained.then_some(host));
+                self.drained.remove(&host);
+                self.drained.extend(is_drained.then_some(host));
                 Ok(0)
             }
-            Order::Start(id, host) => this.start(id, host),
-            Order::Progress(id, by, done) => match &mut this.open_change(id)?.state {
+            Order::Start(id, host) => self.start(id, host),
+            Order::Progress(id, by, done) => match &mut self.open_change(id)?.state {
                 State::Running {
                     host,
                     percent,
@@ -104,14 +107,14 @@ impl Catalog {
                 }
                 _ => Err(format!("host {by} does not run change {id}")),
             },
-            Order::Finish(id, frozen) => this.finish(id, frozen),
-            Order::Undo(id, why) => this.undo(id, why),
+            Order::Finish(id, frozen) => self.finish(id, frozen),
+            Order::Undo(id, why) => self.undo(id, why),
             Order::Lead(id, host) => {
-                this.shard(id)?.leader = Some(host);
+                self.shard(id)?.leader = Some(host);
                 Ok(0)
             }
             Order::Settle(id, placed, at) => {
-                let shard = this.shard(id)?;
+                let shard = self.shard(id)?;
                 // A log in memory that was lost counts from zero again. A lower index only delays deletions.
                 if shard.placed == placed && (shard.settled <= at || !shard.leaving.is_empty()) {
                     (shard.settled, shard.leaving) = (at, Vec::new());
@@ -130,13 +133,13 @@ impl Catalog {
         change.ok_or_else(|| format!("change {id} is not open"))
     }
 
-    fn add_shard(&mut self, shard: Shard) -> ShardId {
+    pub(super) fn add_shard(&mut self, shard: Shard) -> ShardId {
         self.last_shard.0 += 1;
         self.shards.insert(self.last_shard, shard);
         self.last_shard
     }
 
-    fn create(&mut self, number: u16, data_set: DataSet, shards: &[Goal]) -> Outcome {
+    pub(super) fn create(&mut self, number: u16, data_set: DataSet, shards: &[Goal]) -> Outcome {
         if number >= Self::DATA_SETS_MAX {
             let last = Self::DATA_SETS_MAX - 1;
             return Err(format!("data sets have the numbers 0 to {last}"));
@@ -194,11 +197,7 @@ impl Catalog {
             return Err("another change was ordered meanwhile: order this one again".into());
         }
         let mut next = self.clone();
-        let first_open = self.open_changes().next().map_or(u32::MAX, |(id, _)| id);
-        let ended = self.changes.range(..first_open).rev().skip(Self::ENDED_MAX);
-        for (id, _) in ended {
-            next.changes.remove(id);
-        }
+        next.forget_changes();
         for (id, goal) in goals {
             next.open_one(id, goal)?;
         }
@@ -206,13 +205,38 @@ impl Catalog {
         Ok(self.last_change)
     }
 
-    fn open_one(&mut self, id: ShardId, goal: Goal) -> Result<(), String> {
-        check_goal(&goal)?;
-        if let Some((change, _)) = self.change_of(id) {
-            return Err(format!(
-                "change {change} of shard {id} is under way: wait for it, or cancel it"
-            ));
+    /// Removes the oldest ended changes.
+    pub(super) fn forget_changes(&mut self) {
+        let first_open = self.open_changes().next().map_or(u32::MAX, |(id, _)| id);
+        let mut ended = self.changes.range(..first_open).rev();
+        if let Some((&last, _)) = ended.nth(Self::ENDED_MAX) {
+            self.changes.retain(|id, _| *id > last);
         }
+    }
+
+    /// Fails if a shard has an open change.
+    pub(super) fn check_free(&self, id: ShardId) -> Result<(), String> {
+        match self.change_of(id) {
+            Some((change, _)) => Err(format!(
+                "change {change} of shard {id} is under way: wait for it, or cancel it"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a host has shards, because it would not learn that they move.
+    pub(crate) fn check_removal(&self, id: NodeId) -> Result<(), String> {
+        if self.logs_of(id).is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "host {id} has shards: order QUORATE DRAIN {id}, and wait until QUORATE SHARDS no longer names it"
+        ))
+    }
+
+    pub(super) fn open_one(&mut self, id: ShardId, goal: Goal) -> Result<(), String> {
+        check_goal(&goal)?;
+        self.check_free(id)?;
         let shard = self.shard(id)?.clone();
         let splits = goal.slots != shard.slots;
         if goal.slots.end() != shard.slots.end() || goal.slots.start() < shard.slots.start() {
@@ -315,7 +339,7 @@ impl Shard {
     }
 }
 
-fn check_goal(goal: &Goal) -> Result<(), String> {
+pub(super) fn check_goal(goal: &Goal) -> Result<(), String> {
     let (count, most) = (goal.hosts.len(), Catalog::COPIES_MAX);
     if !(1..=most).contains(&count) || sorted(&goal.hosts).len() != count {
         return Err(format!("a shard has 1 to {most} different hosts"));

@@ -82,7 +82,10 @@ fn recorded(options: &Options, id: NodeId) -> InitialMembers {
 }
 
 /// Parses `1=host:port,2=host:port,…`.
-fn peers(name: &'static str, given: &str) -> Result<BTreeMap<NodeId, String>, ConfigError> {
+pub(super) fn peers(
+    name: &'static str,
+    given: &str,
+) -> Result<BTreeMap<NodeId, String>, ConfigError> {
     let mut peers = BTreeMap::new();
     for peer in given.split(',').map(str::trim) {
         let parsed = peer.split_once('=').and_then(|(id, address)| {

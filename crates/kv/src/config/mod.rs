@@ -1,5 +1,6 @@
 //! Settings of `quorate-kv`: flags, environment variables and a file, under the same names.
 
+mod cluster;
 mod flags;
 mod members;
 mod options;

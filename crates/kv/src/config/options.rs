@@ -22,7 +22,7 @@ use super::settings::absurd;
 ///
 /// Exit codes: 0 stopped by SIGTERM or SIGINT, 65 corrupt data, 66 this id had another data directory before and needs a new id or --repair,
 /// 69 cannot listen at an address, 70 internal error, 74 disk error, 76 a command that this version cannot apply, 78 invalid settings, or
-/// the data directory is in use, 79 a state that differs from that of the other members.
+/// the data directory is in use, 77 this host was removed from a cluster with a catalog, 79 a state that differs from that of the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Parser, Deserialize)]
 #[command(
     name = "quorate-kv",
@@ -175,6 +175,26 @@ pub struct ProcessOptions {
     /// of --client-addr [default: --client-addr, or the host of --address if that listens at all addresses]
     #[arg(long, env = "QUORATE_ANNOUNCE_ADDR", value_name = "HOST[:PORT]")]
     pub announce_addr: Option<String>,
+    /// Hosts that found a cluster which manages itself, or any present ones, with their addresses for members. The same on all
+    /// hosts. Replaces --peers and --join, and implies --repair. --peer-addr defaults to this host's entry, or else to the address
+    /// from which it reaches the seeds
+    #[arg(long, env = "QUORATE_SEEDS", value_name = "ID=HOST:PORT,…")]
+    pub seeds: Option<String>,
+    /// Group of hosts that can fail together. The copies of a shard go to as many zones as possible [default: one for all]
+    #[arg(long, env = "QUORATE_ZONE", value_name = "NAME")]
+    pub zone: Option<String>,
+    /// Let hosts without certificates join by themselves if they have this name. It prevents mistakes, and is no secret
+    #[arg(long, env = "QUORATE_CLUSTER_NAME", value_name = "NAME")]
+    pub cluster_name: Option<String>,
+    /// Time after which a cluster that manages itself replaces the copies of a silent host, in ms [default: 300000]
+    #[arg(long, env = "QUORATE_REPLACE_AFTER_MS", value_name = "MS")]
+    pub replace_after_ms: Option<u64>,
+    /// Size from which on such a cluster splits a shard that speaks Redis Cluster [default: 268435456]
+    #[arg(long, env = "QUORATE_MAX_SHARD_BYTES", value_name = "BYTES")]
+    pub max_shard_bytes: Option<u64>,
+    /// Let database 0 of the cluster that --seeds founds speak Redis Cluster, so that it spreads [default: false]
+    #[arg(long, env = "QUORATE_REDIS_CLUSTER", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub redis_cluster: Option<bool>,
 }
 
 /// Smallest budget that `--max-memory` chooses. It holds the largest request that is allowed by default.
@@ -236,7 +256,7 @@ impl ProcessOptions {
     /// As [`ProcessOptions::gather`].
     pub fn complete(self) -> Result<Self, ConfigError> {
         refuse_unknown(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
-        self.with_file()?.with_budget()
+        self.with_file()?.with_budget()?.with_seeds()
     }
 
     /// Adds the settings of the file to those that are given.
@@ -254,6 +274,12 @@ impl ProcessOptions {
                 member: self.member.or(other.member),
                 max_memory: self.max_memory.or(other.max_memory),
                 announce_addr: self.announce_addr.or(other.announce_addr),
+                seeds: self.seeds.or(other.seeds),
+                zone: self.zone.or(other.zone),
+                cluster_name: self.cluster_name.or(other.cluster_name),
+                replace_after_ms: self.replace_after_ms.or(other.replace_after_ms),
+                max_shard_bytes: self.max_shard_bytes.or(other.max_shard_bytes),
+                redis_cluster: self.redis_cluster.or(other.redis_cluster),
             }),
             Err(mut error) => {
                 error.set_input(Some(&text));
@@ -268,6 +294,12 @@ impl ProcessOptions {
         Ok(Self {
             max_memory: take(&mut table, "max-memory")?,
             announce_addr: take(&mut table, "announce-addr")?,
+            seeds: take(&mut table, "seeds")?,
+            zone: take(&mut table, "zone")?,
+            cluster_name: take(&mut table, "cluster-name")?,
+            replace_after_ms: take(&mut table, "replace-after-ms")?,
+            max_shard_bytes: take(&mut table, "max-shard-bytes")?,
+            redis_cluster: take(&mut table, "redis-cluster")?,
             member: Options::deserialize(toml::Deserializer::from(table))?,
         })
     }
@@ -462,7 +494,7 @@ mod tests {
             }
             count += 1;
         }
-        assert_eq!(count, 40);
+        assert_eq!(count, 46);
     }
 
     #[test]

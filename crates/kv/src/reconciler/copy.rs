@@ -7,17 +7,22 @@
 //! Both digests come from that host, so they cannot show that its state is wrong. For that, a majority of the source has to
 //! agree on the state from which the last round was read.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
 
 use super::{
-    Logs, PATIENCE, TICK, Why, check_room, command, failed, members, order, persist, run_change,
+    Logs, PATIENCE, TICK, Why, answering, check_room, command, failed, order, persist, steady,
 };
 use crate::catalog::{Catalog, Change, Order, ShardId};
 use crate::store::{KvStore, ShardCommand, Slots, Transfer};
 
+/// Time between the reports of the host that copies.
+const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// Size of a round after which the slots are frozen, in bytes.
 const FEW_BYTES: usize = 32 << 10;
 /// Number of rounds that do not shrink after which they are frozen anyway.
@@ -52,24 +57,24 @@ struct Copy<'a, H> {
     percent: &'a AtomicU8,
 }
 
-/// Runs a change that waits. Returns `false` if the source does not have its slots yet.
+/// Runs a change that waits, unless the source does not have its slots yet.
 pub(super) async fn run(
     host: &impl Logs,
     catalog: &Catalog,
     (number, change): (u32, &Change),
     target: ShardId,
-) -> Result<bool, Why> {
+) -> Result<(), Why> {
     let (source, slots) = (&catalog.shards[&change.shard], change.goal.slots);
     let granted = look(host, change.shard, |store, _| store.ownership().generation).await?;
     if granted != source.generation {
-        return Ok(false);
+        return Ok(());
     }
     let next = change.goal.hosts[0];
     if change.shard == ShardId::FIRST
         && next != host.id()
         && host.transfer(target, next).await.is_ok()
     {
-        return Ok(true);
+        return Ok(());
     }
     let percent = AtomicU8::new(0);
     let work = async {
@@ -97,8 +102,41 @@ pub(super) async fn run(
         }
         Ok(())
     };
-    run_change(host, number, &percent, work).await?;
-    Ok(true)
+    run_change(host, number, &percent, work).await
+}
+
+/// Does the `work` of a change, and reports its `percent` meanwhile. Undoes the change if the work fails.
+async fn run_change(
+    host: &impl Logs,
+    change: u32,
+    percent: &AtomicU8,
+    work: impl Future<Output = Result<(), Why>>,
+) -> Result<(), Why> {
+    // An election can swallow the answer. The repetition is refused then, but a report shows that this host runs the change.
+    if !persist(host, || order(host, Order::Start(change, host.id()))).await?
+        && !persist(host, || order(host, Order::Progress(change, host.id(), 0))).await?
+    {
+        return Ok(());
+    }
+    let mut reports = pin!(async {
+        loop {
+            host.sleep(REPORT_EVERY).await;
+            let report = Order::Progress(change, host.id(), percent.load(Ordering::Relaxed));
+            if order(host, report).await == Ok(false) {
+                // The change has ended, or another host runs it.
+                return Ok(());
+            }
+        }
+    });
+    let mut work = pin!(work);
+    let outcome = poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Pending => reports.as_mut().poll(context),
+        ready @ Poll::Ready(_) => ready,
+    });
+    if let Err(why) = outcome.await {
+        persist(host, || order(host, Order::Undo(change, why.clone()))).await?;
+    }
+    Ok(())
 }
 
 async fn look<R: Send + 'static>(
@@ -292,7 +330,7 @@ impl<H: Logs> Copy<'_, H> {
         let mut answered = begun;
         loop {
             let peers = host.peers(id).await;
-            let state = members::steady(host, (id, epoch))?;
+            let state = steady(host, id, epoch)?;
             let has_it = |voter: NodeId| match peers.iter().find(|peer| peer.id == voter) {
                 Some(peer) => peer.matched >= position,
                 None => voter == host.id() && state.durable >= position,
@@ -302,7 +340,7 @@ impl<H: Logs> Copy<'_, H> {
                 return Ok(());
             };
             // It may take any time to fetch the data, as long as no client waits.
-            if !self.is_frozen && members::answering(host, id).await.contains(&behind) {
+            if !self.is_frozen && answering(host, id).await.contains(&behind) {
                 answered = host.now();
             } else if host.now().since(answered) >= PATIENCE {
                 return Err(failed(id, format_args!("host {behind} does not catch up")));

@@ -1,97 +1,94 @@
-//! Duties of the host that leads a shard.
+//! Work for the slots of one shard. Its leader does it, and the other hosts see to its grant.
 
 use std::convert::Infallible;
 
-use quorate_core::{Epoch, Instant, NodeId, ReadLevel};
+use quorate_core::{Epoch, Instant, NodeId, Position, ReadLevel};
 
-use super::watchdog::Watchdog;
-use super::{LINGER, Logs, TICK, Why, catalog, command, copy, failed, members, order};
-use crate::catalog::{Catalog, Order, Shard, ShardId, State};
-use crate::store::ShardCommand;
+use super::{LogState, Logs, TICK, Why, answering, check_room, command, copy, failed, order};
+use crate::catalog::{Catalog, Change, ClusterCatalog, Order, Shard, ShardId, State};
+use crate::store::{Ownership, ShardCommand};
 
-/// Does the duties of the leader of a log whenever this host leads it.
+/// Time for which other hosts leave a grant to the leader, which the catalog may not reach.
+const GRANT_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Does this host's work for a shard, for as long as its log is open.
 pub async fn lead(host: &impl Logs, id: ShardId) -> Infallible {
-    let leads = || host.state(id)?.leads;
+    let mut shard = Work {
+        host,
+        id,
+        granted: None,
+        lacks_grant_since: None,
+        unchecked: (0, Vec::new()),
+    };
     loop {
-        // With an old catalog, it would reverse what former leaders have done.
-        if let Some(epoch) = leads()
-            && catalog(host, ReadLevel::Linearizable).await.is_ok()
-        {
-            let mut leader = Leader {
-                host,
-                id,
-                epoch,
-                granted: 0,
-                untidy_since: None,
-                watchdog: Watchdog::default(),
-            };
-            while leads() == Some(epoch) {
-                // A step that fails is repeated.
-                if leader.step().await != Ok(true) {
-                    host.pause(id, TICK).await;
-                }
-            }
-        } else {
+        // A step that fails is repeated.
+        if shard.step().await != Ok(true) {
             host.pause(id, TICK).await;
         }
     }
 }
 
-struct Leader<'a, H> {
+struct Work<'a, H> {
     host: &'a H,
     id: ShardId,
-    epoch: Epoch,
-    /// Last grant that the store is known to have, with no key of other slots.
-    granted: u64,
-    /// Last change of hosts, and since when the members are known to differ from its result.
-    untidy_since: Option<(u32, Instant)>,
-    watchdog: Watchdog,
+    /// Last grant that the store was seen to have, with the epoch in which this host led then, or
+    /// else the log index. A promotion can lose a grant.
+    granted: Option<(u64, Result<Epoch, Position>)>,
+    lacks_grant_since: Option<Instant>,
+    /// Number of the last move, and its new hosts that have not told their room yet.
+    unchecked: (u32, Vec<NodeId>),
 }
 
-impl<H: Logs> Leader<'_, H> {
+impl<H: Logs> Work<'_, H> {
     /// Returns `true` if there may be more to do at once.
     async fn step(&mut self) -> Result<bool, Why> {
         let (host, id) = (self.host, self.id);
-        let known = catalog(host, ReadLevel::Local).await?;
-        if id == ShardId::FIRST {
-            self.watchdog.check(host, &known).await?;
-        }
-        let Some(shard) = known.shards.get(&id) else {
+        let Some((known, state)) = host.catalog().zip(host.state(id)) else {
             return Ok(false);
         };
-        if shard.leader != Some(host.id()) {
-            order(host, Order::Lead(id, host.id())).await?;
+        let Some(shard) = known.catalog.shards.get(&id) else {
+            return Ok(false);
+        };
+        let leads = state.leads.is_some();
+        if leads && shard.leader != Some(host.id()) {
+            // The grant does not wait for a quorum of the catalog.
+            let _ = order(host, Order::Lead(id, host.id())).await;
         }
-        let purges = self.grant(shard).await?;
-        if self.change(&known, shard).await? {
-            return Ok(true);
+        let has_more = self.grant(shard, &state).await?;
+        if leads {
+            self.change(&known, shard).await?;
         }
-        let moves = (known.change_of(id)).is_some_and(|(_, change)| change.target.is_none());
-        if id != ShardId::FIRST && !moves {
-            self.tidy(shard).await?;
-        }
-        Ok(purges)
+        Ok(has_more)
+    }
+
+    async fn ownership(&self, id: ShardId) -> Result<Ownership, Why> {
+        let own = self
+            .host
+            .read(id, ReadLevel::Local, |store, _| *store.ownership());
+        own.await.map_err(|error| failed(id, error))
     }
 
     /// Gives the store its slots, and removes some keys of others. Returns `true` if more may be left.
-    async fn grant(&mut self, shard: &Shard) -> Result<bool, Why> {
+    async fn grant(&mut self, shard: &Shard, state: &LogState) -> Result<bool, Why> {
         let (host, id, generation) = (self.host, self.id, shard.generation);
-        if generation == self.granted {
+        let (seen, leads) = (
+            (generation, state.leads.ok_or(state.committed)),
+            state.leads.is_some(),
+        );
+        if self.granted == Some(seen) {
             return Ok(false);
         }
-        let own = host.read(id, ReadLevel::Local, |store, _| *store.ownership());
-        let own = own.await.map_err(|error| failed(id, error))?;
-        if own.generation >= generation && own.purge_from.is_none() {
-            self.granted = generation;
+        let own = self.ownership(id).await?;
+        if own.generation >= generation && (own.purge_from.is_none() || !leads) {
+            (self.granted, self.lacks_grant_since) = (Some(seen), None);
             return Ok(false);
         }
-        if own.is_filling()
-            && !may_begin(
-                &*catalog(host, ReadLevel::Linearizable).await?,
-                id,
-                generation,
-            )
-        {
+        let since = *self.lacks_grant_since.get_or_insert(host.now());
+        let votes = state.configuration.votes(host.id()) && !state.is_returning;
+        if !(leads || (votes && host.now().since(since) >= GRANT_WITHIN)) {
+            return Ok(false);
+        }
+        if own.is_filling() && !may_begin(&*present_catalog(host).await?, id, generation) {
             return Ok(false);
         }
         let next = if own.generation < generation {
@@ -104,79 +101,88 @@ impl<H: Logs> Leader<'_, H> {
         Ok(true)
     }
 
-    /// Runs the change that is the turn of this leader. Returns `false` if there is none.
-    async fn change(&self, known: &Catalog, shard: &Shard) -> Result<bool, Why> {
+    /// Works on the change that is the turn of this leader.
+    async fn change(&mut self, known: &ClusterCatalog, shard: &Shard) -> Result<(), Why> {
         let (host, id) = (self.host, self.id);
+        let due = known.placement.due();
+        let mut due = due.map(|(number, _)| (number, &known.catalog.changes[&number]));
         // The leader of the first log need not be a host of the target.
-        let mine = known.due().find(|(_, change)| match change.target {
+        let mine = due.find(|(_, change)| match change.target {
             Some(target) if change.shard == ShardId::FIRST => target == id,
             _ => change.shard == id,
         });
         let Some((number, change)) = mine else {
-            return Ok(false);
+            return Ok(());
         };
-        match change.target {
-            None => members::relocate(host, (id, self.epoch), number, &change.goal.hosts).await?,
-            Some(target) if change.state == State::Waiting && shard.hosts.contains(&host.id()) => {
-                return copy::run(host, known, (number, change), target).await;
+        let why = match (change.target, &change.state) {
+            (None, _) => self.lacks_room(shard, number, change).await,
+            (Some(target), State::Waiting) if shard.hosts.contains(&host.id()) => {
+                return copy::run(host, &known.catalog, (number, change), target).await;
             }
-            Some(_) => {
-                let State::Running { host: copier, .. } = change.state else {
-                    return Ok(false);
-                };
-                // A copy of this host would not let it get here.
-                if copier != host.id() && !self.is_stuck(change.shard, copier).await? {
-                    return Ok(false);
+            // A copy of this host would not let it get here.
+            (_, State::Running { host: copier, .. })
+                if *copier == host.id() || self.is_stuck(change.shard, *copier).await? =>
+            {
+                Some(format!("host {copier} has stopped working on it"))
+            }
+            _ => None,
+        };
+        if let Some(why) = why {
+            order(host, Order::Undo(number, why)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the reason for which the shard does not fit into the memory of a new host.
+    async fn lacks_room(&mut self, shard: &Shard, number: u32, change: &Change) -> Option<Why> {
+        let (host, id) = (self.host, self.id);
+        if self.unchecked.0 != number {
+            // The room of a host says nothing once it may hold some of the data.
+            let is_early = !matches!(change.state, State::Running { reports: 2.., .. });
+            let is_new =
+                |it: &NodeId| is_early && !shard.hosts.contains(it) && !shard.leaving.contains(it);
+            self.unchecked = (
+                number,
+                change.goal.hosts.iter().copied().filter(is_new).collect(),
+            );
+        }
+        for (member, room) in host.memory_room(id).await {
+            if self.unchecked.1.contains(&member) {
+                let bytes = host.read(id, ReadLevel::Local, |store, _| store.memory_bytes());
+                if let Err(why) = check_room(member, room, bytes.await.ok()?) {
+                    return Some(why);
                 }
-                let why = format!("host {copier} has stopped working on it");
-                order(host, Order::Undo(number, why)).await?;
+                self.unchecked.1.retain(|it| *it != member);
             }
         }
-        Ok(true)
+        None
     }
 
     /// Returns `true` if slots of `source` are frozen for a host that does not answer.
     ///
-    /// A new leader has heard nobody yet. So unless clients wait, it leaves the judgement to the watchdog.
+    /// A new leader has heard nobody yet. So unless clients wait, it leaves the judgement to the planner.
     async fn is_stuck(&self, source: ShardId, copier: NodeId) -> Result<bool, Why> {
-        let own = self
-            .host
-            .read(source, ReadLevel::Local, |store, _| *store.ownership());
-        let own = own.await.map_err(|error| failed(source, error))?;
-        let up = members::answering(self.host, self.id).await;
+        let own = self.ownership(source).await?;
+        let up = answering(self.host, self.id).await;
         Ok(!own.frozen.is_empty() && !up.contains(&copier))
     }
+}
 
-    /// Takes a step towards a log whose members are the hosts of the shard, and tells the catalog once they are.
-    async fn tidy(&mut self, shard: &Shard) -> Result<(), Why> {
-        let (host, id) = (self.host, self.id);
-        let state = members::steady(host, (id, self.epoch))?;
-        let members = &state.configuration;
-        if members.voters() == shard.hosts && members.learners().is_empty() {
-            self.untidy_since = None;
-            if state.configured > shard.settled || !shard.leaving.is_empty() {
-                order(host, Order::Settle(id, shard.placed, state.configured)).await?;
-            }
-            return Ok(());
-        }
-        let known = self
-            .untidy_since
-            .filter(|(placed, _)| *placed == shard.placed);
-        let (_, since) = *self
-            .untidy_since
-            .insert(known.unwrap_or((shard.placed, host.now())));
-        if host.now().since(since) < LINGER {
-            return Ok(());
-        }
-        members::restore(host, (id, self.epoch), &shard.hosts).await
-    }
+/// Returns the catalog with all that was committed before this call.
+async fn present_catalog(host: &impl Logs) -> Result<std::sync::Arc<Catalog>, Why> {
+    let read = host.read(ShardId::FIRST, ReadLevel::Linearizable, |store, _| {
+        store.catalog().cloned()
+    });
+    let catalog = read.await.map_err(|error| failed(ShardId::FIRST, error))?;
+    catalog.ok_or_else(|| "there is no catalog".to_owned())
 }
 
 /// Returns `true` if a store without slots may get this grant.
 ///
-/// One in memory may have lost a freeze, on which a change that runs can still rely.
+/// One in memory may have lost a freeze, on which a copy that runs can still rely.
 fn may_begin(catalog: &Catalog, id: ShardId, generation: u64) -> bool {
     let shard = catalog.shards.get(&id);
+    let is_idle = |(_, it): (u32, &Change)| it.target.is_none() || it.state == State::Waiting;
     shard.is_some_and(|shard| shard.generation == generation && shard.leader.is_some())
-        && (catalog.change_of(id)).is_none_or(|(_, change)| change.state == State::Waiting)
+        && catalog.change_of(id).is_none_or(is_idle)
 }

@@ -1,46 +1,43 @@
-//! Work of each host that makes its logs follow the [catalog](crate::catalog).
+//! Work of each host for the slots of its shards: grants, copies and freezes.
 //!
-//! This code decides which logs a host keeps, who their members are, and which shard serves a slot. It has no sockets,
-//! files, threads or clocks: it gets them through [`Logs`], so the server and the simulator run the same code.
+//! The keeper of `quorate-cluster` opens, moves and deletes the logs. This code decides which of them serves a slot. It has
+//! no sockets, files, threads or clocks: it gets them through [`Logs`], so the server and the simulator run the same code.
 //!
-//! Once the first log has a catalog, a host runs [`keep_logs`], and [`lead`] for each open log. All of it may be
-//! cancelled at any moment. `docs/shards.md` says why it is safe.
+//! Beside its keeper, a host runs [`pursue`], and [`lead`] for each open log. All of it may be cancelled at any moment.
+//! `docs/shards.md` says why it is safe.
 #![doc(hidden)]
 
 mod copy;
-mod keeper;
+mod goals;
 mod leader;
-mod members;
-mod watchdog;
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
-use std::pin::pin;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::Poll;
+
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::Keeper;
+pub use quorate_cluster::Peer;
 use quorate_core::{
     Change, Configuration, Epoch, Instant, NodeId, Position, ReadLevel, RequestError,
 };
 
-pub use self::keeper::keep_logs;
+pub use self::goals::{Goals, Need, failures, leave_first_log, moves, pursue};
 pub use self::leader::lead;
-use crate::catalog::{Catalog, Order, Shard, ShardId};
+use crate::catalog::{ClusterCatalog, Order, ShardId};
 use crate::store::{KvStore, Reply, ShardCommand};
 
 /// Longest time between two looks at the catalog.
 const TICK: Duration = Duration::from_millis(250);
 /// Time before a request that has failed is repeated.
 const RETRY: Duration = Duration::from_millis(20);
-/// Time between the reports of a host that runs a change.
-const REPORT_EVERY: Duration = Duration::from_millis(500);
+
 /// Time without progress after which a change is undone.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Time for which a host stays in a log that it no longer serves, so that requests under way get their answers.
-const LINGER: Duration = Duration::from_secs(1);
+/// Time without a message after which a member counts as down.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// State of a log on one host.
 #[derive(Clone, Debug)]
@@ -61,18 +58,7 @@ pub struct LogState {
     pub is_returning: bool,
 }
 
-/// Progress of another member, as the leader knows it.
-#[derive(Clone, Copy, Debug)]
-pub struct Peer {
-    /// The member.
-    pub id: NodeId,
-    /// Last log index that it has on disk.
-    pub matched: Position,
-    /// Time since its last message.
-    pub silent_for: Duration,
-}
-
-/// Logs of one host, as `quorate_node::Host` and `Node` offer them. A log that is not open fails as stopped.
+/// Logs of one host, as `quorate_node::Host` and `Node` offer them. One that does not serve fails as stopped.
 #[allow(async_fn_in_trait, reason = "the simulator has one thread")]
 pub trait Logs {
     /// Returns the id of this host.
@@ -122,35 +108,35 @@ pub trait Logs {
     /// Transfers the leadership of a log.
     async fn transfer(&self, log: ShardId, to: NodeId) -> Result<(), String>;
 
-    /// Returns the logs that are open or on disk, apart from the first.
-    fn stored(&self) -> Vec<ShardId>;
+    /// Returns the catalog that the keeper follows. It may be older than the logs.
+    fn catalog(&self) -> Option<ClusterCatalog>;
 
-    /// Opens a log, or tries to. If the host does not have it, it `founds` it with the shard's hosts, or joins them.
-    ///
-    /// If `check` fails, the log is closed again before it has served a request.
-    async fn open(
+    /// Looks at the keeper and its catalog. Returns `None` if it has none.
+    async fn keeper<R: Send + 'static>(
         &self,
-        log: ShardId,
-        shard: &Shard,
-        founds: bool,
-        check: impl FnOnce(&LogState) -> Result<(), String>,
-    );
-
-    /// Stops a log, and returns its last state.
-    async fn close(&self, log: ShardId) -> Option<LogState>;
-
-    /// Deletes a log, or tries to.
-    async fn remove(&self, log: ShardId);
+        look: impl FnOnce(&Keeper, &ClusterCatalog) -> R + Send + 'static,
+    ) -> Option<R>;
 }
 
 /// Failure of a step, as the status shows it if the change is undone.
 type Why = String;
 
-/// Returns the catalog. After a linearizable read, no later one of this run is older.
-async fn catalog(host: &impl Logs, level: ReadLevel) -> Result<Arc<Catalog>, Why> {
-    let read = host.read(ShardId::FIRST, level, |store, _| store.catalog().cloned());
-    let catalog = read.await.map_err(|error| failed(ShardId::FIRST, error))?;
-    catalog.ok_or_else(|| "there is no catalog".to_owned())
+/// Returns the state of a log if this host still leads it in `epoch`, and its configuration is committed.
+fn steady(host: &impl Logs, id: ShardId, epoch: Epoch) -> Result<LogState, Why> {
+    match host.state(id).filter(|state| state.leads == Some(epoch)) {
+        Some(state) if state.configured <= state.committed && !state.configuration.is_joint() => {
+            Ok(state)
+        }
+        Some(_) => Err(failed(id, "a change of its members is under way")),
+        None => Err(failed(id, "its leader has changed")),
+    }
+}
+
+/// Returns the members that are up, with this one.
+async fn answering(host: &impl Logs, id: ShardId) -> Vec<NodeId> {
+    let peers = host.peers(id).await.into_iter();
+    let up = peers.filter(|peer| peer.silent_for < SILENCE);
+    up.map(|peer| peer.id).chain([host.id()]).collect()
 }
 
 /// Proposes a command. Returns `false` if the store has refused it.
@@ -191,38 +177,4 @@ where
             outcome => return outcome,
         }
     }
-}
-
-/// Does the `work` of a change, and reports its `percent` meanwhile. Undoes the change if the work fails.
-async fn run_change(
-    host: &impl Logs,
-    change: u32,
-    percent: &AtomicU8,
-    work: impl Future<Output = Result<(), Why>>,
-) -> Result<(), Why> {
-    // An election can swallow the answer. The repetition is refused then, but a report shows that this host runs the change.
-    if !persist(host, || order(host, Order::Start(change, host.id()))).await?
-        && !persist(host, || order(host, Order::Progress(change, host.id(), 0))).await?
-    {
-        return Ok(());
-    }
-    let mut reports = pin!(async {
-        loop {
-            host.sleep(REPORT_EVERY).await;
-            let report = Order::Progress(change, host.id(), percent.load(Ordering::Relaxed));
-            if order(host, report).await == Ok(false) {
-                // The change has ended, or another host runs it.
-                return Ok(());
-            }
-        }
-    });
-    let mut work = pin!(work);
-    let outcome = poll_fn(|context| match work.as_mut().poll(context) {
-        Poll::Pending => reports.as_mut().poll(context),
-        ready @ Poll::Ready(_) => ready,
-    });
-    if let Err(why) = outcome.await {
-        persist(host, || order(host, Order::Undo(change, why.clone()))).await?;
-    }
-    Ok(())
 }

@@ -16,6 +16,7 @@ use super::shard::node::Backing;
 use super::shard::router::Router;
 use super::support::lock;
 use crate::KvStore;
+use crate::catalog::ShardId;
 
 /// Time between two looks at the resident memory. The writes of this time can exceed the limit.
 const MEASURE_EVERY: Duration = Duration::from_millis(10);
@@ -79,8 +80,10 @@ pub(super) async fn keep_limit(limit: Option<u64>, router: &Router<Backing>) -> 
 }
 
 fn each_log(router: &Router<Backing>, mut visit: impl FnMut(&Node<KvStore>)) {
-    for route in router.map().routes.values() {
-        visit(&route.member.node);
+    visit(&router.first.member.node);
+    // A log that does not serve yet can fill the memory, too.
+    for (_, log) in lock(&router.keeping.open).range(ShardId::new(1)..) {
+        visit(&log.route.member.node);
     }
 }
 

@@ -83,7 +83,9 @@ use crate::KvStore;
 use admin::member::{Admin, Member};
 pub use admin::metrics::ServerMetrics;
 pub use admin::users::{InvalidUsers, Right, Users, hash_password};
-use cluster::host::{Arrival, ShardHost, observe_each_start, on_accept_error};
+pub use cluster::ClusterOptions;
+use cluster::host::{ShardHost, observe_each_start};
+use cluster::ports::{Arrival, on_accept_error};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
 use connection::all_keys::MapReaders;
@@ -110,6 +112,7 @@ pub struct Server {
     unread_max: Duration,
     answer_max: Duration,
     shards: Option<Shards>,
+    cluster: ClusterOptions,
     memory_max: Option<u64>,
     announced: Option<AnnouncedAddress>,
 }
@@ -153,6 +156,7 @@ impl Server {
             unread_max: UNREAD_MAX,
             answer_max: ANSWER_MAX,
             shards: None,
+            cluster: ClusterOptions::default(),
             memory_max: None,
             announced: None,
         })
@@ -181,6 +185,11 @@ impl Server {
     ) -> Self {
         let shards = Some(Shards(host, Arc::new(log)));
         Self { shards, ..self }
+    }
+
+    /// Sets what the keeper of the [host](Self::with_host) tells the others, and what the cluster does by itself.
+    pub fn with_cluster(self, cluster: ClusterOptions) -> Self {
+        Self { cluster, ..self }
     }
 
     /// Sets the disk that `QUORATE FAULT disk` slows down. Without one, the command has no effect.
@@ -229,7 +238,7 @@ impl Server {
     }
 
     /// Serves clients until `closing` is `true` or its sender is dropped. Then every connection finishes its requests
-    /// in progress, within [`CLOSE_GRACE`].
+    /// in progress, within [`CLOSE_GRACE`]. It returns before that if this host was removed from a cluster with a catalog.
     pub async fn serve(self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         self.serve_boxed(node, closing).await;
     }
@@ -250,7 +259,7 @@ impl Server {
         let announced = self.announced.take().zip(address);
         let announced = announced.map(|(it, address)| it.or_port(address.port()));
         if let Some(address) = address {
-            admin::overview::tell_client_address(&node, address, announced.as_ref()).await;
+            admin::overview::tell_client_address(&node, address, announced.as_ref(), false).await;
         }
         let first = Backing::new(node.clone(), self.config.policy, self.disk.clone());
         let following = first.leaderless.clone().follow(node.leadership());
@@ -258,14 +267,17 @@ impl Server {
         let mut router = Router::new(first.id(), first, &self.config, has_host);
         router.announced = announced;
         let router = Arc::new(router);
+        self.metrics.follow(&router);
         let (arrivals, arrived) = mpsc::channel(1);
         // A task of its own, so that a connection that is accepted does not poll all of it.
         let mut shards = JoinSet::new();
         if let Some((Shards(host, log), address)) = self.shards.take().zip(address) {
-            shards.spawn(ShardHost::new(host, log, Arc::clone(&router), address).run(arrivals));
+            let host = ShardHost::new(host, log, Arc::clone(&router), address);
+            shards.spawn(host.run(std::mem::take(&mut self.cluster), arrivals));
         }
         tokio::select! {
             () = following => {}
+            Some(Ok(())) = shards.join_next() => {}
             never = observe_each_start(&node, router.first.state.clone()) => match never {},
             never = admin::health::log_fetches(&node) => match never {},
             never = shard::space::free_space(&node) => match never {},

@@ -27,8 +27,6 @@ mod update;
 mod view;
 mod watches;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_core::{ApplyContext, Batch, MalformedSnapshot, StateMachine, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -69,7 +67,7 @@ pub use view::{KeysError, Lifetime, ScanPage, View};
 pub(crate) use view::{scan_position, value_digest};
 use watches::Watches;
 
-use crate::catalog::Catalog;
+use crate::catalog::{ClusterCatalog, ClusterOrder};
 
 /// A map from keys to values, with expiry by log time.
 ///
@@ -83,7 +81,7 @@ pub struct KvStore {
     table: Table,
     watches: Watches,
     ownership: Ownership,
-    catalog: Option<Arc<Catalog>>,
+    catalog: Option<ClusterCatalog>,
     observers: observer::Observers,
     /// `true` if another store shares the entries, so that dropping them takes no time.
     is_copy: bool,
@@ -110,6 +108,10 @@ impl Version {
 
     const fn has_shards(self) -> bool {
         self.0 >= ShardCommand::VERSION
+    }
+
+    const fn has_hosts(self) -> bool {
+        self.0 >= ClusterOrder::VERSION
     }
 }
 
@@ -189,6 +191,10 @@ impl KvStore {
                 self.observers.each(|it| it.on_slots(&before, &after));
             }
             return reply;
+        }
+        if let Some(order) = ClusterOrder::decode(command) {
+            self.raise_version(Version(ClusterOrder::VERSION));
+            return self.change_catalog(order);
         }
         if let Some(needed) = Command::needed_version(command) {
             self.halt(needed);
@@ -303,7 +309,8 @@ impl StateMachine for KvStore {
         let known = Command::decode(command).is_some()
             || Transaction::decode(command).is_some()
             || Update::decode(command).is_some()
-            || ShardCommand::decode(command).is_some();
+            || ShardCommand::decode(command).is_some()
+            || ClusterOrder::decode(command).is_some();
         (!known).then_some(Reply::Refused(CommandError::NotACommand))
     }
 

@@ -1,4 +1,5 @@
-//! Slots that a store serves, and the commands that change them: version 4 of the stored format.
+//! Slots that a store serves, and the commands that change them and the catalog: versions 4 and 5 of
+//! the stored format.
 //!
 //! The store itself refuses keys that it does not serve, so an old map only costs a redirection.
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{Command, Raw, decode_exactly, encode_marked};
 use super::table::{HashedEntry, slot as scan_position};
 use super::{CommandError, KvStore, Reply, Slots, Step, Version};
-use crate::catalog::{Catalog, Order};
+use crate::catalog::{Catalog, ClusterCatalog, ClusterOrder, Order};
 
 /// Reply to a command with a key that the store does not serve. It has no effect.
 pub const NOT_SERVED: Reply = Reply::Refused(CommandError::NotACommand);
@@ -149,6 +150,24 @@ impl<'a> ShardCommand<'a> {
     }
 }
 
+impl ClusterOrder {
+    /// The version of the stored format that has hosts and goals.
+    pub const VERSION: u16 = 5;
+
+    /// Returns the bytes to propose. The reply is as that of [`ShardCommand::Catalog`].
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::Shards(order) => ShardCommand::Catalog(order.clone()).encode(),
+            _ => encode_marked(self, Self::VERSION),
+        }
+    }
+
+    /// Decodes an order of version 5. Returns `None` if the bytes are not exactly one.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        decode_exactly(bytes, Self::VERSION)
+    }
+}
+
 impl KvStore {
     /// Creates the state of a new shard, which serves nothing until its first [`ShardCommand::Grant`].
     pub fn without_slots() -> Self {
@@ -165,6 +184,14 @@ impl KvStore {
 
     /// Returns the catalog. Only the first log of a cluster can have one.
     pub const fn catalog(&self) -> Option<&Arc<Catalog>> {
+        match &self.catalog {
+            Some(all) => Some(&all.catalog),
+            None => None,
+        }
+    }
+
+    /// Returns the catalog with the hosts and the goals of the cluster.
+    pub const fn cluster_catalog(&self) -> Option<&ClusterCatalog> {
         self.catalog.as_ref()
     }
 
@@ -175,8 +202,32 @@ impl KvStore {
 
     /// Returns the stored form of slots and catalog.
     pub(super) fn encode_sharding(&self) -> Vec<u8> {
-        postcard::to_extend(&(self.ownership, &self.catalog), Vec::new())
-            .expect("nothing that postcard refuses")
+        let encoded = if self.version.has_hosts() {
+            postcard::to_extend(&(self.ownership, &self.catalog), Vec::new())
+        } else {
+            postcard::to_extend(&(self.ownership, self.catalog()), Vec::new())
+        };
+        encoded.expect("nothing that postcard refuses")
+    }
+
+    /// Takes slots and catalog from their stored form.
+    pub(super) fn decode_sharding(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        (self.ownership, self.catalog) = if self.version.has_hosts() {
+            postcard::from_bytes(bytes)?
+        } else {
+            let (ownership, catalog): (_, Option<_>) = postcard::from_bytes(bytes)?;
+            (ownership, catalog.map(ClusterCatalog::inherit))
+        };
+        Ok(())
+    }
+
+    pub(super) fn change_catalog(&mut self, order: ClusterOrder) -> Reply {
+        let outcome = ClusterCatalog::apply(&mut self.catalog, self.time, order);
+        self.observers.each(|it| it.on_sharding());
+        match outcome {
+            Ok(number) => Reply::Integer(number.into()),
+            Err(refusal) => Reply::Bulk(refusal.into()),
+        }
     }
 
     pub(super) fn reshard(&mut self, command: ShardCommand<'_>) -> Reply {
@@ -211,12 +262,7 @@ impl KvStore {
             }
             ShardCommand::Purge => self.purge(),
             ShardCommand::Catalog(order) => {
-                let outcome = Catalog::apply(&mut self.catalog, order);
-                self.observers.each(|it| it.on_sharding());
-                return match outcome {
-                    Ok(number) => Reply::Integer(number.into()),
-                    Err(refusal) => Reply::Bulk(refusal.into()),
-                };
+                return self.change_catalog(ClusterOrder::Shards(order));
             }
         };
         if has_effect { Reply::Ok } else { Reply::Nil }

@@ -5,7 +5,7 @@
 //! header  magic "QKV1" · log time u64 · digest u64 · entries u64
 //!         or magic "QKV2" · latest version of the commands applied u16 · log time u64 · digest u64 · entries u64
 //!         from version 3 of the commands on also: key changes u64 · watches u64
-//!         from version 4 on also: length u32 · slots and catalog in postcard
+//!         from version 4 on also: length u32 · slots and catalog in postcard; from 5 on with hosts and goals
 //! entry   key length u32 · value length u32 · expiry u64 (all ones: none) · key · value
 //! ```
 //! A state that includes a command of version 2 or later begins with `QKV2`, because a program that knows only version 1 must not
@@ -156,7 +156,8 @@ pub(super) fn restore(
     }
     if version.has_shards() {
         let length = stream.take(4)?.get_u32_le() as usize;
-        (store.ownership, store.catalog) = postcard::from_bytes(&stream.take(length)?)
+        store
+            .decode_sharding(&stream.take(length)?)
             .map_err(|_| MalformedSnapshot("its slots or its catalog cannot be decoded"))?;
     }
     for (table, count) in [(&mut store.table, count), (&mut store.watches.0, watches)] {

@@ -65,10 +65,10 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
         missing(&found, policy.is_some_and(is_short_of_quorum))
     );
     let (first, database) = (found.swap_remove(0), arguments.database.unwrap_or(0));
-    let catalog = first.state.machine().catalog().cloned();
+    let catalog = first.state.machine().cluster_catalog().cloned();
     let data_sets: BTreeSet<_> = catalog
         .iter()
-        .flat_map(|it| it.data_sets.keys())
+        .flat_map(|it| it.catalog.data_sets.keys())
         .copied()
         .collect();
     if database != 0 && !data_sets.contains(&database) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_kv::KvStore;
-use quorate_kv::catalog::{Catalog, Shard, ShardId};
+use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
 use quorate_kv::config::with_flags;
 use quorate_kv::store::Slots;
 use quorate_node::{StartError, StoppedLogs};
@@ -12,7 +12,7 @@ use quorate_node::{StartError, StoppedLogs};
 use super::arguments::with_log;
 use super::recover::{Member, is_short_of_quorum, missing, sort};
 use super::slots::Gathered;
-use super::stopped_host::{log, name};
+use super::stopped_host::{copy_of, log, name};
 use crate::End;
 
 /// Takes each slot of a data set from the most complete copy of its shard in `dirs`, and prints what
@@ -20,9 +20,10 @@ use crate::End;
 pub(super) fn gather(
     dirs: &[PathBuf],
     first: &Member,
-    catalog: &Catalog,
+    known: &ClusterCatalog,
     database: u16,
 ) -> Result<Gathered, End> {
+    let (catalog, name_of) = (&known.catalog, |id: &ShardId| name(copy_of(known, *id)));
     let numbers: Vec<_> = catalog.data_sets.keys().map(u16::to_string).collect();
     say!(
         "its catalog has the data sets {}, and a file holds one: choose it with --database. Of database {database}:",
@@ -35,18 +36,20 @@ pub(super) fn gather(
             Err(error) => left_out(&format!("the shards in {}", dir.display()), &error),
         }
     }
-    let known: BTreeSet<_> = catalog.shards.keys().map(|id| name(*id)).collect();
+    let names: BTreeSet<_> = catalog.shards.keys().map(name_of).collect();
     for (dir, logs) in &hosts {
-        for log in logs.names().filter(|log| !known.contains(*log)) {
+        for log in logs.names().filter(|log| !names.contains(*log)) {
             let dir = dir.display();
-            say!("left out: {log} in {dir}: it was removed, or is newer than the catalog");
+            say!(
+                "left out: {log} in {dir}: it was removed or replaced, or is newer than the catalog"
+            );
         }
     }
     let mut gathered = Gathered::new(Slots::ALL);
     // Slots only go to shards with higher numbers. So the catalog may even be outdated.
     let shards = catalog.shards.iter().rev();
     for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
-        let mut found = copies(&hosts, *id, shard);
+        let mut found = copies(&hosts, *id, &name_of(id), shard);
         sort(&mut found).map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
         let first = Some(first).filter(|_| *id == ShardId::FIRST);
         let Some(best) = first.or(found.first()) else {
@@ -69,8 +72,8 @@ pub(super) fn gather(
 }
 
 /// Returns the copies of a shard, also in files that a repair has set aside.
-fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Member> {
-    let (mut found, name, empty) = (Vec::new(), name(id), KvStore::without_slots);
+fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, name: &str, shard: &Shard) -> Vec<Member> {
+    let (mut found, empty) = (Vec::new(), KvStore::without_slots);
     for (dir, logs) in hosts {
         let what = format!("shard {id} in {}", dir.display());
         let mut take = |read: Result<Option<Member>, StartError>| {
@@ -84,8 +87,8 @@ fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, shard: &Shard) -> Vec<Mem
         };
         with_log!(log(shard), Log, config => {
             // Once the log is readmitted, it has everything that counts, and the rest may be wrong.
-            if take(logs.read::<Log, _>(&name, config.clone(), empty)) == Some(false) {
-                take(logs.read_set_aside::<Log, _>(&name, config, empty));
+            if take(logs.read::<Log, _>(name, config.clone(), empty)) == Some(false) {
+                take(logs.read_set_aside::<Log, _>(name, config, empty));
             }
         });
     }

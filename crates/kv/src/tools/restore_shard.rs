@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_cluster::CopyId;
 use quorate_core::{Durability, Position};
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Shard, ShardId};
@@ -9,7 +10,7 @@ use quorate_node::HostError;
 
 use super::recover::Member;
 use super::slots::{grant, state_of};
-use super::stopped_host::StoppedHost;
+use super::stopped_host::{StoppedHost, copy_of};
 use crate::End;
 
 /// Keys for a shard, and the lowest log index with which it may begin.
@@ -21,8 +22,9 @@ pub(super) struct Source<'a> {
 
 /// Replaces the log of shard `id` in `dir`, whose first log is `first`.
 pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) -> Result<(), End> {
-    let shard = find(first, id);
-    let shard = shard.map_err(|why| End::new(78, format_args!("--replace-shard {id}: {why}")))?;
+    let found = find(first, id);
+    let (shard, copies) =
+        found.map_err(|why| End::new(78, format_args!("--replace-shard {id}: {why}")))?;
     let saved = from.store.ownership().owned;
     if !(saved.contains(shard.slots.start()) && saved.contains(shard.slots.end() - 1)) {
         let why = format!(
@@ -39,7 +41,7 @@ pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) ->
     grant(&mut store, generation, slots);
     let state = (position, state_of(store)?);
     StoppedHost::open(dir, first.cluster, first.id)
-        .and_then(|host| host.replace(id, shard, state))
+        .and_then(|host| host.replace(copies, shard, state))
         .map_err(|error| match error.downcast_ref() {
             Some(HostError::Start(error)) => End::new(error.exit_code(), error),
             _ => End::new(74, error),
@@ -53,10 +55,12 @@ pub(super) fn replace(dir: &Path, first: &Member, id: ShardId, from: &Source) ->
     Ok(())
 }
 
-/// Returns the shard, or the reason why it cannot be replaced on this host.
-fn find(first: &Member, id: ShardId) -> Result<&Shard, &'static str> {
-    let catalog = first.state.machine().catalog();
-    let catalog = catalog.ok_or("this directory has no catalog: let the host catch up first")?;
+/// Returns the shard with its present and its next copy, or the reason why it cannot be replaced on
+/// this host.
+fn find(first: &Member, id: ShardId) -> Result<(&Shard, [CopyId; 2]), &'static str> {
+    let known = first.state.machine().cluster_catalog();
+    let known = known.ok_or("this directory has no catalog: let the host catch up first")?;
+    let catalog = &known.catalog;
     let shard = catalog.serving().find(|(other, _)| *other == id);
     let (_, shard) = shard.ok_or("there is no such shard")?;
     if id == ShardId::FIRST {
@@ -68,6 +72,15 @@ fn find(first: &Member, id: ShardId) -> Result<&Shard, &'static str> {
     } else if catalog.change_of(id).is_some() {
         Err("it has an open change: start the host, and order QUORATE CANCEL")
     } else {
-        Ok(shard)
+        let (present, log) = (copy_of(known, id), known.log(id));
+        let is_founded = log.is_some_and(|it| it.history.is_some());
+        // The other hosts may have begun the next copies already. Older programs know only one name.
+        let is_next =
+            known.placement.is_inherited || (!is_founded && log.is_some_and(|it| it.is_restoring));
+        if !is_next && !is_founded {
+            return Err("it is still being founded: start the host, and use `quorate-kv load`");
+        }
+        let next = CopyId::new(present.log, present.birth + u32::from(!is_next));
+        Ok((shard, [present, next]))
     }
 }

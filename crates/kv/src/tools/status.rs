@@ -19,6 +19,8 @@ use crate::End;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// Number of entries from which on a member counts as behind. A load alone causes less.
 const LAG_MAX: u64 = 100_000;
+/// Health of a silent host whose copies the cluster has replaced.
+const GONE: &str = "replaced";
 const HEAD: Row<&str> = [
     "ID",
     "ADDRESS",
@@ -33,7 +35,7 @@ type Row<T = String> = [T; 7];
 
 /// Print role, version, lag and health of all members, and the next step for each one that is unwell.
 ///
-/// A cluster with data sets or shards also gets a table of its shards, and one of their changes.
+/// A cluster with a catalog also gets tables of its shards, their changes, and the goals that are not met.
 ///
 /// The member at the address tells where the others are. It needs no leader for that. Exit codes: 0 all are well, 1 one is not, 69 none
 /// answers.
@@ -76,7 +78,9 @@ pub(super) fn run(words: impl Iterator<Item = OsString>) -> Result<(), End> {
     }
     ask_the_others(&connector, &mut reports);
     let rows = rows(&reports);
-    let unwell = rows.iter().filter(|[.., health, _]| health != "ok");
+    let unwell = rows
+        .iter()
+        .filter(|[.., health, _]| health != "ok" && health != GONE);
     problems.extend(unwell.map(|[id, .., health, _]| format!("member {id}: {health}")));
     let shards = shard_tables(&reports, &mut problems).unwrap_or_default();
     // The output may be closed.
@@ -201,6 +205,10 @@ fn rows(reports: &Reports) -> Vec<Row> {
             .filter(|_| leads(best))
             .and_then(|it| get(it, "lag").parse().ok());
         let is_linked = entry.is_some_and(|it| get(it, "link") == "up");
+        let is_gone = best
+            .shards
+            .as_ref()
+            .is_some_and(|it| it.is_gone(&id.to_string()));
         let (address, role, version, (health, next_step)) = match reports.get(id) {
             Some(Ok(Report {
                 address, status, ..
@@ -209,6 +217,12 @@ fn rows(reports: &Reports) -> Vec<Row> {
                 get(status, "role"),
                 version(status),
                 health(status, lag),
+            ),
+            _ if is_gone => (
+                "-",
+                "-",
+                "-",
+                (GONE, format!("start it, or order QUORATE REMOVE {id}")),
             ),
             Some(Err((address, error))) => (&address[..], "-", "-", absent(is_linked, Some(error))),
             None => ("-", "-", "-", absent(is_linked, None)),

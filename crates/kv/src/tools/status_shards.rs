@@ -1,6 +1,6 @@
-//! Tables of shards and changes in `quorate-kv status`.
+//! Tables of shards, changes and goals in `quorate-kv status`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use quorate_core::{Durability, Policy, WriteAck};
@@ -25,10 +25,14 @@ const CHANGES: [&str; 8] = [
     "CHANGE", "KIND", "SHARD", "SLOTS", "POLICY", "HOSTS", "STATE", "REASON",
 ];
 
+const GOALS: [&str; 4] = ["ABOUT", "GOAL", "LEVEL", "WHY"];
+
 /// Answers of one host about shards.
 pub(super) struct ShardReport {
     shards: Vec<Fields>,
     changes: Vec<Fields>,
+    /// Rows of `QUORATE HEALTH`. Older programs have none.
+    findings: Vec<Fields>,
     /// Status of each of its shards, or the error that it has answered.
     own: BTreeMap<String, Result<Fields, String>>,
 }
@@ -40,6 +44,11 @@ impl ShardReport {
     pub(super) fn ask(client: &mut Client, host: &str) -> io::Result<Self> {
         let shards = rows(&client.ask(&["QUORATE", "SHARDS"])?);
         let changes = rows(&client.ask(&["QUORATE", "CHANGES"])?);
+        let findings = match client.ask(&["QUORATE", "HEALTH"]) {
+            Ok(findings) => rows(&findings),
+            Err(error) if error.kind() == io::ErrorKind::Other => Vec::new(),
+            Err(error) => return Err(error),
+        };
         let mut own = BTreeMap::new();
         for shard in shards.iter().filter(|it| hosts(it).any(|id| id == host)) {
             let id = get(shard, "shard");
@@ -53,13 +62,48 @@ impl ShardReport {
         Ok(Self {
             shards,
             changes,
+            findings,
             own,
         })
     }
 
+    /// Returns what this host has found about a shard or a host, for this goal.
+    fn finding(&self, about: &str, goal: &str) -> Option<&Fields> {
+        let mut all = self.findings.iter();
+        all.find(|it| get(it, "about") == about && get(it, "goal") == goal)
+    }
+
+    /// Returns `true` if the cluster has replaced a silent host.
+    pub(super) fn is_gone(&self, host: &str) -> bool {
+        self.finding(&format!("host {host}"), "gone").is_some()
+    }
+
+    /// Returns the goals that are not met, and the problems that only other hosts see.
+    fn goals(&self, all: &ShardReports) -> Vec<[String; 4]> {
+        let row =
+            |it: &Fields| ["about", "goal", "level", "why"].map(|name| get(it, name).to_owned());
+        let mut goals: Vec<_> = self.findings.iter().map(row).collect();
+        let mut known: BTreeSet<_> = self.findings.iter().map(subject).collect();
+        for (host, report) in all.iter().filter_map(|(id, it)| Some((id, (*it)?))) {
+            let problems = report
+                .findings
+                .iter()
+                .filter(|it| get(it, "level") == "problem");
+            for finding in problems.filter(|it| known.insert(subject(it))) {
+                let [about, goal, level, why] = row(finding);
+                goals.push([about, goal, level, format!("seen from host {host}: {why}")]);
+            }
+        }
+        goals
+    }
+
     /// Returns the tables by the catalog of this host, and adds unwell shards to `problems`.
     pub(super) fn tables(&self, all: &ShardReports, problems: &mut Vec<String>) -> String {
-        let shards: Vec<_> = self.shards.iter().map(|it| shard_row(it, all)).collect();
+        let shards: Vec<_> = self
+            .shards
+            .iter()
+            .map(|it| shard_row(it, self, all))
+            .collect();
         let unwell = shards.iter().filter(|[.., health, _]| health != "ok");
         problems.extend(unwell.map(|[id, .., health, _]| format!("shard {id}: {health}")));
         let recent = self.changes.len().saturating_sub(DONE_MAX);
@@ -70,8 +114,24 @@ impl ShardReport {
         if !changes.is_empty() {
             text = format!("{text}\n{}", table(CHANGES, &changes));
         }
+        let goals = self.goals(all);
+        if !goals.is_empty() {
+            text = format!("{text}\n{}", table(GOALS, &goals));
+        }
+        let unmet = goals.iter().filter(|[.., level, _]| level == "problem");
+        problems.extend(unmet.map(|[about, goal, ..]| format!("{about}: goal {goal} is not met")));
         text
     }
+}
+
+/// Returns what a row of `QUORATE HEALTH` is about. Rows of the same subject differ only in words.
+fn subject(finding: &Fields) -> [&str; 3] {
+    let why = if get(finding, "about") == "cluster" {
+        get(finding, "why")
+    } else {
+        ""
+    };
+    [get(finding, "about"), get(finding, "goal"), why]
 }
 
 fn hosts(shard: &Fields) -> impl Iterator<Item = &str> {
@@ -82,17 +142,31 @@ fn number(status: &Fields, name: &str) -> Option<u64> {
     get(status, name).parse().ok()
 }
 
-fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
+fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String; 9] {
     let id = get(shard, "shard");
     let answer = |host: &str| all.get(host).copied()??.own.get(id);
     let running = || hosts(shard).filter_map(|host| answer(host)?.as_ref().ok());
+    let about = if id == "0" {
+        "catalog".to_owned()
+    } else {
+        format!("shard {id}")
+    };
+    let is_out = best.finding(&about, "service").is_some();
+    let (is_gone, is_missed) = (
+        |host: &&str| best.is_gone(host),
+        best.finding(&about, "copies").is_some(),
+    );
     let leads = |status: &Fields| get(status, "role") == "leader";
     let best = running().max_by_key(|it| (leads(it), number(it, "commit")));
     let leader = best.filter(|it| leads(it));
     let problem = |host: &str| match answer(host) {
         _ if !all.contains_key(host) => Some((
             format!("host {host} down"),
-            format!("start it, or order QUORATE DRAIN {host}"),
+            if is_out || is_missed {
+                "start it, or see its goals below".to_owned()
+            } else {
+                format!("start it, or order QUORATE DRAIN {host}")
+            },
         )),
         None => Some((
             format!("host {host} behind"),
@@ -113,13 +187,23 @@ fn shard_row(shard: &Fields, all: &ShardReports) -> [String; 9] {
         }
     };
     // A cause comes before its effect. The table of members shows the hosts that are down.
-    let problems = hosts(shard).filter_map(|host| Some((problem(host)?, host)));
+    let problems = hosts(shard)
+        .filter(|it| !is_gone(it))
+        .filter_map(|host| Some((problem(host)?, host)));
     let worst = problems.min_by_key(|((health, _), host)| {
         let is_stopped = matches!(answer(host), Some(Err(_)));
         (!is_stopped, health != "no leader", !all.contains_key(*host))
     });
     let (health, next_step) = lost(shard, leader.is_some(), running())
         .or(worst.map(|it| it.0))
+        .or_else(|| {
+            is_out.then(|| {
+                (
+                    "does not serve".to_owned(),
+                    "see its goals below".to_owned(),
+                )
+            })
+        })
         .unwrap_or_else(|| ("ok".to_owned(), String::new()));
     [
         id,

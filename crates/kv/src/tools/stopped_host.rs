@@ -6,9 +6,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use quorate_cluster::CopyId;
 use quorate_core::{ClusterId, NodeId, Position, ReplicatedLog, Restored};
 use quorate_kv::KvStore;
-use quorate_kv::catalog::{Shard, ShardId};
+use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
 use quorate_kv::config::LogConfig;
 use quorate_node::{Host, HostConfig, create_from_state};
 use quorate_raft::RaftConfig;
@@ -59,23 +60,27 @@ impl StoppedHost {
         })
     }
 
-    /// Replaces the log of a shard by that of a founder which begins with this state.
+    /// Replaces the copy `former` of a shard by `new`, that of a founder which begins with this state.
     pub(super) fn replace(
         &self,
-        id: ShardId,
+        [former, new]: [CopyId; 2],
         shard: &Shard,
         state: (Position, Restored<KvStore>),
     ) -> Result<(), Failure> {
-        let (dir, name) = (Scratch::new()?, name(id));
+        let dir = Scratch::new()?;
         with_log!(log(shard), Log, config => {
             let mut config = config;
             Log::member_id(&mut config, self.id);
             create_from_state::<Log, KvStore>(&dir.0, (self.cluster, self.id), &config, state)
         })?;
-        if self.host.logs()?.contains(&name) {
-            self.runtime.block_on(self.host.remove(&name))?;
+        for name in [former, new].map(name) {
+            if self.host.logs()?.contains(&name) {
+                self.runtime.block_on(self.host.remove(&name))?;
+            }
         }
-        Ok(self.runtime.block_on(self.host.import(&name, &dir.0))?)
+        Ok(self
+            .runtime
+            .block_on(self.host.import(&name(new), &dir.0))?)
     }
 }
 
@@ -85,8 +90,13 @@ impl Drop for StoppedHost {
     }
 }
 
-pub(super) fn name(id: ShardId) -> String {
-    format!("shard-{id}")
+/// Returns the present copies of a shard.
+pub(super) fn copy_of(known: &ClusterCatalog, id: ShardId) -> CopyId {
+    CopyId::new(id.into(), known.log(id).map_or(0, |it| it.birth))
+}
+
+pub(super) fn name(id: CopyId) -> String {
+    format!("{}{id}", ClusterCatalog::LOG_PREFIX)
 }
 
 /// Returns the config of a shard's log. Its times do not matter, because it does not run.

@@ -1,10 +1,11 @@
 //! Commands about slots and the catalog, and the snapshot of a store that has applied them.
 
 use expect_test::expect_file;
+use quorate_cluster::{CopyId, Order as Placing};
 use quorate_core::{
     ApplyContext, NodeId, Policy, Position, SnapshotSource, StateMachine, Timestamp,
 };
-use quorate_kv::catalog::{Goal, Order, ShardId};
+use quorate_kv::catalog::{ClusterOrder, DataSet, Goal, Order, ShardId};
 use quorate_kv::store::{Raw, ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
 
@@ -99,4 +100,66 @@ fn commands_and_snapshots_of_shards_have_the_bytes_of_version_4() {
         (restored.ownership(), restored.catalog()),
         (store.ownership(), store.catalog())
     );
+}
+
+/// Returns an order of each kind of version 5. Those about logs have golden bytes in their own crate.
+fn cluster_orders() -> Vec<ClusterOrder> {
+    let (policy, hosts) = (Policy::default(), |ids: &[u64]| {
+        ids.iter().copied().map(NodeId).collect()
+    });
+    let goal = |start, end| Goal::new(Slots::new(start, end), policy, hosts(&[2, 1]));
+    let born = |log| Placing::Born(CopyId::new(ShardId::new(log).into(), 0), 9);
+    let mut data_set = DataSet::default();
+    (data_set.is_cluster, data_set.port_offset) = (true, 100);
+    let create = |number, shards| ClusterOrder::Create {
+        number,
+        data_set,
+        shards,
+        copies: Some(2),
+    };
+    vec![
+        ClusterOrder::TakeOver {
+            policy,
+            hosts: (1..=4)
+                .map(|id| (NodeId(id), format!("host{id}:1")))
+                .collect(),
+            voters: 3,
+            managed: Some(DataSet::default()),
+        },
+        create(1, vec![goal(0, 10), goal(10, 20), goal(20, Slots::COUNT)]),
+        ClusterOrder::Place((1..=3).map(born).collect()),
+        ClusterOrder::Copy(ShardId::new(1), goal(5, 10)),
+        ClusterOrder::Cancel(1),
+        ClusterOrder::Move(ShardId::new(2), hosts(&[3, 1])),
+        ClusterOrder::GiveUp(ShardId::new(3), hosts(&[1, 3])),
+        ClusterOrder::Policy(1, "paxos".parse().expect("a policy"), Vec::new()),
+        ClusterOrder::Remove(NodeId(4)),
+        ClusterOrder::Place(vec![Placing::Manage(false)]),
+        ClusterOrder::Drop(1),
+    ]
+}
+
+#[test]
+fn orders_and_snapshots_of_a_cluster_have_the_bytes_of_version_5() {
+    let (mut store, mut lines) = (KvStore::new(), String::new());
+    for (order, position) in cluster_orders().into_iter().zip(1..) {
+        // Before the data set goes, the catalog has most.
+        if matches!(order, ClusterOrder::Drop(_)) {
+            let stream = store
+                .snapshot()
+                .next_chunk(usize::MAX)
+                .expect("it has a header");
+            lines += &line(&format_args!("snapshot"), &stream);
+            let restored = KvStore::restore(&mut [stream].into_iter()).expect("it is whole");
+            assert_eq!(restored.cluster_catalog(), store.cluster_catalog());
+        }
+        let bytes = order.encode();
+        assert_eq!(ClusterOrder::decode(&bytes), Some(order.clone()));
+        assert!(KvStore::new().reject_above(&bytes, 4).is_some());
+        let (position, time) = (Position(position), Timestamp(300));
+        let reply = store.apply(ApplyContext { position, time }, &bytes);
+        assert!(matches!(reply, Reply::Integer(_)), "{order:?}: {reply:?}");
+        lines += &line(&order, &bytes);
+    }
+    expect_file!["v5/cluster.txt"].assert_eq(&lines);
 }

@@ -10,7 +10,7 @@ use std::thread;
 
 use crate::cluster::Cluster;
 use crate::metrics::get;
-use crate::process::{Member, field, peers, run, succeed, until};
+use crate::process::{Member, field, in_time, peers, run, succeed, until};
 use crate::status::status;
 
 const ANY: [&str; 2] = ["--peer-addr", "127.0.0.1:0"];
@@ -218,7 +218,7 @@ fn shard_files(dir: &Path, shard: u32) -> Vec<PathBuf> {
     own.map(|it| it.path()).collect()
 }
 
-fn remove_shard(dir: &Path, shard: u32) {
+pub(crate) fn remove_shard(dir: &Path, shard: u32) {
     for file in shard_files(dir, shard) {
         fs::remove_file(file).unwrap();
     }
@@ -226,7 +226,7 @@ fn remove_shard(dir: &Path, shard: u32) {
 
 /// Three hosts. Database 1 is shard 1.
 impl Cluster {
-    fn with_data_set(policy: &str) -> Self {
+    pub(crate) fn with_data_set(policy: &str) -> Self {
         let this = Self::start(&[]);
         let create = format!("QUORATE DATABASE 1 CREATE {policy} CLUSTER HOSTS 1 2 3\n");
         until(|| {
@@ -238,17 +238,19 @@ impl Cluster {
         this
     }
 
-    fn host(&self, id: u64) -> &Member {
+    pub(crate) fn host(&self, id: u64) -> &Member {
         &self.running[&id]
     }
 
     /// Waits until the status through host 2 has this exit code and this text.
     #[track_caller]
-    fn shows(&self, code: i32, text: &str) {
-        until(|| {
-            let (ended, table) = status(&[&self.host(2).client]);
-            ended == code && table.iter().any(|line| line.contains(text))
+    pub(crate) fn shows(&self, code: i32, text: &str) {
+        let mut seen = (0, Vec::new());
+        let is_shown = in_time(|| {
+            seen = status(&[&self.host(2).client]);
+            seen.0 == code && seen.1.iter().any(|line| line.contains(text))
         });
+        assert!(is_shown, "{code} and {text:?} are not in {seen:#?}");
     }
 }
 

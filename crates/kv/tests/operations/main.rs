@@ -4,6 +4,7 @@
 
 #[path = "../../../transport/tests/authority.rs"]
 mod authority;
+mod autopilot;
 mod backup;
 mod binary;
 mod cluster;

@@ -199,12 +199,20 @@ pub(crate) fn until(reached: impl FnMut() -> bool) {
 
 /// Does the same, and names `what` if it does not come.
 #[track_caller]
-pub(crate) fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
+pub(crate) fn wait_for(what: &str, reached: impl FnMut() -> bool) {
+    assert!(in_time(reached), "not reached in time: {what}");
+}
+
+/// Waits for a state, and returns `false` if it does not come.
+pub(crate) fn in_time(mut reached: impl FnMut() -> bool) -> bool {
     let begun = Instant::now();
     while !reached() {
-        assert!(begun.elapsed() < LONG, "not reached in time: {what}");
+        if begun.elapsed() >= LONG {
+            return false;
+        }
         std::thread::sleep(Duration::from_millis(20));
     }
+    true
 }
 
 /// Returns the request that sets `key` to a value of this length.

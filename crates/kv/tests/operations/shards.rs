@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::ports::reserved_address;
 use crate::process::{Member, set, start_three, succeed, until};
 
-type Row = BTreeMap<String, String>;
+pub(crate) type Row = BTreeMap<String, String>;
 
 const QUIET: [&str; 4] = ["--metrics-addr", "off", "--log", "error"];
 
@@ -40,7 +40,7 @@ fn ask<T: FromRedisValue>(client: &mut Connection, request: &str) -> T {
         .unwrap_or_else(|error| panic!("{request}: {error}"))
 }
 
-fn rows(member: &Member, what: &str) -> Vec<Row> {
+pub(crate) fn rows(member: &Member, what: &str) -> Vec<Row> {
     ask(&mut connect(&member.client), &format!("QUORATE {what}"))
 }
 
@@ -394,13 +394,11 @@ fn an_older_copy_of_a_former_sole_host_never_serves() {
 
     let third = start(3);
     until(|| {
-        let said = third.ask("SELECT 1\nGET key\nQUORATE SHARD 1 STATUS\n");
+        let said = third.ask("SELECT 1\nGET key\n");
         assert!(!said.contains("\r\nold\r\n"), "{said}");
-        said.contains("its files are an older copy")
+        said == "+OK\r\n$3\r\nnew\r\n"
     });
-    third.stop();
-    std::fs::remove_dir_all(data("3")).unwrap();
-    start(3).until("SELECT 1\nGET key\n", "+OK\r\n$3\r\nnew\r\n");
+    assert_eq!(std::fs::read_dir(data("3/set-aside")).unwrap().count(), 1);
 }
 
 /// Gives an order, and returns its only change once that has ended.

@@ -9,8 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use crate::autopilot::held_by;
 use crate::cluster::Cluster;
-use crate::process::{Member, NEW};
+use crate::process::{Member, NEW, member, until};
+use crate::shards::rows;
 
 /// Commits of the versions 0.1.0, 0.1.1 and 0.1.2.
 const FIRST_VERSION: &str = "3f5634f";
@@ -22,6 +24,9 @@ const WRITERS: usize = 4;
 
 /// Builds a version from the git history, without optimisation, and returns the path of its server.
 fn build(commit: &str) -> PathBuf {
+    // Two tests need the same version.
+    static BUILDING: Mutex<()> = Mutex::new(());
+    let _alone = BUILDING.lock().unwrap();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let dir = root.join("target/upgrade");
     let source = dir.join(commit);
@@ -90,8 +95,11 @@ fn ask(
 }
 
 impl Load {
-    fn begin(members: &[Member]) -> Self {
-        let members = members.iter().map(|member| member.client.clone()).collect();
+    fn begin<'a>(members: impl IntoIterator<Item = &'a Member>) -> Self {
+        let members = members
+            .into_iter()
+            .map(|member| member.client.clone())
+            .collect();
         let (members, done) = (
             Arc::new(Mutex::new(members)),
             Arc::new(AtomicBool::new(false)),
@@ -131,7 +139,15 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
     while !done.load(Ordering::Relaxed) {
         let address = members.lock().unwrap()[member % 3].clone();
         let request = format!("SET {writer}-{count} {count}\n");
-        if ask(&mut connection, &address, &request).as_deref() == Some("+OK\r\n") {
+        let mut answer = ask(&mut connection, &address, &request);
+        if let Some(moved) = answer.take_if(|it| it.starts_with("-MOVED")) {
+            answer = ask(
+                &mut None,
+                moved.trim_end().rsplit(' ').next().unwrap(),
+                &request,
+            );
+        }
+        if answer.as_deref() == Some("+OK\r\n") {
             count += 1;
             outage = outage.max(last.elapsed());
             last = Instant::now();
@@ -226,4 +242,65 @@ fn update_from(commit: &str) {
         "an old program would skip the new command: {said}"
     );
     assert_eq!(members[1].ask("GET n\n"), "$1\r\n1\r\n");
+}
+
+#[test]
+#[ignore = "builds an old version: cargo xtask upgrade"]
+fn a_cluster_with_shards_is_updated_under_load_and_then_manages_itself() {
+    let (old, mut hosts) = (build(THIRD_VERSION), Cluster::new());
+    let start = |hosts: &mut Cluster, program: &str, id: u64| {
+        let mut command = hosts.founder(program, id, &["--log", "warn"]);
+        if id > 3 {
+            let more = [
+                "--join",
+                &hosts.peers(&[1, 2, 3]),
+                "--peer-addr",
+                &hosts.peer(id),
+            ];
+            command = member(program, id, &hosts.data(id), &more);
+        }
+        if program == NEW {
+            command.args(["--replace-after-ms", "5000"]);
+        }
+        hosts.running.insert(id, Member::ready(&mut command));
+    };
+    let old = old.to_str().unwrap();
+    (1..=4).for_each(|id| start(&mut hosts, old, id));
+    hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
+    let load = Load::begin(hosts.running.values());
+    for order in [
+        "DATABASE 0 CLUSTER",
+        "SHARD 0 SPLIT",
+        "SHARD 0 SPLIT",
+        "SHARD 0 HOSTS 2 3 4",
+    ] {
+        hosts.order(&format!("QUORATE {order}"));
+        crate::data_sets::await_changes(hosts.host(1));
+    }
+    // One returns to the old version before the last one is updated.
+    for (program, id) in [(NEW, 1), (NEW, 4), (old, 1), (NEW, 2), (NEW, 1), (NEW, 3)] {
+        hosts.running.remove(&id).unwrap().stop();
+        start(&mut hosts, program, id);
+        if let Some(address) = load.members.lock().unwrap().get_mut(id as usize - 1) {
+            address.clone_from(&hosts.host(id).client);
+        }
+        hosts.shows(0, "SHARD");
+    }
+    let before = rows(hosts.host(1), "CHANGES").len();
+    hosts.kill(3);
+    hosts.shows(1, "host 3 is silent");
+    assert_eq!(rows(hosts.host(1), "CHANGES").len(), before);
+
+    hosts.order("QUORATE AUTOPILOT ON");
+    hosts.settles(1, |shards| held_by(shards, 3) == 0);
+    until(|| hosts.field(1, "members") == "1,2,4");
+    let counts = load.end();
+    for (writer, count) in counts.iter().enumerate() {
+        let requests = (0..*count).map(|number| format!("EXISTS {writer}-{number}\n"));
+        let answers = hosts.host(4).ask(&requests.collect::<Vec<_>>().concat());
+        assert!(
+            answers == ":1\r\n".repeat(*count),
+            "writer {writer} misses acknowledged writes"
+        );
+    }
 }

@@ -16,7 +16,8 @@ fn keys(tag: usize) -> Vec<String> {
 }
 
 fn value(key: &str) -> String {
-    format!("{key:.<200}")
+    // Together they are enough for six shards, because none below 1 MiB is split.
+    format!("{key:.<1500}")
 }
 
 /// Writes the keys through the host at `address`, which has all slots.

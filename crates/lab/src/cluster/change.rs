@@ -35,6 +35,18 @@ impl Cluster {
         Ok(id)
     }
 
+    /// Starts a new host of a cluster that manages itself, and waits until it is admitted. Returns its id.
+    pub(crate) async fn start_host(&mut self) -> Result<u16> {
+        let (id, operator) = (self.next_id()?, self.operator());
+        self.joined.insert(id, Vec::new());
+        self.start(id).await?;
+        let what = format!("waiting for the admission of host {id}");
+        operator
+            .until(&what, |status| status.has_member(id))
+            .await?;
+        Ok(id)
+    }
+
     /// Adds a new member and waits until it has a vote. Returns its id.
     pub(crate) async fn add_voter(&mut self) -> Result<u16> {
         let id = self.join(&["VOTE"]).await?;

@@ -70,6 +70,9 @@ pub(crate) struct Cluster {
     /// The relays between the members, and the number of messages of which one is lost.
     #[serde(skip)]
     network: Option<(Links, u64)>,
+    /// `true` if the founders are seeds, so that the cluster manages itself.
+    #[serde(skip)]
+    has_seeds: bool,
     /// Further flags for every member.
     #[serde(skip)]
     flags: Vec<String>,
@@ -102,6 +105,12 @@ impl Cluster {
     pub(crate) fn with_flags(mut self, flags: &str) -> Self {
         self.flags = flags.split_whitespace().map(str::to_owned).collect();
         self
+    }
+
+    /// Lets the cluster manage itself, and spread database 0 over the hosts that are started.
+    pub(crate) fn managed(mut self) -> Self {
+        self.has_seeds = true;
+        self.with_flags("--cluster-name lab --redis-cluster")
     }
 
     /// Starts the members of a condition behind its links, and makes member 1 the leader.
@@ -267,6 +276,7 @@ impl Cluster {
         }
         let founders: Vec<_> = self.layout.ids().collect();
         let others = match self.joined.get(&id) {
+            _ if self.has_seeds => ("--seeds", &founders[..]),
             None => ("--peers", &founders[..]),
             Some(voters) => ("--join", &voters[..]),
         };

@@ -69,6 +69,15 @@ pub(crate) async fn changes(address: &str) -> Result<Vec<Change>> {
     Ok(rows(address, "CHANGES").await?.iter().map(change).collect())
 }
 
+/// Returns the goals that the host at `address` sees as not met, apart from the preferred leaders.
+pub(crate) async fn unmet_goals(address: &str) -> Result<Vec<String>> {
+    let rows = rows(address, "HEALTH").await?;
+    let unmet = rows.iter().filter(|row| row.get("goal") != "leader");
+    Ok(unmet
+        .map(|row| format!("{}: {}", row.get("about"), row.get("why")))
+        .collect())
+}
+
 async fn rows(address: &str, list: &str) -> Result<Vec<Status>> {
     match ask(address, &["QUORATE", list]).await? {
         Answer::Array(rows) => rows.iter().map(Status::parse).collect(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use quorate_cluster::{CopyId, LogId, LogSpec, Order};
+use quorate_cluster::{Catalog, CopyId, LogId, LogSpec, Order};
 use quorate_core::{
     NodeId, Position, Protocol, ReadLevel, Restored, SnapshotSource, StateMachine,
     TypedStateMachine,
@@ -15,7 +15,9 @@ use quorate_raft::{Raft, RaftConfig};
 use tokio::task::spawn_blocking;
 
 use super::files::{BackupFile, load_catalog};
-use super::{Cluster, ClusterError, copy};
+use super::program::Program;
+use super::typed::Typed;
+use super::{Cluster, ClusterError};
 use crate::remote::client::decode_state;
 use crate::remote::route::CLUSTER;
 use crate::runtime::system::random;
@@ -83,11 +85,12 @@ impl Cluster {
         path: impl Into<PathBuf>,
     ) -> Result<StoppedMember<S>, ClusterError> {
         let refused = |why| ClusterError::Refused(format!("{} has {why}", dir.display()));
-        let (_, catalog) = load_catalog(dir).ok_or_else(|| refused("no readable catalog"))?;
+        let (_, catalog) =
+            load_catalog::<Catalog>(dir).ok_or_else(|| refused("no readable catalog"))?;
         let (id, log) = catalog
             .find(name)
             .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
-        let (copy, voters) = (&copy::name_of(CopyId::new(id, log.birth)), &log.founders);
+        let (copy, voters) = (&Typed::name(CopyId::new(id, log.birth)), &log.founders);
         let read = |logs: StoppedLogs| match log.policy.protocol {
             Protocol::Raft => logs.read::<Raft, S>(copy, RaftConfig::for_voters(voters), empty),
             Protocol::Paxos => logs.read::<Paxos, S>(copy, PaxosConfig::for_voters(voters), empty),
@@ -132,7 +135,7 @@ impl Cluster {
         let (this, own, path) = (self.clone(), name.to_owned(), path.into());
         // In a task of its own, so that a caller that gives up leaves nothing half done.
         let imported = tokio::spawn(async move {
-            let dir = this.0.dir.join(RESTORING).join(random().to_string());
+            let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
             let imported = this.import::<S>(own, spec, path, &dir).await;
             let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
             imported
@@ -176,7 +179,7 @@ impl Cluster {
         };
         let imported = async {
             let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
-            self.0.host.import(&copy::name_of(id), dir).await?;
+            self.0.host.import(&Typed::name(id), dir).await?;
             Ok::<_, ClusterError>(id)
         };
         let imported = imported.await;

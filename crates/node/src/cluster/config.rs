@@ -11,7 +11,7 @@ use quorate_core::NodeId;
 use tokio::net::TcpListener;
 
 use super::ClusterError;
-use super::copy::Machine;
+use super::typed::Machine;
 use crate::host::HostConfig;
 use crate::remote::route::CLUSTER;
 use crate::remote::{ClientConfig, ClusterClient, PortConfig, Queryable};
@@ -216,7 +216,7 @@ impl ClusterConfig {
 pub(super) fn on_listening(settings: &mut Settings, socket: &str) {
     if let Ok(socket) = socket.parse::<SocketAddr>() {
         settings.record.address = with_port(&settings.record.address, socket.port());
-        settings.trusts_peers |= socket.ip().is_loopback();
+        settings.trusts_peers |= socket.ip().is_loopback() && settings.cluster_name.is_none();
     }
 }
 

@@ -1,24 +1,14 @@
 //! Copies of logs on this host, whatever their state machines are.
 
-use std::any::TypeId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_cluster::{CopyId, LogState, Opening, Peer, Task};
+use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{SessionId, StateMachine};
 use quorate_host::HistoryId;
 
-use crate::remote::Queryable;
-use crate::remote::calls::{Calls, Service};
 use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
-
-/// Start of the names that the copies have on their [`Host`].
-pub(super) const PREFIX: &str = "log-";
-
-pub(super) fn name_of(id: CopyId) -> String {
-    format!("{PREFIX}{id}")
-}
 
 /// A [`Node`] without its type.
 pub(super) trait AnyNode: Send + Sync {
@@ -94,63 +84,41 @@ impl<S: StateMachine> AnyNode for Node<S> {
 }
 
 /// Copy that is open.
-#[derive(Clone)]
-pub(super) struct OpenCopy {
+pub struct OpenCopy<T> {
     pub(super) node: Arc<dyn AnyNode>,
-    /// Receiver of the requests of clients. The catalog has none.
-    pub(super) calls: Option<Arc<dyn Service>>,
+    /// Part of the program.
+    pub own: T,
 }
 
-type Open =
-    dyn Fn(Host, CopyId, Opening) -> BoxFuture<'static, Result<OpenCopy, HostError>> + Send + Sync;
-
-/// Kind of state machine that the program knows.
-#[derive(Clone)]
-pub(super) struct Machine {
-    pub(super) type_id: TypeId,
-    pub(super) open: Arc<Open>,
-}
-
-impl Machine {
-    pub(super) fn new<S: Queryable>(empty: impl Fn() -> S + Send + Sync + 'static) -> Self {
-        let empty = Arc::new(empty);
-        let open: Arc<Open> = Arc::new(move |host, id, opening: Opening| {
-            let empty = Arc::clone(&empty);
-            let log = LogConfig::with_policy(opening.policy, &opening.voters, move || empty());
-            Box::pin(async move {
-                let node = open(&host, id, log, opening.founds).await?;
-                Ok(OpenCopy {
-                    calls: Some(Arc::new(Calls::new(node.clone()))),
-                    node: Arc::new(node),
-                })
-            })
-        });
-        Self {
-            type_id: TypeId::of::<S>(),
-            open,
-        }
+impl<T> OpenCopy<T> {
+    /// Returns the copy that `node` runs.
+    pub fn new<S: StateMachine>(node: Node<S>, own: T) -> Self {
+        let node = Arc::new(node);
+        Self { node, own }
     }
 }
 
 /// Opens a copy. If the host does not have it, it founds or joins the log.
-pub(super) async fn open<S: StateMachine>(
+///
+/// # Errors
+/// [`HostError`].
+pub async fn open_copy<S: StateMachine>(
     host: &Host,
-    id: CopyId,
+    name: &str,
     log: LogConfig<S>,
     founds: bool,
 ) -> Result<Node<S>, HostError> {
-    let name = name_of(id);
     if !founds {
-        return host.join(&name, log).await;
+        return host.join(name, log).await;
     }
-    host.clear_mark(&name).await?;
-    host.found(&name, log).await
+    host.clear_mark(name).await?;
+    host.found(name, log).await
 }
 
 /// Stops and deletes a copy. No mark stays, because the catalog says who may found a log.
-pub(super) async fn remove(host: &Host, id: CopyId) -> Result<(), HostError> {
-    match host.remove(&name_of(id)).await {
-        Ok(()) | Err(HostError::NotFound(_)) => host.clear_mark(&name_of(id)).await,
+pub(super) async fn remove(host: &Host, name: &str) -> Result<(), HostError> {
+    match host.remove(name).await {
+        Ok(()) | Err(HostError::NotFound(_)) => host.clear_mark(name).await,
         Err(error) => Err(error),
     }
 }

@@ -2,25 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Action, Catalog, CopyId, Keeper, Local, Opening, Task};
+use quorate_cluster::{Action, CopyId, CopyState, Keeper, Local, Opening, Order, Settings, Task};
 use quorate_core::{Durability, Position, ReadLevel};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::Instrument;
 
-use super::copy::{self, Machine, OpenCopy};
-use super::view::{CatalogLog, View};
+use super::copy::{self, AnyNode, OpenCopy};
+use super::program::Program;
 use super::{ClusterEnd, files};
 use crate::host::mailbox::Mailbox;
-use crate::log::retries::Retrying;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
-use crate::{Host, HostError, LogConfig, SessionConfig, StartError, StopReason};
+use crate::{Host, HostError, Node, StartError, StopReason};
 
 /// Time for an order to a log. The keeper gives it again if it is still needed.
 const TASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,67 +26,135 @@ const TASK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Shortest time between two turns, so that one turn takes the results of many tasks.
 const TURN_GAP: Duration = Duration::from_millis(10);
+/// Number of questions that wait for the driver. Further callers wait for them.
+const QUESTIONS_MAX: usize = 64;
 /// Folder for the copies that must not serve.
 const SET_ASIDE: &str = "set-aside";
 
 /// Result of a task, or question of a handle. It runs between two turns.
-pub(super) type Event = Box<dyn FnOnce(&mut Driver) + Send>;
+type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 
-pub(super) struct Driver {
-    pub(super) keeper: Keeper,
+/// Driver of the keeper of a host.
+pub struct Driver<P: Program> {
+    /// The program.
+    pub program: P,
+    keeper: Keeper,
     pub(super) local: Local,
-    pub(super) open: BTreeMap<CopyId, OpenCopy>,
+    pub(super) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
     host: Host,
     mailbox: Mailbox,
-    setup: Setup,
-    cluster: Option<u64>,
-    catalog: Option<Arc<CatalogLog>>,
-    /// Applied log index of the catalog at the last look, and `true` if that look has succeeded.
+    /// Log that has the catalog.
+    log: Option<Node<P::Machine>>,
+    /// Tells of changes to the catalog, if the program runs that log and has other entries in it.
+    news: Option<watch::Receiver<()>>,
+    /// Applied log index of that log at the last look, and `true` if that look is still good.
     seen: (Position, bool),
-    tasks: JoinSet<Event>,
+    /// Catalog of the last look, and the last one that the keeper has taken.
+    looked_at: Option<P::Catalog>,
+    taken: Option<P::Catalog>,
+    tasks: JoinSet<Event<P>>,
+    asker: Asker<P>,
+    questions: mpsc::Receiver<Event<P>>,
 }
 
-/// Parts of a driver that never change.
-pub(super) struct Setup {
-    pub(super) dir: PathBuf,
-    pub(super) machines: BTreeMap<String, Machine>,
-    pub(super) timeouts: SessionConfig,
-    pub(super) view: watch::Sender<View>,
+/// Handle that asks a running [`Driver`].
+pub struct Asker<P: Program>(mpsc::Sender<Event<P>>);
+
+impl<P: Program> Clone for Asker<P> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
 }
 
-impl Driver {
+impl<P: Program> Asker<P> {
+    /// Runs `look` between two turns of the keeper. Returns `None` if the driver has ended.
+    pub async fn ask<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&mut Driver<P>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (answer, seen) = oneshot::channel();
+        let event: Event<P> = Box::new(move |driver| drop(answer.send(look(driver))));
+        self.0.send(event).await.ok()?;
+        seen.await.ok()
+    }
+}
+
+impl<P: Program> Driver<P> {
     /// Finds the copies and the catalog on the disk.
-    pub(super) async fn new(
-        host: Host,
-        settings: quorate_cluster::Settings,
-        setup: Setup,
-    ) -> Result<Self, HostError> {
+    ///
+    /// # Errors
+    /// [`HostError`] if the journal of the named logs cannot be used.
+    pub async fn new(host: Host, settings: Settings, program: P) -> Result<Self, HostError> {
         let (mailbox, mut local) = (host.mailbox().await?, Local::default());
         for name in host.logs()? {
-            let id = name.strip_prefix(copy::PREFIX).and_then(CopyId::parse);
-            let id = id.ok_or(HostError::Unsupported(
-                "the directory has a log that belongs to no cluster: give this host one of its own",
-            ))?;
-            local.copies.entry(id).or_default().is_stored = true;
+            if let Some(id) = name.strip_prefix(P::PREFIX).and_then(CopyId::parse) {
+                local.copies.entry(id).or_default().is_stored = true;
+            }
         }
-        let dir = setup.dir.clone();
-        let stored = blocking(move || {
-            super::backup::clear(&dir);
-            Ok::<_, StartError>(files::load_catalog(&dir))
-        });
+        let dir = host.dir();
+        let stored = blocking(move || Ok::<_, StartError>(files::load_catalog::<P::Catalog>(&dir)));
         let (stored, run) = (stored.await?, crate::runtime::system::random());
+        let placement =
+            (stored.as_ref()).map(|(history, it)| (*history, Arc::clone(P::placement(it))));
+        let (asker, questions) = mpsc::channel(QUESTIONS_MAX);
         Ok(Self {
-            cluster: stored.as_ref().map(|(history, _)| *history),
-            keeper: Keeper::new(settings, mailbox.clocks.now(), run, stored),
+            program,
+            keeper: Keeper::new(settings, mailbox.clocks.now(), run, placement),
             local,
             open: BTreeMap::new(),
             host,
             mailbox,
-            setup,
-            catalog: None,
+            log: None,
+            news: None,
             seen: (Position::ZERO, false),
+            looked_at: None,
+            taken: stored.map(|(_, catalog)| catalog),
             tasks: JoinSet::new(),
+            asker: Asker(asker),
+            questions,
         })
+    }
+
+    /// Returns `true` if a driver has stored a catalog on this host.
+    pub fn has_run(host: &Host) -> bool {
+        files::has_catalog(&host.dir())
+    }
+
+    /// Takes the [first log](Host::FIRST_LOG) as that of the catalog, for [`Settings::is_embedded`].
+    /// `news` tells when the catalog may have changed.
+    pub fn use_first_log(
+        &mut self,
+        log: Node<P::Machine>,
+        own: P::Copy,
+        news: watch::Receiver<()>,
+    ) {
+        (self.log, self.news) = (Some(log.clone()), Some(news));
+        self.open.insert(CopyId::CATALOG, OpenCopy::new(log, own));
+    }
+
+    /// Returns a handle for other tasks.
+    pub fn asker(&self) -> Asker<P> {
+        self.asker.clone()
+    }
+
+    /// Returns the keeper.
+    pub const fn keeper(&self) -> &Keeper {
+        &self.keeper
+    }
+
+    /// Returns the catalog that the keeper follows.
+    pub fn catalog(&self) -> Option<&P::Catalog> {
+        self.taken.as_ref().filter(|it| self.is_taken(it))
+    }
+
+    /// Returns the states of all copies, as of the last turn.
+    pub const fn copies(&self) -> &BTreeMap<CopyId, CopyState> {
+        &self.local.copies
+    }
+
+    /// Returns the copies that are open.
+    pub fn open_copies(&self) -> impl Iterator<Item = (CopyId, &P::Copy)> {
+        self.open.iter().map(|(id, copy)| (*id, &copy.own))
     }
 
     pub(super) fn transport(&self) -> quorate_transport::Transport {
@@ -96,41 +162,52 @@ impl Driver {
     }
 
     /// Takes turns until the host has to end. Dropping the future leaves nothing half done.
-    pub(super) async fn run(&mut self, events: &mut mpsc::Receiver<Event>) -> ClusterEnd {
+    pub async fn run(&mut self) -> ClusterEnd {
         loop {
             self.look().await;
             let actions = self.keeper.turn(self.mailbox.clocks.read(), &self.local);
-            // Before a report tells others of a catalog, this host serves by it.
-            self.publish();
+            self.note(self.looked_at.clone());
+            P::publish(self);
             for action in actions {
                 if matches!(action, Action::End) {
                     return ClusterEnd::Removed;
                 }
                 self.carry_out(action);
             }
-            if let Err(reason) = self.wait(events).await {
+            if let Some(log) = self.log.as_ref().filter(|_| self.news.is_some()) {
+                self.mailbox.link_first_log(log);
+            }
+            if let Err(reason) = self.wait().await {
                 return ClusterEnd::Failed(reason);
             }
         }
     }
 
-    /// Turns clients away, and ends the tasks.
-    pub(super) async fn stop(mut self) {
-        self.setup.view.send_replace(View::default());
+    /// Ends the tasks.
+    pub async fn stop(mut self) {
         self.tasks.shutdown().await;
     }
 
+    fn is_taken(&self, catalog: &P::Catalog) -> bool {
+        Arc::ptr_eq(P::placement(catalog), self.keeper.catalog())
+    }
+
+    fn note(&mut self, catalog: Option<P::Catalog>) {
+        self.taken = catalog.filter(|it| self.is_taken(it)).or(self.taken.take());
+    }
+
     /// Takes messages and events until the next turn is due.
-    async fn wait(&mut self, events: &mut mpsc::Receiver<Event>) -> Result<(), StopReason> {
+    async fn wait(&mut self) -> Result<(), StopReason> {
         let (began, seen) = (Instant::now(), self.seen.0);
-        let status = self.catalog.as_ref().map(|it| it.node.status());
-        let applied = async {
-            let Some(mut status) = status else {
-                return pending().await;
-            };
-            drop(status.wait_for(|it| it.applied != seen).await);
+        let (status, news) = (self.log.as_ref().map(Node::status), self.news.clone());
+        let changed = async {
+            match (news, status) {
+                (Some(mut news), _) => drop(news.changed().await),
+                (None, Some(mut status)) => drop(status.wait_for(|it| it.applied != seen).await),
+                (None, None) => pending().await,
+            }
         };
-        let (mut applied, mut until) = (Box::pin(applied), began + self.keeper.pause());
+        let (mut changed, mut until) = (Box::pin(changed), began + self.keeper.pause());
         let (host, soon) = (self.host.clone(), began + TURN_GAP);
         loop {
             tokio::select! {
@@ -141,11 +218,11 @@ impl Driver {
                     done.map_err(|_| StopReason::Aborted)?(self);
                     until = soon;
                 }
-                () = &mut applied, if until != soon => until = soon,
+                () = &mut changed, if until != soon => until = soon,
                 Some((from, message)) = self.mailbox.received.recv() => {
                     self.keeper.receive(self.mailbox.clocks.now(), from, &message);
                 }
-                Some(event) = events.recv() => event(self),
+                Some(question) = self.questions.recv() => question(self),
             }
         }
     }
@@ -155,13 +232,17 @@ impl Driver {
         let until = Instant::now() + LOOK_TIMEOUT;
         let watched = self.open.iter().filter(|(id, _)| self.keeper.watches(**id));
         let asked: Vec<_> = watched.map(|(id, it)| (*id, it.node.progress())).collect();
-        if let Some(log) = &self.catalog {
-            let applied = log.node.handle.status.borrow().applied;
+        // The news come before the status.
+        if let Some(news) = &mut self.news {
+            self.seen.1 &= !news.borrow_and_update().has_changed();
+        }
+        if let Some(log) = &self.log {
+            let applied = log.handle.status.borrow().applied;
             if self.seen != (applied, true) {
-                let look = timeout_at(until, log.node.inspect(|it, _| Arc::new(it.clone())));
+                let look = timeout_at(until, log.inspect(|it, _| P::catalog(it)));
                 let catalog = look.await.ok().and_then(Result::ok);
                 self.seen = (applied, catalog.is_some());
-                self.local.catalog = catalog.or(self.local.catalog.take());
+                self.looked_at = catalog.unwrap_or(self.looked_at.take());
             }
         }
         let mut peers = BTreeMap::new();
@@ -173,36 +254,16 @@ impl Driver {
             copy.is_open = !open.node.has_ended();
             let mut state = open.node.state();
             state.peers = peers.remove(id).unwrap_or_default();
+            P::describe(&open.own, &mut state);
             // Nothing is left of a copy in memory that has ended.
             copy.log = Some(state).filter(|_| copy.is_open || copy.is_stored);
             copy.failure = open.node.problem();
             copy.is_open
         });
         if !self.open.contains_key(&CopyId::CATALOG) {
-            (self.catalog, self.local.catalog) = (None, None);
+            (self.log, self.looked_at) = (None, None);
         }
-    }
-
-    fn publish(&mut self) {
-        let (keeper, catalog) = (&self.keeper, Arc::clone(self.keeper.catalog()));
-        let state = |id| self.local.copies.get(&id)?.log.as_ref();
-        let own = state(CopyId::CATALOG);
-        self.cluster = own.and_then(|it| it.history).or(self.cluster);
-        let log = self.catalog.clone().filter(|_| keeper.is_confirmed());
-        let has_leader = log.is_some() && own.is_some_and(|it| it.status.leader.is_some());
-        let since = self.setup.view.borrow().leaderless_since;
-        let address = |(id, _)| Some((id, keeper.client_address(id)?.to_owned()));
-        let serving = self.open.iter().filter(|(id, _)| keeper.serves(**id));
-        let serving =
-            serving.filter_map(|(id, it)| Some((*id, (state(*id)?.history?, it.calls.clone()?))));
-        self.setup.view.send_replace(View {
-            cluster: self.cluster,
-            log,
-            leaderless_since: (!has_leader).then(|| since.unwrap_or_else(Instant::now)),
-            addresses: catalog.members().filter_map(address).collect(),
-            serving: serving.collect(),
-            catalog,
-        });
+        self.local.catalog = self.looked_at.as_ref().map(P::placement).cloned();
     }
 
     /// Does `work` beside the turns, and then `done` with its result.
@@ -213,38 +274,30 @@ impl Driver {
     ) {
         let task = async move {
             let result = work.await;
-            Box::new(move |driver: &mut Self| done(driver, result)) as Event
+            Box::new(move |driver: &mut Self| done(driver, result)) as Event<P>
         };
         self.tasks.spawn(task.in_current_span());
     }
 
     fn carry_out(&mut self, action: Action) {
-        let log = self.catalog.clone();
         match action {
             Action::Send(to, message) => self.mailbox.send(to, message),
             Action::Connect(addresses) => self.mailbox.connect(addresses),
-            Action::Save(history, catalog) => self.save(history, catalog),
+            Action::Save(history, _) => self.save(history),
             Action::Read => {
+                let log = self.log.clone();
                 let read = async move {
-                    let read = log?
-                        .node
-                        .read(ReadLevel::Linearizable, |it, _| Arc::new(it.clone()));
-                    timeout(TASK_TIMEOUT, read).await.ok()?.ok()
+                    let read = log?.read(ReadLevel::Linearizable, |it, _| P::catalog(it));
+                    timeout(TASK_TIMEOUT, read).await.ok()?.ok()?
                 };
-                self.spawn(read, |this, catalog| this.keeper.on_read(catalog.as_ref()));
+                self.spawn(read, |this, catalog| {
+                    this.keeper.on_read(catalog.as_ref().map(P::placement));
+                    // The next look must not be older.
+                    this.seen.1 = false;
+                    this.note(catalog);
+                });
             }
-            Action::Propose(orders) => {
-                let propose = async move {
-                    let node = &log?.node;
-                    let proposed = async {
-                        let _ = node.execute(&orders).await;
-                        // The status follows the answer, and tells the next turn to look.
-                        node.inspect(|_, _| ()).await
-                    };
-                    timeout(TASK_TIMEOUT, proposed).await.ok()
-                };
-                self.spawn(propose, |this, _| this.keeper.on_proposed());
-            }
+            Action::Propose(orders) => self.propose(orders),
             Action::Copy(id, task) => {
                 tracing::debug!(copy = %id, ?task, "task of the keeper");
                 self.work_on(id, task);
@@ -253,8 +306,27 @@ impl Driver {
         }
     }
 
-    fn save(&mut self, history: u64, catalog: Arc<Catalog>) {
-        let dir = self.setup.dir.clone();
+    fn propose(&mut self, orders: Vec<Order>) {
+        let commands = self.program.commands(self.keeper.catalog(), orders);
+        let log = self.log.clone();
+        let propose = async move {
+            let log = log?;
+            let proposed: Vec<_> = commands.into_iter().map(|it| log.propose(it)).collect();
+            for proposal in proposed {
+                let _ = proposal.await;
+            }
+            // The status follows the answer, and tells the next turn to look.
+            log.inspect(|_, _| ()).await.ok()
+        };
+        self.spawn(timeout(TASK_TIMEOUT, propose), |this, _| {
+            this.keeper.on_proposed()
+        });
+    }
+
+    fn save(&mut self, history: u64) {
+        let (dir, Some(catalog)) = (self.host.dir(), self.catalog().cloned()) else {
+            return self.keeper.on_saved(false);
+        };
         // The end of the host waits for it, so no later process finds it at work.
         self.tasks.spawn_blocking(move || {
             let saved = files::save_catalog(&dir, history, &catalog);
@@ -271,7 +343,7 @@ impl Driver {
     }
 
     fn work_on(&mut self, id: CopyId, task: Task) {
-        let node = self.open.get(&id).map(|it| Arc::clone(&it.node));
+        let node: Option<Arc<dyn AnyNode>> = self.open.get(&id).map(|it| Arc::clone(&it.node));
         let is_stored = self.local.copies.get(&id).is_some_and(|it| it.is_stored);
         let done = move |this: &mut Self, ()| this.keeper.on_done(id);
         match (task, node) {
@@ -280,9 +352,9 @@ impl Driver {
                 self.spawn(async move { node.close().await }, done);
             }
             (Task::SetAside, node) if is_stored => {
-                let name = copy::name_of(id);
+                let name = P::name(id);
                 let to = format!("{name}.{}", unix_time().as_millis());
-                let (host, to) = (self.host.clone(), self.setup.dir.join(SET_ASIDE).join(to));
+                let (host, to) = (self.host.clone(), self.host.dir().join(SET_ASIDE).join(to));
                 self.delete(id, async move {
                     if let Some(node) = node {
                         node.close().await;
@@ -302,53 +374,29 @@ impl Driver {
     }
 
     fn open_copy(&mut self, id: CopyId, opening: Opening) {
-        let (host, is_stored) = (
-            self.host.clone(),
-            opening.policy.durability != Durability::Memory,
-        );
-        if id == CopyId::CATALOG {
-            let log = LogConfig::with_policy(opening.policy, &opening.voters, Catalog::default);
-            let open = async move { copy::open(&host, id, log, opening.founds).await };
-            return self.spawn(open, move |this, opened| {
-                let opened = opened.map(|node| {
-                    let session = Retrying::new(vec![node.clone()], this.setup.timeouts);
-                    this.catalog = Some(Arc::new(CatalogLog {
-                        node: node.clone(),
-                        session,
-                    }));
-                    this.seen.1 = false;
-                    OpenCopy {
-                        node: Arc::new(node),
-                        calls: None,
+        let is_stored = opening.policy.durability != Durability::Memory;
+        let open = self.program.open(self.host.clone(), id, opening);
+        self.spawn(open, move |this, opened| {
+            let copy = this.local.copies.entry(id).or_default();
+            match opened {
+                Ok(open) => {
+                    copy.is_stored = is_stored;
+                    this.open.insert(id, open);
+                    if id == CopyId::CATALOG {
+                        (this.log, this.seen.1) = (this.host.get(&P::name(id)), false);
                     }
-                });
-                this.on_opened(id, is_stored, opened.map_err(|it| it.to_string()));
-            });
-        }
-        let Some(machine) = self.setup.machines.get(&opening.kind) else {
-            let why = format!("the program knows no machine {:?}", opening.kind);
-            return self.on_opened(id, is_stored, Err(why));
-        };
-        self.spawn((machine.open)(host, id, opening), move |this, opened| {
-            this.on_opened(id, is_stored, opened.map_err(|it| it.to_string()));
-        });
-    }
-
-    fn on_opened(&mut self, id: CopyId, is_stored: bool, opened: Result<OpenCopy, String>) {
-        let copy = self.local.copies.entry(id).or_default();
-        match opened {
-            Ok(open) => {
-                copy.is_stored = is_stored;
-                self.open.insert(id, open);
-            }
-            Err(why) => {
-                if copy.failure.as_ref() != Some(&why) {
-                    tracing::error!(copy = %id, "cannot open the copy of a log: {why}");
                 }
-                copy.failure = Some(why);
+                Err(HostError::Stopped) => {}
+                Err(error) => {
+                    let why = error.to_string();
+                    if copy.failure.as_ref() != Some(&why) {
+                        tracing::error!(copy = %id, "cannot open the copy of a log: {why}");
+                    }
+                    copy.failure = Some(why);
+                }
             }
-        }
-        self.keeper.on_done(id);
+            this.keeper.on_done(id);
+        });
     }
 
     /// Deletes a copy once `before` has succeeded.
@@ -360,15 +408,20 @@ impl Driver {
         let host = self.host.clone();
         let work = async move {
             before.await?;
-            copy::remove(&host, id).await
+            copy::remove(&host, &P::name(id)).await
         };
         self.spawn(work, move |this, removed| {
-            if let Err(error) = removed {
-                tracing::error!(copy = %id, %error, "cannot delete the copy of a log");
-                this.local.copies.entry(id).or_default().failure = Some(error.to_string());
-            } else {
-                this.open.remove(&id);
-                this.local.copies.remove(&id);
+            match removed {
+                Ok(()) => {
+                    tracing::info!(copy = %id, "the copy of a log was deleted");
+                    this.open.remove(&id);
+                    this.local.copies.remove(&id);
+                }
+                Err(HostError::Stopped) => {}
+                Err(error) => {
+                    tracing::error!(copy = %id, %error, "cannot delete the copy of a log");
+                    this.local.copies.entry(id).or_default().failure = Some(error.to_string());
+                }
             }
             this.keeper.on_done(id);
         });

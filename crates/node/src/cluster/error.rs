@@ -19,7 +19,7 @@ pub enum ClusterError {
     #[error("the cluster has no log {0:?}")]
     NotFound(String),
     /// The deadline has passed. The text says what the cluster waits for. A log that was being
-    /// created may serve later; any other order had no effect.
+    /// created may serve later, and one that was being dropped may be gone. Other orders had no effect.
     #[error("the cluster has not answered in time: {0}")]
     TimedOut(String),
     /// The catalog has lost its quorum while it had the order.

@@ -3,10 +3,9 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_cluster::Catalog;
+
 use quorate_core::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -68,12 +67,16 @@ impl Format {
 }
 
 /// Stores the catalog of the cluster with this history.
-pub(super) fn save_catalog(dir: &Path, history: u64, catalog: &Catalog) -> io::Result<()> {
+pub(super) fn save_catalog(dir: &Path, history: u64, catalog: &impl Serialize) -> io::Result<()> {
     STORED_CATALOG.write(&dir.join(CATALOG), &(history, catalog), &[])
 }
 
+pub(super) fn has_catalog(dir: &Path) -> bool {
+    dir.join(CATALOG).exists()
+}
+
 /// Returns the stored catalog. One that cannot be read is left out, because its log has it, too.
-pub(super) fn load_catalog(dir: &Path) -> Option<(u64, Arc<Catalog>)> {
+pub(super) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
     match STORED_CATALOG.read(&dir.join(CATALOG)) {
         Ok((stored, _)) => Some(stored),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -110,6 +113,8 @@ impl BackupFile {
 
 #[cfg(test)]
 mod tests {
+    use quorate_cluster::Catalog;
+
     use super::*;
 
     fn sealed(bytes: &[u8]) -> Vec<u8> {
@@ -119,12 +124,12 @@ mod tests {
     #[test]
     fn a_stored_catalog_has_these_bytes_and_any_damage_is_found() -> io::Result<()> {
         let (dir, catalog) = (tempfile::tempdir()?, Catalog::default());
-        let path = dir.path().join(CATALOG);
+        let (path, load_catalog) = (dir.path().join(CATALOG), load_catalog::<Catalog>);
         assert_eq!(load_catalog(dir.path()), None);
         save_catalog(dir.path(), 258, &catalog)?;
-        let bytes = sealed(b"QRTCATLG\x01\x82\x02\0\0\0\0\0\0\x01\x03");
+        let bytes = sealed(b"QRTCATLG\x01\x82\x02\0\0\0\0\0\0\x01\x03\0");
         assert_eq!(fs::read(&path)?, bytes);
-        assert_eq!(load_catalog(dir.path()), Some((258, Arc::new(catalog))));
+        assert_eq!(load_catalog(dir.path()), Some((258, catalog)));
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;

@@ -1,7 +1,7 @@
 //! Host of a cluster that places its logs, and replaces the copies that it loses.
 //!
-//! `quorate-cluster` makes all decisions. `driver.rs` carries them out on a [`Host`], and publishes
-//! a `view.rs` for clients and for `orders.rs`.
+//! `quorate-cluster` makes all decisions. `driver.rs` carries them out on a [`Host`], for any
+//! `program.rs`. That of `typed.rs` publishes a `view.rs` for clients and for `orders.rs`.
 
 mod backup;
 mod config;
@@ -10,31 +10,34 @@ mod driver;
 mod error;
 mod files;
 mod orders;
+mod program;
+mod typed;
 mod view;
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+
 use std::sync::Arc;
 
-use quorate_cluster::{Catalog, Health, HostRecord};
+use quorate_cluster::{Catalog, CopyId, Health, HostRecord};
 use quorate_core::NodeId;
 use quorate_transport::{Faults, Transport};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 use tracing::Instrument;
 
 pub use self::config::ClusterConfig;
-use self::driver::{Driver, Event, Setup};
+pub use self::copy::{OpenCopy, open_copy};
+pub use self::driver::{Asker, Driver};
 pub use self::error::{ClusterEnd, ClusterError};
+pub use self::program::Program;
+use self::typed::Typed;
 use self::view::{Front, View};
 use crate::remote::calls::Service;
 use crate::remote::port;
 use crate::remote::route::Hosts;
-use crate::{Host, SessionConfig, StopReason};
-
-/// Number of questions that wait for the driver. Further callers wait for them.
-const EVENTS_MAX: usize = 64;
+use crate::runtime::blocking;
+use crate::{Host, HostError, SessionConfig, StartError, StopReason};
 
 /// One host of a cluster of replicated logs, and a handle to the whole cluster.
 ///
@@ -62,14 +65,13 @@ pub struct Cluster(Arc<Handle>);
 
 struct Handle {
     host: Host,
-    dir: PathBuf,
     record: HostRecord,
     kinds: BTreeMap<String, TypeId>,
     timeouts: SessionConfig,
     front: Arc<Front>,
     hosts: Arc<Hosts>,
     transport: Transport,
-    events: mpsc::Sender<Event>,
+    driver: Asker<Typed>,
     /// A change or its drop ends the host.
     stop: watch::Sender<()>,
     ended: watch::Receiver<Option<ClusterEnd>>,
@@ -91,7 +93,7 @@ impl Cluster {
 
     async fn begin(mut config: ClusterConfig) -> Result<Self, ClusterError> {
         let listener = config.bind().await?;
-        let (dir, timeouts) = (config.host.node.data_dir.clone(), config.client.timeouts);
+        let timeouts = config.client.timeouts;
         let host = Host::start(config.host).await?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
@@ -101,13 +103,16 @@ impl Cluster {
             .map(|(kind, it)| (kind.clone(), it.type_id))
             .collect();
         let (view, views) = watch::channel(View::default());
-        let setup = Setup {
-            dir: dir.clone(),
+        let program = Typed {
             machines: config.machines,
             timeouts,
             view,
         };
-        let mut driver = match Driver::new(host.clone(), config.settings, setup).await {
+        let driver = async {
+            prepare(&host).await?;
+            Driver::new(host.clone(), config.settings, program).await
+        };
+        let mut driver = match driver.await {
             Ok(driver) => driver,
             Err(error) => {
                 host.stop().await;
@@ -121,28 +126,28 @@ impl Cluster {
             request_bytes_max,
         });
         let service: Arc<dyn Service> = front.clone();
-        let ((events, mut asked), (stop, mut stopping)) =
-            (mpsc::channel(EVENTS_MAX), watch::channel(()));
+        let (stop, mut stopping) = watch::channel(());
         let (end, ended) = watch::channel(None);
         let handle = Handle {
             host: host.clone(),
-            dir,
             record,
             kinds,
             timeouts,
             front,
             hosts: Hosts::new(config.client, Some(&service)),
             transport: driver.transport(),
-            events,
+            driver: driver.asker(),
             stop,
             ended,
         };
         let run = async move {
             let end = tokio::select! {
-                end = driver.run(&mut asked) => end,
+                end = driver.run() => end,
                 () = port::serve(service, listener, config.port) => ClusterEnd::Asked,
                 _ = stopping.changed() => ClusterEnd::Asked,
             };
+            // Clients are turned away first.
+            driver.program.view.send_replace(View::default());
             driver.stop().await;
             end
         };
@@ -180,7 +185,7 @@ impl Cluster {
 
     /// Returns the health of the cluster, as this host sees it. It needs no quorum.
     pub async fn health(&self) -> Health {
-        self.ask(|driver| driver.keeper.health())
+        self.ask(|driver| driver.keeper().health())
             .await
             .unwrap_or_else(|ended| {
                 let mut health = Health::default();
@@ -238,17 +243,30 @@ impl Cluster {
     /// Runs `look` between two turns of the keeper.
     async fn ask<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&mut Driver) -> T + Send + 'static,
+        look: impl FnOnce(&mut Driver<Typed>) -> T + Send + 'static,
     ) -> Result<T, ClusterError> {
-        let (answer, seen) = oneshot::channel();
-        let event: Event = Box::new(move |driver| drop(answer.send(look(driver))));
-        self.0
-            .events
-            .send(event)
-            .await
-            .map_err(|_| ClusterError::Stopped)?;
-        seen.await.map_err(|_| ClusterError::Stopped)
+        self.0.driver.ask(look).await.ok_or(ClusterError::Stopped)
     }
+}
+
+/// Checks that the directory is that of a cluster, and deletes what is left of restores.
+async fn prepare(host: &Host) -> Result<(), HostError> {
+    let is_copy = |name: &String| {
+        name.strip_prefix(Typed::PREFIX)
+            .and_then(CopyId::parse)
+            .is_some()
+    };
+    if !host.logs()?.iter().all(is_copy) {
+        return Err(HostError::Unsupported(
+            "the directory has a log that belongs to no cluster: give this host one of its own",
+        ));
+    }
+    let dir = host.dir();
+    let cleared = blocking(move || {
+        backup::clear(&dir);
+        Ok::<_, StartError>(())
+    });
+    Ok(cleared.await?)
 }
 
 impl fmt::Debug for Cluster {

@@ -71,13 +71,19 @@ impl Cluster {
     /// Returns once the hosts that are heard serve it no more. Others do so when they return.
     ///
     /// # Errors
-    /// [`ClusterError::NotFound`], or as [`Self::drain`].
+    /// [`ClusterError::NotFound`], or as [`Self::drain`]. After [`ClusterError::TimedOut`], the log
+    /// may be dropped, and still be served by a host that is behind.
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
         self.order(vec![Order::Drop(self.find(name).await?.0)])
             .await?;
         let (serial, until) = (self.catalog().serial, self.deadline());
-        let is_known = || self.ask(move |driver| driver.keeper.is_known_everywhere(serial));
-        while !is_known().await? && Instant::now() < until {
+        let is_known = || self.ask(move |driver| driver.keeper().is_known_everywhere(serial));
+        while !is_known().await? {
+            if until <= Instant::now() {
+                let why =
+                    "the log is dropped, but some host has not confirmed that it serves it no more";
+                return Err(ClusterError::TimedOut(why.to_owned()));
+            }
             sleep(RETRY_AFTER).await;
         }
         Ok(())
@@ -160,13 +166,16 @@ impl Cluster {
     pub async fn promote(&self, name: &str, force: bool) -> Result<(), ClusterError> {
         let (id, log) = self.find(name).await?;
         let id = CopyId::new(id, log.birth);
-        let copy = self.ask(move |it| it.open.get(&id).filter(|_| it.keeper.serves(id)).cloned());
+        let copy = self.ask(move |it| {
+            let copy = it.open.get(&id).filter(|_| it.keeper().serves(id));
+            copy.map(|it| Arc::clone(&it.node))
+        });
         let copy = copy.await?.ok_or_else(|| {
             ClusterError::Refused(format!(
                 "no copy of {name:?} runs here: promote it on one of its hosts"
             ))
         })?;
-        Ok(copy.node.make_primary(force).await?)
+        Ok(copy.make_primary(force).await?)
     }
 
     pub(super) fn kind_of<S: 'static>(&self) -> Result<String, ClusterError> {

@@ -24,6 +24,7 @@ pub struct HostConfig {
     pub(crate) node: NodeConfig,
     pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,
+    pub(crate) has_seeds: bool,
     pub(crate) sync_delay: Option<SyncDelay>,
     /// Takes the place of the directory, for the first log.
     pub(crate) disk: Option<AnyDisk>,
@@ -43,6 +44,7 @@ impl HostConfig {
             node,
             repairs: false,
             learns_cluster: false,
+            has_seeds: false,
             sync_delay: None,
             disk: None,
             dialer: None,
@@ -77,6 +79,14 @@ impl HostConfig {
     /// Start the host with [`Host::start_with_first_log`] then, so that the named logs follow.
     pub const fn learns_cluster(mut self, learns: bool) -> Self {
         self.learns_cluster = learns;
+        self
+    }
+
+    /// Says that the voters which the [first log](Host::FIRST_LOG) names may be any present members.
+    /// An empty one then joins their cluster whoever has founded it. With [`Self::repair`], it also
+    /// listens for 5 s before it founds one. Default: `false`.
+    pub const fn has_seeds(mut self, has_seeds: bool) -> Self {
+        self.has_seeds = has_seeds;
         self
     }
 

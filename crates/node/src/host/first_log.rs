@@ -36,6 +36,7 @@ pub(super) struct Root {
     /// `None` if the host writes nothing to disk.
     pub(super) disk: Option<AnyDisk>,
     pub(super) settings: Settings,
+    has_seeds: bool,
     /// Set once the directory has named logs, or is about to.
     pub(super) has_named: Arc<AtomicBool>,
 }
@@ -54,6 +55,7 @@ impl Root {
         Ok(Self {
             disk,
             settings,
+            has_seeds: config.has_seeds,
             has_named: Arc::default(),
         })
     }
@@ -69,6 +71,7 @@ impl Root {
         let mut settings = config.settings();
         settings.repairs = self.settings.repairs;
         settings.learns_cluster = self.settings.learns_cluster;
+        settings.has_seeds = self.has_seeds;
         LogParts {
             config,
             settings,

@@ -1,17 +1,20 @@
 //! Messages between hosts that belong to no log, on the connections that the logs share.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::{Member, NodeId};
+use quorate_core::{Configuration, Member, NodeId, StateMachine};
 use quorate_transport::{Frame, Lane, Transport};
 use tokio::sync::mpsc;
 
 use crate::host::route::FOR_HOST;
 use crate::host::{Host, HostError};
+use crate::log::node::Node;
 use crate::runtime::clock::Clocks;
 use crate::runtime::links::{Held, Links};
+use crate::runtime::park::lock;
 
 /// Number of received messages that wait. Further ones are dropped.
 const WAITING_MAX: usize = 512;
@@ -23,9 +26,22 @@ pub(crate) struct Mailbox {
     pub(crate) clocks: Clocks,
     links: Arc<Links>,
     held: Held,
+    first: Option<FirstLinks>,
+}
+
+/// Addresses that the named logs and the first log, which has its own connections, tell each other.
+struct FirstLinks {
+    links: Arc<Links>,
+    configuration: Arc<Configuration>,
+    /// Addresses of the keeper that the first log has, and those of its members that the others have.
+    told: Held,
+    learned: Held,
 }
 
 impl Host {
+    pub(crate) fn dir(&self) -> PathBuf {
+        lock(&self.state.config).data_dir.clone()
+    }
     /// Takes connections although no log may be open. Only the first mailbox of a host receives.
     pub(crate) async fn mailbox(&self) -> Result<Mailbox, HostError> {
         let (shared, (sender, received)) = (self.state.shared().await?, mpsc::channel(WAITING_MAX));
@@ -36,6 +52,7 @@ impl Host {
             clocks: shared.clocks,
             links: Arc::clone(&shared.links),
             held: Held::new(),
+            first: None,
         })
     }
 }
@@ -53,5 +70,36 @@ impl Mailbox {
             .map(|(id, address)| Member::learner(id, address));
         let hosts: Vec<_> = hosts.collect();
         self.links.follow(self.clocks.now(), &mut self.held, &hosts);
+    }
+
+    /// Lets the first log also dial the hosts of [`Self::connect`], and all other logs its members.
+    pub(crate) fn link_first_log<S: StateMachine>(&mut self, log: &Node<S>) {
+        let (now, links) = (self.clocks.now(), Arc::clone(&log.handle.run().links));
+        let first = self.first.get_or_insert_with(|| FirstLinks {
+            links: Arc::clone(&links),
+            configuration: Arc::default(),
+            told: Held::new(),
+            learned: Held::new(),
+        });
+        if !Arc::ptr_eq(&first.links, &links) {
+            // A repair has begun another run.
+            (first.links, first.told) = (links, Held::new());
+        }
+        if first.told != self.held {
+            let hosts = self
+                .held
+                .iter()
+                .map(|(id, address)| Member::learner(*id, address));
+            first
+                .links
+                .follow(now, &mut first.told, &hosts.collect::<Vec<_>>());
+        }
+        first.links.sweep(now);
+        let configuration = Arc::clone(&log.handle.status.borrow().configuration);
+        if !Arc::ptr_eq(&first.configuration, &configuration) {
+            self.links
+                .follow(now, &mut first.learned, configuration.members());
+            first.configuration = configuration;
+        }
     }
 }

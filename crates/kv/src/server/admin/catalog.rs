@@ -6,36 +6,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{AutoPromotion, Change, NodeId, Policy, ReadLevel, RequestError};
-use tokio::time::{Instant, sleep, timeout_at};
+use quorate_cluster::Order as Placing;
+use quorate_core::{Configuration, NodeId, Policy, ReadLevel, Timestamp};
+use tokio::time::timeout_at;
 
+use super::cluster_health::ClusterHealth;
 use super::member::Member;
-use super::members::MemberOrder;
+use super::orders::{Orders, wait_for};
 use super::{listing, usage};
-use crate::catalog::{Catalog, Goal, Order, Shard, ShardId};
-use crate::server::commands::answer::{Answer, NO_ANSWER, failure};
+use crate::catalog::{
+    Catalog, Change, ClusterCatalog, ClusterOrder, DataSet, Goal, Order, ShardId,
+};
+use crate::reconciler::moves;
+use crate::server::commands::answer::Answer;
 use crate::server::commands::arguments::is_one_of;
 use crate::server::shard::address::ClientAddress;
 use crate::server::shard::router::Router;
 use crate::server::support::Deadline;
-use crate::store::{KvStore, Reply, ShardCommand, Slots};
+use crate::store::Slots;
 
-/// Time for which the first order waits until all hosts have told their versions.
-const VERSIONS_WAIT: Duration = Duration::from_millis(500);
 /// Time for which a list waits until a host that has started has caught up. It is short, because
 /// operators need the lists most when the catalog has no quorum.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Number of copies of a new data set, unless the catalog has more voters or the cluster fewer hosts.
+const COPIES: usize = 3;
 
 const DATABASE: &str = "DATABASE <n> <CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> …] [CLUSTER] \
-    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy>>";
+    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count> | DROP>";
 
 /// Catalog and hosts, on which an order is planned.
 struct Basis {
-    catalog: Arc<Catalog>,
+    /// Catalog as it is once `take_over` is applied.
+    known: ClusterCatalog,
     exists: bool,
-    hosts: Vec<NodeId>,
-    voters: Vec<NodeId>,
+    /// Order that has to come first, unless it has.
+    take_over: Option<ClusterOrder>,
+    members: Arc<Configuration>,
     /// Hosts to which this one is connected, and itself.
     up: Vec<NodeId>,
     peer_addresses: Vec<String>,
@@ -58,20 +64,23 @@ pub(crate) async fn answer<M: Member>(
 ) -> Result<Option<Answer>, Answer> {
     let (verb, rest) = (words[0].to_ascii_lowercase(), &words[1..]);
     match &verb[..] {
-        b"databases" | b"shards" | b"changes" if rest.is_empty() => {
+        b"databases" | b"shards" | b"changes" | b"health" | b"autopilot" if rest.is_empty() => {
             Ok(Some(list(router, &verb).await))
         }
         b"shard"
             if !rest
                 .get(1)
-                .is_some_and(|it| is_one_of(it, &["split", "hosts"])) =>
+                .is_some_and(|it| is_one_of(it, &["split", "hosts", "give-up"])) =>
         {
             Ok(None)
         }
-        b"database" | b"shard" | b"rebalance" | b"drain" | b"cancel" => {
-            let mut basis = Basis::read(router, deadline).await?;
-            let orders = basis.plan(&verb, rest)?;
-            submit(router, &basis, orders, deadline).await.map(Some)
+        b"database" | b"shard" | b"rebalance" | b"drain" | b"cancel" | b"autopilot" => {
+            let orders = Orders::new(router, deadline);
+            let basis = Basis::read(&orders).await?;
+            let answer = basis.submit(&orders, basis.plan(&verb, rest)?).await?;
+            // The next command of this client should see it. The order holds either way.
+            let _ = router.update_map(orders.deadline()).await;
+            Ok(Some(answer))
         }
         _ => Ok(None),
     }
@@ -92,90 +101,21 @@ async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
             }
             listing::shards(&map.catalog, &hosts)
         }
+        b"health" => ClusterHealth::of(router)
+            .await
+            .into_iter()
+            .flat_map(ClusterHealth::rows)
+            .collect(),
+        b"autopilot" => {
+            let is_on = router
+                .keeping
+                .catalog()
+                .is_some_and(|it| it.placement.is_managed);
+            return Answer::text(if is_on { "on" } else { "off" });
+        }
         _ => listing::changes(&map.catalog),
     };
     Answer::Array(rows.into_iter().map(super::map).collect())
-}
-
-/// Refuses to remove a host that has shards, because it would not learn that they move.
-pub(super) async fn check_removal<M: Member>(
-    router: &Router<M>,
-    order: &MemberOrder,
-    deadline: Deadline,
-) -> Result<(), Answer> {
-    let MemberOrder::Change(change) = order else {
-        return Ok(());
-    };
-    let mut hosts: Vec<_> = router.map().hosts.keys().copied().collect();
-    hosts.retain(|id| match change {
-        Change::Remove(old) | Change::Replace { old, .. } => old == id,
-        Change::Add(new) => new.wish == Some(AutoPromotion::Replace(*id)),
-        Change::Set(all) => all.iter().all(|member| member.id != *id),
-        Change::Promote(_) | Change::Demote(_) | Change::Prefer(..) => false,
-    });
-    if hosts.is_empty() {
-        return Ok(());
-    }
-    let catalog = Basis::read(router, deadline).await?.catalog;
-    match hosts.iter().find(|id| !catalog.logs_of(**id).is_empty()) {
-        Some(id) => Err(Answer::err(format_args!(
-            "host {id} has shards: order QUORATE DRAIN {id}, and wait until QUORATE SHARDS no longer names it"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Proposes orders, and answers with the numbers of the changes if the last opens some.
-async fn submit<M: Member>(
-    router: &Router<M>,
-    basis: &Basis,
-    orders: Vec<Order>,
-    deadline: Deadline,
-) -> Result<Answer, Answer> {
-    // An order that is refused must not make a catalog: older programs could not return.
-    let mut trial = Some(Arc::clone(&basis.catalog));
-    for order in &orders {
-        Catalog::apply(&mut trial, order.clone()).map_err(Answer::err)?;
-    }
-    let mut answer = Answer::OK;
-    if let Some(Order::Change { after, goals }) = orders.last() {
-        let numbers = (1..=goals.len() as u64).map(|at| Answer::count(u64::from(*after) + at));
-        answer = Answer::Array(numbers.collect());
-        if goals.is_empty() && orders.len() == 1 {
-            return Ok(answer);
-        }
-    }
-    let found = Some(Order::Found(router.first.policy)).filter(|_| !basis.exists);
-    for order in found.into_iter().chain(orders) {
-        tracing::warn!(?order, "ordered by a client");
-        propose(&router.first.member, &order, deadline).await?;
-        if let Order::Create { data_set, .. } = order {
-            await_leaders(router, data_set, deadline).await;
-        }
-    }
-    // The next command of this client should see it. The order holds either way.
-    let _ = router.update_map(deadline).await;
-    Ok(answer)
-}
-
-async fn propose(first: &impl Member, order: &Order, deadline: Deadline) -> Result<(), Answer> {
-    let command = ShardCommand::Catalog(order.clone()).encode();
-    let begun = Instant::now();
-    loop {
-        let outcome = timeout_at(deadline.at, first.propose(None, command.clone())).await;
-        let outcome = outcome.unwrap_or(Err(RequestError::Unknown));
-        match outcome.map_err(failure)?.reply {
-            Reply::Integer(_) => return Ok(()),
-            Reply::Bulk(why) => return Err(Answer::err(String::from_utf8_lossy(&why))),
-            _ if begun.elapsed() < VERSIONS_WAIT => sleep(LOOK_EVERY).await,
-            _ => {
-                return Err(Answer::err(
-                    "not every member is known to know version 4 of the stored commands, which this needs: \
-                     update all members and start those that are down. Nothing was applied",
-                ));
-            }
-        }
-    }
 }
 
 /// Waits a moment until each shard of a new data set has a leader.
@@ -190,56 +130,223 @@ async fn await_leaders<M: Member>(router: &Router<M>, database: u16, deadline: D
 
 impl Basis {
     /// Reads the catalog with all that was ordered before.
-    async fn read<M: Member>(router: &Router<M>, deadline: Deadline) -> Result<Self, Answer> {
+    async fn read<M: Member>(orders: &Orders<'_, M>) -> Result<Self, Answer> {
+        let router = orders.router;
         router.can_shard()?;
-        let (first, catalog) = (&router.first, |store: &KvStore, _| store.catalog().cloned());
-        let read = first.member.read(ReadLevel::Linearizable.into(), catalog);
-        let read = timeout_at(deadline.at, read).await;
-        let (catalog, _) = read.unwrap_or(Err(NO_ANSWER)).map_err(failure)?;
-        let status = first.member.status().await;
-        let (members, links) = (&status.node.configuration, status.links());
-        let hosts: Vec<_> = members.members().iter().map(|member| member.id).collect();
+        let mut known = orders.read(ReadLevel::Linearizable).await?;
+        let (exists, status) = (known.is_some(), router.first.member.status().await);
+        let (members, links) = (Arc::clone(&status.node.configuration), status.links());
+        let is_new = known.as_ref().is_none_or(|it| it.placement.is_inherited);
+        let goals = router.keeping.goals.get().filter(|_| is_new);
+        let take_over = goals.map(|it| it.take_over(&members));
+        if let Some(order) = take_over.clone() {
+            ClusterCatalog::apply(&mut known, Timestamp::ZERO, order).map_err(Answer::err)?;
+        }
         let is_up = |id: &NodeId| *id == status.node.id || links.get(id) == Some(&true);
         let addresses = || status.addresses.values();
         Ok(Self {
-            exists: catalog.is_some(),
-            catalog: catalog.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy))),
-            up: hosts.iter().copied().filter(is_up).collect(),
-            voters: members.voters(),
+            known: known.ok_or_else(|| Answer::err("there is no catalog"))?,
+            exists,
+            take_over,
+            up: members
+                .members()
+                .iter()
+                .map(|it| it.id)
+                .filter(is_up)
+                .collect(),
+            members,
             peer_addresses: addresses().filter_map(|it| it.0.clone()).collect(),
             client_addresses: addresses().filter_map(|it| it.1.clone()).collect(),
-            hosts,
         })
     }
 
-    /// Returns the orders for a subcommand.
-    fn plan(&mut self, verb: &[u8], rest: &[Bytes]) -> Result<Vec<Order>, Answer> {
+    /// Carries out an order, or without one a rebalance. Answers with the numbers of the changes if it
+    /// is one that opens some.
+    async fn submit<M: Member>(
+        &self,
+        orders: &Orders<'_, M>,
+        order: Option<ClusterOrder>,
+    ) -> Result<Answer, Answer> {
+        // An order that is refused or has no effect must not make a catalog: older programs could not return.
+        let mut trial = Some(self.known.clone());
+        if let Some(order) = order.clone() {
+            ClusterCatalog::apply(&mut trial, Timestamp::ZERO, order).map_err(Answer::err)?;
+        }
+        let is_idle =
+            trial.is_some_and(|it| it.catalog == self.known.catalog && !it.placement.is_managed);
+        match order {
+            None | Some(ClusterOrder::Policy(..)) if is_idle && !self.exists => {
+                return Ok(Answer::Array(Vec::new()));
+            }
+            Some(ClusterOrder::Place(_)) if is_idle && !self.exists => return Ok(Answer::OK),
+            _ => {}
+        }
+        let (order, is_inherited) = self.take_over(orders, order).await?;
+        let before = self.known.catalog.last_change;
+        let Some(order) = order else {
+            return self.open_moves(orders, true).await;
+        };
+        let order = self.choose_hosts(orders, order).await?;
+        let number = orders.propose(&order).await?;
+        match order {
+            ClusterOrder::Copy(..) | ClusterOrder::Move(..) => {
+                return Ok(numbers(number - 1, number));
+            }
+            ClusterOrder::Policy(..) => return Ok(numbers(before, number)),
+            ClusterOrder::Shards(Order::Drain(id, true))
+                if is_inherited && self.up.contains(&id) =>
+            {
+                return Ok(numbers(0, 0));
+            }
+            ClusterOrder::Shards(Order::Drain(_, true)) => {
+                // The drain is a goal, whatever becomes of these moves.
+                return self.open_moves(orders, false).await.or(Ok(numbers(0, 0)));
+            }
+            ClusterOrder::Create { number, .. } => {
+                await_leaders(orders.router, number, orders.deadline()).await
+            }
+            ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..) => await_all_hosts(orders).await?,
+            _ => {}
+        }
+        Ok(Answer::OK)
+    }
+
+    /// Makes the catalog or takes it over, if that is due. Returns the order in a version that all
+    /// members know, and `true` if older programs still have the catalog.
+    async fn take_over<M: Member>(
+        &self,
+        orders: &Orders<'_, M>,
+        order: Option<ClusterOrder>,
+    ) -> Result<(Option<ClusterOrder>, bool), Answer> {
+        let Some(take_over) = &self.take_over else {
+            return Ok((order, false));
+        };
+        let older = match order.clone().filter(|_| self.exists) {
+            Some(ClusterOrder::Cancel(number)) => Order::Undo(number, Change::CANCELLED.into()),
+            Some(ClusterOrder::Shards(older)) => older,
+            _ => return orders.propose(take_over).await.map(|_| (order, false)),
+        };
+        Ok(match orders.propose_if_known(take_over).await? {
+            Some(_) => (order, false),
+            None => (Some(ClusterOrder::Shards(older)), true),
+        })
+    }
+
+    /// Lets the planner choose the hosts of new shards, unless the operator has named them.
+    async fn choose_hosts<M: Member>(
+        &self,
+        orders: &Orders<'_, M>,
+        mut order: ClusterOrder,
+    ) -> Result<ClusterOrder, Answer> {
+        let (lists, copies): (Vec<_>, _) = match &mut order {
+            ClusterOrder::Create {
+                shards,
+                copies: Some(copies),
+                ..
+            } => (shards.iter_mut().map(|it| &mut it.hosts).collect(), *copies),
+            ClusterOrder::GiveUp(id, hosts) => {
+                let (log, copies) = ((*id).into(), hosts.len() as u8);
+                let health = orders
+                    .with_keeper(&self.up, |keeper, _| keeper.health())
+                    .await?;
+                if health
+                    .logs
+                    .iter()
+                    .any(|it| it.id == log && it.live_copies > 0)
+                {
+                    return Err(Answer::err(format_args!(
+                        "shard {id} has a live copy: start its other hosts, or save it with quorate-kv recover"
+                    )));
+                }
+                (vec![hosts], copies)
+            }
+            _ => return Ok(order),
+        };
+        let count = lists.len();
+        let chosen = orders.with_keeper(&self.up, move |keeper, _| {
+            keeper.forecast().hosts(count, copies, &[])
+        });
+        for (list, hosts) in lists.into_iter().zip(chosen.await?) {
+            // It would serve nothing, and could not get further copies.
+            if 2 * hosts.len() <= copies.into() {
+                return Err(too_few_hosts(copies.into()));
+            }
+            *list = hosts;
+        }
+        Ok(order)
+    }
+
+    /// Opens the moves of a drain, or with `evens` of a rebalance. Returns the numbers of all new changes.
+    async fn open_moves<M: Member>(
+        &self,
+        orders: &Orders<'_, M>,
+        evens: bool,
+    ) -> Result<Answer, Answer> {
+        let planned =
+            orders.with_keeper(&self.up, move |keeper, known| moves(known, keeper, evens));
+        for order in planned.await? {
+            // The planner may have opened the same.
+            let _ = orders.propose(&order).await;
+        }
+        let known = orders.read(ReadLevel::Linearizable).await?;
+        Ok(numbers(
+            self.known.catalog.last_change,
+            known.map_or(0, |it| it.catalog.last_change),
+        ))
+    }
+
+    /// Returns the order for a subcommand, or `None` for a rebalance.
+    fn plan(&self, verb: &[u8], rest: &[Bytes]) -> Result<Option<ClusterOrder>, Answer> {
         let order = match (verb, rest) {
             (b"database", [number, verb, rest @ ..]) => {
                 self.database(value("database", number)?, &verb.to_ascii_lowercase(), rest)?
             }
             (b"database", _) => return Err(usage(DATABASE)),
-            (b"shard", [number, verb, rest @ ..]) => {
-                let id = ShardId::new(value("shard", number)?);
-                self.shard(id, verb.eq_ignore_ascii_case(b"split"), rest)?
+            (b"shard", [number, verb, rest @ ..]) => self.shard(
+                ShardId::new(value("shard", number)?),
+                &verb.to_ascii_lowercase(),
+                rest,
+            )?,
+            (b"rebalance", []) => {
+                let open = self.known.catalog.open_changes().next();
+                return open.map_or(Ok(None), |(number, _)| {
+                    Err(Answer::err(format_args!(
+                        "change {number} is under way: wait for it, or cancel it"
+                    )))
+                });
             }
-            (b"rebalance", []) => self.rebalance(true)?,
-            (b"drain", [id]) => return self.drain(self.host(id)?),
+            (b"drain", [id]) => ClusterOrder::Shards(Order::Drain(self.host(id)?, true)),
             (b"drain", [id, off]) if off.eq_ignore_ascii_case(b"off") => {
-                Order::Drain(NodeId(value("host", id)?), false)
+                ClusterOrder::Shards(Order::Drain(NodeId(value("host", id)?), false))
             }
-            (b"cancel", [number]) => {
-                let why = "an operator has cancelled it";
-                Order::Undo(value("change", number)?, why.into())
+            (b"cancel", [number]) => ClusterOrder::Cancel(value("change", number)?),
+            (b"autopilot", [on]) if on.eq_ignore_ascii_case(b"on") => {
+                let voters = COPIES.max(self.known.placement.voters.into()) as u64;
+                ClusterOrder::Place(vec![Placing::Manage(true), Placing::Voters(voters)])
             }
-            _ => return Err(usage("REBALANCE | DRAIN <id> [OFF] | CANCEL <change>")),
+            (b"autopilot", [off]) if off.eq_ignore_ascii_case(b"off") => {
+                ClusterOrder::Place(vec![Placing::Manage(false)])
+            }
+            _ => {
+                return Err(usage(
+                    "REBALANCE | DRAIN <id> [OFF] | CANCEL <change> | AUTOPILOT [ON | OFF]",
+                ));
+            }
         };
-        Ok(vec![order])
+        Ok(Some(order))
+    }
+
+    /// Returns the hosts that could get a copy now.
+    fn usable(&self) -> impl Iterator<Item = NodeId> {
+        self.known
+            .placement
+            .active()
+            .filter(|id| self.up.contains(id))
     }
 
     fn host(&self, word: &[u8]) -> Result<NodeId, Answer> {
         let id = NodeId(value("host", word)?);
-        if !self.hosts.contains(&id) {
+        if !self.members.contains(id) {
             return Err(Answer::err(format_args!(
                 "{id} is no member of this cluster"
             )));
@@ -251,7 +358,10 @@ impl Basis {
     fn new_hosts(&self, words: &[Bytes]) -> Result<Vec<NodeId>, Answer> {
         let hosts = words.iter().map(|word| self.host(word));
         let hosts = hosts.collect::<Result<Vec<_>, _>>()?;
-        match hosts.iter().find(|id| self.catalog.drained.contains(id)) {
+        match hosts
+            .iter()
+            .find(|id| self.known.catalog.drained.contains(id))
+        {
             Some(id) => Err(Answer::err(format_args!(
                 "host {id} is drained: order QUORATE DRAIN {id} OFF"
             ))),
@@ -264,6 +374,7 @@ impl Basis {
         let offset = value::<u16>("port offset", word)?;
         let (peers, clients) = (&self.peer_addresses, &self.client_addresses);
         let others = self
+            .known
             .catalog
             .data_sets
             .iter()
@@ -286,47 +397,56 @@ impl Basis {
         Ok(offset)
     }
 
-    fn change(&self, goals: Vec<(ShardId, Goal)>) -> Order {
-        let after = self.catalog.last_change;
-        Order::Change { after, goals }
-    }
-
-    fn database(&self, data_set: u16, verb: &[u8], rest: &[Bytes]) -> Result<Order, Answer> {
-        match (verb, rest) {
-            (b"create", [policy, options @ ..]) => {
-                self.create(data_set, value("policy", policy)?, options)
-            }
-            (b"cluster", []) => Ok(Order::Cluster {
+    fn database(&self, data_set: u16, verb: &[u8], rest: &[Bytes]) -> Result<ClusterOrder, Answer> {
+        let cluster = |port_offset| {
+            ClusterOrder::Shards(Order::Cluster {
                 data_set,
-                port_offset: 0,
-            }),
-            (b"cluster", [name, offset]) if name.eq_ignore_ascii_case(b"port-offset") => {
-                let port_offset = self.port_offset(data_set, offset)?;
-                Ok(Order::Cluster {
-                    data_set,
-                    port_offset,
-                })
+                port_offset,
+            })
+        };
+        Ok(match (verb, rest) {
+            (b"create", [policy, options @ ..]) => {
+                self.create(data_set, value("policy", policy)?, options)?
             }
-            (b"policy", [_]) if !self.catalog.data_sets.contains_key(&data_set) => {
-                Err(Answer::err(format_args!("there is no database {data_set}")))
+            (b"cluster", []) => cluster(0),
+            (b"cluster", [name, offset]) if name.eq_ignore_ascii_case(b"port-offset") => {
+                cluster(self.port_offset(data_set, offset)?)
             }
             (b"policy", [policy]) => {
-                let policy = value("policy", policy)?;
-                let differs = |shard: &Shard| shard.data_set == data_set && shard.policy != policy;
-                let shards = self.catalog.serving().filter(|(_, shard)| differs(shard));
-                let goal = |shard: &Shard| Goal {
-                    policy,
-                    ..shard.as_goal(&self.voters)
-                };
-                Ok(self.change(shards.map(|(id, shard)| (id, goal(shard))).collect()))
+                ClusterOrder::Policy(data_set, value("policy", policy)?, self.members.voters())
             }
-            _ => Err(usage(DATABASE)),
-        }
+            (b"copies", [count]) => {
+                let (count, shards) = (
+                    value("number of copies", count)?,
+                    self.known.shards_of(data_set),
+                );
+                let shards = shards.map_err(Answer::err)?;
+                if shards.contains(&ShardId::FIRST) {
+                    return Err(Answer::err(
+                        "the first log is on all hosts: first order QUORATE SHARD 0 HOSTS",
+                    ));
+                }
+                ClusterOrder::Place(
+                    shards
+                        .into_iter()
+                        .map(|id| Placing::Copies(id.into(), count))
+                        .collect(),
+                )
+            }
+            (b"drop", []) => ClusterOrder::Drop(data_set),
+            _ => return Err(usage(DATABASE)),
+        })
     }
 
-    fn create(&self, data_set: u16, policy: Policy, mut rest: &[Bytes]) -> Result<Order, Answer> {
-        let (mut count, mut copies, mut hosts) = (1_u16, None, None);
-        let (mut is_cluster, mut port_offset) = (false, 0);
+    /// Returns the order with the hosts that were named, or with any in place of the planner's choice.
+    fn create(
+        &self,
+        number: u16,
+        policy: Policy,
+        mut rest: &[Bytes],
+    ) -> Result<ClusterOrder, Answer> {
+        let (mut count, mut copies, mut named) = (1_u16, None, None);
+        let mut data_set = DataSet::default();
         while let Some((name, words)) = rest.split_first() {
             let numbers = words
                 .iter()
@@ -335,12 +455,14 @@ impl Basis {
             (given, rest) = words.split_at(numbers.count());
             match (&name.to_ascii_lowercase()[..], given) {
                 (b"shards", [word]) => count = value("number of shards", word)?,
-                (b"copies", [word]) if hosts.is_none() => {
-                    copies = Some(value("number of copies", word)?);
+                (b"copies", [word]) if named.is_none() => {
+                    copies = Some(value("number of copies", word)?)
                 }
-                (b"hosts", [_, ..]) if copies.is_none() => hosts = Some(self.new_hosts(given)?),
-                (b"cluster", []) => is_cluster = true,
-                (b"port-offset", [word]) => port_offset = self.port_offset(data_set, word)?,
+                (b"hosts", [_, ..]) if copies.is_none() => named = Some(self.new_hosts(given)?),
+                (b"cluster", []) => data_set.is_cluster = true,
+                (b"port-offset", [word]) => {
+                    data_set.port_offset = self.port_offset(number, word)?
+                }
                 _ => return Err(usage(DATABASE)),
             }
         }
@@ -350,36 +472,44 @@ impl Basis {
                 Catalog::SHARDS_MAX
             )));
         }
-        let copies = copies
-            .or(hosts.as_ref().map(Vec::len))
-            .unwrap_or(self.voters.len());
-        let mut hosts = hosts.unwrap_or_else(|| self.up.clone());
-        // A log is only founded with all its hosts.
+        data_set.is_cluster |= count > 1;
+        let given = copies.or(named.as_ref().map(Vec::len));
+        let most = self
+            .known
+            .placement
+            .active()
+            .count()
+            .min(Catalog::COPIES_MAX);
+        let copies = given.unwrap_or(COPIES.max(self.members.voters().len()).min(most));
+        let mut hosts = named
+            .clone()
+            .unwrap_or_else(|| self.usable().take(copies).collect());
+        // A log is only founded with all its hosts. By default, a majority begins, and the rest follows.
         hosts.retain(|id| self.up.contains(id));
-        let shards = self
-            .catalog
-            .place(policy, (count, copies), &hosts)
-            .ok_or_else(|| {
-                Answer::err(format_args!(
-                    "{copies} copies need as many different hosts that are up and not drained"
-                ))
-            })?;
-        Ok(Order::Create {
+        if hosts.len() < given.unwrap_or(copies / 2 + 1) {
+            return Err(too_few_hosts(copies));
+        }
+        let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
+        let goal = |at: u16| {
+            let mut hosts = hosts.clone();
+            let turn = usize::from(at) % hosts.len().max(1);
+            hosts.rotate_left(turn);
+            Goal::new(Slots::new(bound(at), bound(at + 1)), policy, hosts)
+        };
+        Ok(ClusterOrder::Create {
+            number,
             data_set,
-            shards,
-            port_offset,
-            is_cluster,
+            shards: (0..count).map(goal).collect(),
+            copies: named.is_none().then_some(copies as u8),
         })
     }
 
-    /// `SHARD <n> SPLIT [slot]`, or `SHARD <n> HOSTS <id> …`
-    fn shard(&self, id: ShardId, splits: bool, rest: &[Bytes]) -> Result<Order, Answer> {
-        let shard = self.catalog.serving().find(|(other, _)| *other == id);
-        let (_, shard) =
-            shard.ok_or_else(|| Answer::err(format_args!("there is no shard {id}")))?;
-        let (mut goal, slots) = (shard.as_goal(&self.voters), shard.slots);
-        match (splits, rest) {
-            (true, [] | [_]) => {
+    /// `SHARD <n> SPLIT [slot]`, `SHARD <n> HOSTS <id> …`, or `SHARD <n> GIVE-UP`
+    fn shard(&self, id: ShardId, verb: &[u8], rest: &[Bytes]) -> Result<ClusterOrder, Answer> {
+        let shard = self.known.shard(id).map_err(Answer::err)?;
+        let (mut goal, slots) = (shard.as_goal(&self.members.voters()), shard.slots);
+        match (verb, rest) {
+            (b"split", [] | [_]) => {
                 let given = rest.first().map(|word| value("slot", word)).transpose()?;
                 let at = given.unwrap_or(slots.start() + slots.len() / 2);
                 if at == slots.start() || !slots.contains(at) {
@@ -388,29 +518,45 @@ impl Basis {
                     )));
                 }
                 goal.slots = Slots::new(at, slots.end());
+                Ok(ClusterOrder::Copy(id, goal))
             }
-            (false, [_, ..]) => goal.hosts = self.new_hosts(rest)?,
-            _ => return Err(usage("SHARD <n> <SPLIT [slot] | HOSTS <id> …>")),
+            (b"hosts", [_, ..]) => Ok(ClusterOrder::Move(id, self.new_hosts(rest)?)),
+            (b"give-up", []) => Ok(ClusterOrder::GiveUp(
+                id,
+                self.usable().take(goal.hosts.len()).collect(),
+            )),
+            _ => Err(usage("SHARD <n> <SPLIT [slot] | HOSTS <id> … | GIVE-UP>")),
         }
-        Ok(self.change(vec![(id, goal)]))
     }
+}
 
-    fn drain(&mut self, id: NodeId) -> Result<Vec<Order>, Answer> {
-        Arc::make_mut(&mut self.catalog).drained.insert(id);
-        Ok(vec![Order::Drain(id, true), self.rebalance(false)?])
-    }
+fn too_few_hosts(copies: usize) -> Answer {
+    Answer::err(format_args!(
+        "{copies} copies need as many different hosts that are up and not drained"
+    ))
+}
 
-    fn rebalance(&self, evens: bool) -> Result<Order, Answer> {
-        if let Some((number, _)) = self.catalog.open_changes().next() {
-            return Err(Answer::err(format_args!(
-                "change {number} is under way: wait for it, or cancel it"
-            )));
-        }
-        let goals = self.catalog.rebalance((&self.hosts, &self.voters), evens).map_err(|id| {
-            Answer::err(format_args!(
-                "too few hosts are left for the copies of shard {id}: add one, or order QUORATE SHARD {id} HOSTS with fewer"
-            ))
-        })?;
-        Ok(self.change(goals))
-    }
+/// Returns the numbers of the changes after `before`, up to `last`.
+fn numbers(before: u32, last: u32) -> Answer {
+    Answer::Array(
+        (before + 1..=last)
+            .map(|it| Answer::count(it.into()))
+            .collect(),
+    )
+}
+
+/// Waits until no host that is heard serves a shard that the catalog has removed.
+async fn await_all_hosts<M: Member>(orders: &Orders<'_, M>) -> Result<(), Answer> {
+    let serial = orders
+        .with_keeper(&[], |_, known| known.placement.serial)
+        .await;
+    let is_known = async {
+        let serial = serial.ok()?;
+        let is_known = move |keeper: &quorate_cluster::Keeper, _: Option<&ClusterCatalog>| {
+            keeper.is_known_everywhere(serial).then_some(())
+        };
+        wait_for(|| async { orders.router.keeping.ask(is_known).await? }).await
+    };
+    let why = "UNDECIDED the catalog has the order, but some host may still serve the former keys";
+    is_known.await.ok_or_else(|| Answer::Error(why.into()))
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::member::Member;
-use super::{catalog, fault, map, members, order, usage};
+use super::orders::Orders;
+use super::{fault, hosts, map, members, order, usage};
 use crate::catalog::ShardId;
 use crate::server::commands::answer::{Answer, failure};
 use crate::server::commands::arguments::{integer, is_one_of};
@@ -17,6 +18,9 @@ const OF_SHARDS: [&str; 10] = [
     "status", "members", "policy", "found", "promote", "transfer", "snapshot", "backup", "session",
     "fault",
 ];
+
+/// Those of them that need no data, so that a log takes them which must not serve yet.
+const WITHOUT_DATA: [&str; 5] = ["status", "members", "found", "promote", "fault"];
 
 /// Subcommand, and the log that it is for.
 pub(crate) struct LogCommand<'a, M> {
@@ -40,12 +44,18 @@ impl<'a, M: Member> LogCommand<'a, M> {
             if !is_one_of(verb, &OF_SHARDS) {
                 let all = OF_SHARDS.join(", ").to_uppercase();
                 return Err(Answer::err(format_args!(
-                    "a shard takes SPLIT, HOSTS, {all}"
+                    "a shard takes SPLIT, HOSTS, GIVE-UP, {all}"
                 )));
             }
             (id, words) = (ShardId::new(number), &words[2..]);
         }
-        let route = router.map().routes.get(&id).cloned();
+        let open = || {
+            let route = lock(&router.keeping.open)
+                .get(&id)
+                .map(|it| Arc::new(it.route.clone()));
+            route.filter(|_| is_one_of(&words[0], &WITHOUT_DATA))
+        };
+        let route = router.map().routes.get(&id).cloned().or_else(open);
         Ok(Self {
             route: route.ok_or_else(|| not_running(router, id))?,
             is_chosen,
@@ -92,9 +102,7 @@ impl<'a, M: Member> LogCommand<'a, M> {
             (verb, _) => {
                 let unknown = || Answer::err("unknown subcommand of 'quorate', try QUORATE HELP");
                 let order = members::parse(verb, rest).ok_or_else(unknown)??;
-                catalog::check_removal(router, &order, deadline).await?;
-                tracing::warn!(?order, "ordered by a client");
-                members::ordered(member.order(order).await)
+                hosts::execute(&Orders::new(router, deadline), &self.route, order).await?
             }
         })
     }
@@ -102,8 +110,10 @@ impl<'a, M: Member> LogCommand<'a, M> {
 
 /// Returns the answer to a command for a shard whose log is not open here.
 fn not_running<M>(router: &Router<M>, id: ShardId) -> Answer {
-    let failures = lock(&router.failures);
-    let why = failures.get(&id).map_or("see QUORATE SHARDS", |it| &it.1);
+    let failures = lock(&router.keeping.failures);
+    let why = failures
+        .get(&id)
+        .map_or("see QUORATE SHARDS", String::as_str);
     // An error ends at its first line break.
     let why = why.replace(['\r', '\n'], " ");
     Answer::err(format_args!("shard {id} does not run on this host: {why}"))

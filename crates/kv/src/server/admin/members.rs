@@ -174,7 +174,7 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 39] = [
+    const LINES: [&str; 43] = [
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
@@ -200,14 +200,18 @@ pub(crate) fn help() -> Answer {
         "    The index that includes all this connection has written and read; a read that includes it, on any member.",
         "DATABASE <n> CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> ...] [CLUSTER] [PORT-OFFSET <n>]",
         "    Makes a data set, which SELECT <n> reaches.",
-        "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy>>",
-        "    Lets a data set speak Redis Cluster, so that it can be split, or gives it another policy.",
+        "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count> | DROP>",
+        "    Lets a data set speak Redis Cluster, so that it can be split, changes its policy or its copies, or removes it.",
+        "SHARD <n> GIVE-UP",
+        "    Replaces a shard whose copies are all lost by an empty one.",
+        "AUTOPILOT [ON | OFF]",
+        "    Says whether the cluster admits and replaces hosts, spreads and splits shards by itself.",
         "SHARD <n> <SPLIT [slot] | HOSTS <id> ... | STATUS | MEMBERS | POLICY | PROMOTE | TRANSFER | SNAPSHOT | ...>",
         "    Splits a shard, moves it to other hosts, or passes a subcommand to its log on this host.",
         "REBALANCE | DRAIN <id> [OFF] | CANCEL <change>",
         "    Evens out shards and leaders, moves all shards off a host, or undoes a change that is under way.",
-        "DATABASES | SHARDS | CHANGES",
-        "    Shows the data sets, the shards, or the last changes with their progress.",
+        "DATABASES | SHARDS | CHANGES | HEALTH",
+        "    Shows the data sets, the shards, the last changes with their progress, or the goals that are not met.",
         "FOUND",
         "    Founds a new cluster with a majority, although --repair waits for all founders.",
         "PROMOTE [ROUND number] [FORCE]",

@@ -1,15 +1,21 @@
 //! Metrics of a server, in the text format of Prometheus.
 
 use std::fmt::Write;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use quorate_node::Node;
 
+use super::cluster_health::ClusterHealth;
 use super::status::StoreStatus;
 use crate::KvStore;
+use crate::catalog::{Catalog, ShardId};
 use crate::server::commands::table::COMMANDS;
 use crate::server::memory::resident;
+use crate::server::shard::node::Backing;
+use crate::server::shard::router::Router;
+use crate::server::support::lock;
 
 /// First words of errors that are counted separately. A script can make up any other.
 const ERRORS: [&str; 16] = [
@@ -42,6 +48,7 @@ struct Counters {
     errors: [AtomicU64; ERRORS.len()],
     connections: AtomicU64,
     clients: AtomicU64,
+    router: OnceLock<Weak<Router<Backing>>>,
 }
 
 impl Default for Counters {
@@ -51,11 +58,58 @@ impl Default for Counters {
             errors: Default::default(),
             connections: AtomicU64::new(0),
             clients: AtomicU64::new(0),
+            router: OnceLock::new(),
         }
     }
 }
 
 impl ServerMetrics {
+    pub(crate) fn follow(&self, router: &Arc<Router<Backing>>) {
+        self.0.router.get_or_init(|| Arc::downgrade(router));
+    }
+
+    fn router(&self) -> Option<Arc<Router<Backing>>> {
+        self.0.router.get()?.upgrade()
+    }
+
+    /// Returns the catalog that the server follows.
+    pub fn catalog(&self) -> Option<Arc<Catalog>> {
+        self.router()?.map().stored_catalog().cloned()
+    }
+
+    /// Returns the log of a shard, if that is open on this host.
+    pub fn shard(&self, id: ShardId) -> Option<Node<KvStore>> {
+        Some(lock(&self.router()?.keeping.open).get(&id)?.route.member.node.clone())
+    }
+
+    /// Returns the health of a cluster with a catalog, in the text format of Prometheus.
+    pub async fn cluster_text(&self) -> String {
+        let Some(router) = self.router() else {
+            return String::new();
+        };
+        let mut text = ClusterHealth::of(&router)
+            .await
+            .map(ClusterHealth::metrics)
+            .unwrap_or_default();
+        let frozen = router.keeping.frozen(Duration::ZERO);
+        let frozen = frozen.iter().map(|it| usize::from(it.1.len())).sum();
+        let ports = lock(&router.keeping.taken_ports).len();
+        for (name, help, value) in [
+            ("frozen_slots", "Slots that are frozen on this host", frozen),
+            (
+                "ports_taken",
+                "Ports of data sets at which this host cannot listen",
+                ports,
+            ),
+        ] {
+            let name = format!("quorate_cluster_{name}");
+            let _ = writeln!(
+                text,
+                "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}"
+            );
+        }
+        text
+    }
     /// Counts the command at this index of [`COMMANDS`].
     pub(crate) fn on_command(&self, index: usize) {
         self.0.commands[index].fetch_add(1, Ordering::Relaxed);

@@ -2,8 +2,10 @@
 
 pub(crate) mod backup;
 pub(crate) mod catalog;
+mod cluster_health;
 mod fault;
 pub(crate) mod health;
+mod hosts;
 pub(crate) mod info;
 pub(crate) mod isolation;
 mod listing;
@@ -12,6 +14,7 @@ pub(crate) mod member;
 pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod order;
+mod orders;
 pub(crate) mod overview;
 pub(crate) mod redis_cluster;
 pub(crate) mod sentinel;

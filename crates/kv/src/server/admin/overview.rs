@@ -9,6 +9,9 @@ use super::status::{Fields, Status, joined, or, yes_no};
 use crate::KvStore;
 use crate::server::shard::address::{AnnouncedAddress, ClientAddress};
 
+/// End of the contact of a host whose cluster manages itself. No older program is a member of that.
+const MANAGED: &str = " managed";
+
 impl Status {
     /// Returns the fields of each member, for `QUORATE MEMBERS`.
     pub(crate) fn members(&self) -> impl Iterator<Item = Fields> {
@@ -75,15 +78,15 @@ impl Status {
 /// Returns the address at which a member takes the connections of other members.
 pub(crate) fn peer_address(node: &Node<KvStore>, id: NodeId) -> Option<String> {
     let status = node.status().borrow().clone();
+    let link = node.links().into_iter().find(|link| link.peer == id);
+    // A host can get a new address by a restart.
+    let is_connected = link
+        .as_ref()
+        .is_some_and(|it| it.outgoing.connected_for.is_some());
     match status.configuration.member(id) {
-        Some(member) if !member.address.is_empty() => Some(member.address.clone()),
+        Some(member) if !member.address.is_empty() && !is_connected => Some(member.address.clone()),
         _ if id == status.id => Some(node.address().to_owned()),
-        _ => Some(
-            node.links()
-                .into_iter()
-                .find(|link| link.peer == id)?
-                .address,
-        ),
+        _ => Some(link?.address),
     }
 }
 
@@ -92,16 +95,24 @@ pub(crate) async fn tell_client_address(
     node: &Node<KvStore>,
     listening: SocketAddr,
     announced: Option<&ClientAddress>,
+    is_managed: bool,
 ) {
     let alias = announced.map(ToString::to_string).unwrap_or_default();
     // Older programs read only the contact, and only if it is a socket address.
     let contact = alias.parse().unwrap_or(listening).to_string();
-    node.set_contact_with_alias(contact, alias).await;
+    let mark = if is_managed { MANAGED } else { "" };
+    node.set_contact_with_alias(contact + mark, alias).await;
+}
+
+/// Returns `true` if a member has told that its cluster manages itself. Hosts that are not added yet
+/// hear that, too.
+pub(crate) fn is_managed(node: &Node<KvStore>, id: NodeId) -> bool {
+    node.contact(id).is_some_and(|it| it.ends_with(MANAGED))
 }
 
 /// Returns the address at which a member takes clients, if it has told one.
 pub(crate) fn client_address(node: &Node<KvStore>, id: NodeId) -> Option<ClientAddress> {
-    let told: SocketAddr = node.contact(id)?.parse().ok()?;
+    let told: SocketAddr = node.contact(id)?.trim_end_matches(MANAGED).parse().ok()?;
     let alias = node.contact_alias(id);
     if let Some(announced) = alias.and_then(|it| it.parse::<AnnouncedAddress>().ok()) {
         return Some(announced.or_port(told.port()));

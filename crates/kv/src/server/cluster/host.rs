@@ -1,40 +1,47 @@
-//! Shards of this host: their tasks, the map of the connections, and the ports of data sets.
+//! Shards of this host: the keeper that opens them, their tasks, and the map of the connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt::Display;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_core::{NodeId, RequestError};
-use quorate_node::{Host, Node, StopReason};
-use tokio::net::{TcpListener, TcpStream};
+use bytes::Bytes;
+use quorate_cluster::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
+use quorate_core::{NodeId, Position, RequestError, StateMachine};
+use quorate_node::embedded::{Driver, OpenCopy, Program, open_copy};
+use quorate_node::{ClusterEnd, Host, HostError, Node};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::MakeLog;
+use super::ports::{Arrival, keep_ports};
+use super::{ClusterOptions, MakeLog};
 use crate::KvStore;
-use crate::catalog::{Catalog, Shard, ShardId};
-use crate::reconciler::{keep_logs, lead};
+use crate::catalog::{ClusterCatalog, ClusterOrder, Shard, ShardId};
+use crate::config::with_flags;
+use crate::reconciler::{lead, pursue};
 use crate::server::admin::health::log_fetches;
-use crate::server::admin::overview::{client_address, peer_address, tell_client_address};
+use crate::server::admin::overview::{client_address, is_managed, tell_client_address};
 use crate::server::config::ServerConfig;
 use crate::server::shard::ShardState;
-use crate::server::shard::address::Entrance;
 use crate::server::shard::joining::Joining;
+use crate::server::shard::keeper::{OpenLog, Question, Sample};
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::{KnownHost, Map, Route, Router};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
 use crate::server::support::lock;
 use crate::store::{Observer, Slots};
 
-/// Time between two looks at the addresses and links of the other hosts.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// Client that has connected at the port of a data set.
-pub(crate) type Arrival = (TcpStream, SocketAddr, Entrance);
+/// Time between two looks at something that nobody announces.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Time after which a keeper that could not start is started again.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Time for which a shard has to be out of service before clients are told. An election is shorter.
+const OUTAGE_MIN: Duration = Duration::from_secs(2);
+/// Time for which a host that was removed goes on, so that the operator gets the answer.
+const FAREWELL: Duration = Duration::from_millis(500);
 
 /// Value whose task ends when it is dropped.
 type WithTask<T> = (T, JoinSet<()>);
@@ -42,14 +49,20 @@ type WithTask<T> = (T, JoinSet<()>);
 /// Logs of this host, and what the server has for each.
 pub(crate) struct ShardHost {
     pub(super) id: NodeId,
-    pub(super) host: Host,
-    pub(super) make_log: Arc<MakeLog>,
     pub(super) router: Arc<Router<Backing>>,
     pub(super) began: Instant,
+    host: Host,
+    make_log: Arc<MakeLog>,
     /// Address of the client port.
     address: SocketAddr,
-    open: Mutex<BTreeMap<ShardId, WithTask<Route<Backing>>>>,
     data_sets: Mutex<BTreeMap<u16, WithTask<Arc<ShardState>>>>,
+}
+
+/// The server, as the keeper's driver knows it.
+struct Shards {
+    host: Arc<ShardHost>,
+    /// Time of the last look at the health, and since when each shard is out of service in it.
+    outages: (Instant, BTreeMap<ShardId, Instant>),
 }
 
 impl ShardHost {
@@ -66,62 +79,132 @@ impl ShardHost {
             router,
             began: Instant::now(),
             address,
-            open: Mutex::default(),
             data_sets: Mutex::default(),
         })
     }
 
-    /// Runs the shards once there is a catalog. Until then it only waits.
-    pub(crate) async fn run(self: Arc<Self>, arrivals: mpsc::Sender<Arrival>) -> Infallible {
-        /// The tasks hold the host, so they have to be ended.
-        struct Tasks(Arc<ShardHost>);
-
-        impl Drop for Tasks {
-            fn drop(&mut self) {
-                lock(&self.0.open).clear();
-                lock(&self.0.data_sets).clear();
+    /// Runs the shards once there is a catalog, or is to be one. Returns if this host is removed.
+    pub(crate) fn run(
+        self: Arc<Self>,
+        options: ClusterOptions,
+        arrivals: mpsc::Sender<Arrival>,
+    ) -> impl Future<Output = ()> {
+        let node = self.router.first.member.node.clone();
+        let goals =
+            *(self.router.keeping.goals).get_or_init(|| options.goals(self.router.first.policy));
+        let settings = options.settings(&node);
+        async move {
+            self.await_cluster(&options).await;
+            let mut driver = loop {
+                let (host, outages) = (Arc::clone(&self), (Instant::now(), BTreeMap::new()));
+                match Driver::new(
+                    self.host.clone(),
+                    settings.clone(),
+                    Shards { host, outages },
+                )
+                .await
+                {
+                    Ok(driver) => break driver,
+                    Err(HostError::Stopped) => {}
+                    Err(error) => tracing::error!(%error, "cannot run the logs of shards"),
+                }
+                sleep(RETRY_AFTER).await;
+            };
+            let (route, news) = (self.router.first.clone(), self.router.news());
+            let sample = Arc::<Mutex<Sample>>::default();
+            let first = OpenLog {
+                route,
+                sample: Arc::clone(&sample),
+            };
+            driver.use_first_log(node.clone(), (first, JoinSet::new()), news.subscribe());
+            let (asker, (questions, mut asked)) = (driver.asker(), mpsc::channel::<Question>(1));
+            self.router.keeping.questions.get_or_init(|| questions);
+            let answers = async {
+                while let Some(question) = asked.recv().await {
+                    asker.ask(|it| question(it.keeper(), it.catalog())).await;
+                }
+                std::future::pending::<Infallible>().await
+            };
+            let end = tokio::select! {
+                end = driver.run() => end,
+                never = answers => match never {},
+                never = keep_ports(&self.router, self.address, arrivals) => match never {},
+                never = self.tell_if_managed() => match never {},
+                never = keep_sample(&node, &sample) => match never {},
+                never = free_space_of_moved_slots(&node, 0, news.subscribe()) => match never {},
+                never = lead(&self, ShardId::FIRST) => match never {},
+                never = pursue(&self, goals) => match never {},
+            };
+            if !matches!(end, ClusterEnd::Removed) {
+                // The process ends with the journal.
+                tracing::error!(%end, "the logs of shards are no longer kept");
+                return std::future::pending().await;
+            } else if self.router.map().catalog.logs_of(self.id).is_empty() {
+                sleep(FAREWELL).await;
             }
         }
+    }
 
+    /// Waits until this host needs a keeper. Until then, older programs can use its directory.
+    async fn await_cluster(&self, options: &ClusterOptions) {
         let (first, mut news) = (&self.router.first, self.router.news().subscribe());
-        let catalog = loop {
-            let attached = first.state.attach(&first.member).await;
-            match (attached, self.catalog().await) {
-                (Ok(()), Ok(Some(catalog))) => break catalog,
-                (Ok(()), Ok(None)) => drop(news.changed().await),
-                _ => sleep(LOOK_EVERY).await,
+        let (node, has_run) = (&first.member.node, Driver::<Shards>::has_run(&self.host));
+        loop {
+            let is_attached = first.state.attach(&first.member).await.is_ok();
+            let has_catalog = node.inspect(|store, _| store.catalog().is_some()).await == Ok(true);
+            let is_invited =
+                options.manages || options.seeds.keys().any(|id| is_managed(node, *id));
+            // The first log may have to learn the number of its cluster first.
+            let has_cluster = node.history().id.is_some();
+            if is_attached && (has_catalog || ((has_run || is_invited) && has_cluster)) {
+                return;
+            } else if has_run || options.manages || options.joins || !is_attached {
+                let _ = timeout(LOOK_EVERY / 5, news.changed()).await;
+            } else {
+                let _ = news.changed().await;
             }
-        };
-        first.state.version.on_update();
-        self.publish(catalog, &mut BTreeMap::new());
-        let _tasks = Tasks(Arc::clone(&self));
-        tokio::select! {
-            never = self.keep_map() => never,
-            never = self.keep_ports(arrivals) => never,
-            never = free_space_of_moved_slots(&first.member.node, 0, news) => never,
-            never = keep_logs(&self) => never,
-            never = lead(&self, ShardId::FIRST) => never,
         }
     }
 
-    async fn catalog(&self) -> Result<Option<Arc<Catalog>>, RequestError> {
-        let first = &self.router.first.member.node;
-        first.inspect(|store, _| store.catalog().cloned()).await
+    /// Tells hosts that wait to be added whether they can ask for that.
+    async fn tell_if_managed(&self) -> Infallible {
+        let (node, announced) = (
+            &self.router.first.member.node,
+            self.router.announced.as_ref(),
+        );
+        loop {
+            let is_now = self
+                .router
+                .keeping
+                .catalog()
+                .is_some_and(|it| it.placement.is_managed);
+            if is_now != is_managed(node, self.id) {
+                tell_client_address(node, self.address, announced, is_now).await;
+            }
+            sleep(LOOK_EVERY).await;
+        }
     }
 
+    /// Returns a log that may serve.
     pub(super) fn node(&self, id: ShardId) -> Result<Node<KvStore>, RequestError> {
-        if id == ShardId::FIRST {
-            return Ok(self.router.first.member.node.clone());
-        }
-        let open = lock(&self.open);
-        let (route, _) = open.get(&id).ok_or(RequestError::Stopped)?;
-        Ok(route.member.node.clone())
+        let node = self
+            .router
+            .map()
+            .routes
+            .get(&id)
+            .map(|it| it.member.node.clone());
+        node.ok_or(RequestError::Stopped)
     }
 
-    /// Serves a log that was opened.
-    pub(super) fn adopt(self: &Arc<Self>, id: ShardId, shard: &Shard, node: Node<KvStore>) {
+    /// Starts the work for a log that was opened.
+    fn adopt(
+        self: &Arc<Self>,
+        id: ShardId,
+        shard: &Shard,
+        node: &Node<KvStore>,
+    ) -> WithTask<OpenLog<Backing>> {
         let (first, policy) = (&self.router.first, shard.policy);
-        let member = Backing::new(node, policy, first.member.disk.clone());
+        let member = Backing::new(node.clone(), policy, first.member.disk.clone());
         let config = ServerConfig {
             policy,
             ..self.router.config.clone()
@@ -131,38 +214,38 @@ impl ShardHost {
         // Queued before any command of a client.
         let joining = Joining::new(Arc::clone(&route.state), shard.hosts.contains(&self.id));
         let observer = Arc::clone(&joining);
-        let attached = route
-            .member
-            .node
-            .inspect(|store, _| store.observe(observer));
-        let (this, own, mut task) = (Arc::clone(self), route.clone(), JoinSet::new());
-        let mut open = lock(&self.open);
+        let attached = node.inspect(|store, _| store.observe(observer));
+        let log = OpenLog {
+            route,
+            sample: Arc::default(),
+        };
+        let (this, own, mut task) = (Arc::clone(self), log.clone(), JoinSet::new());
         task.spawn(async move {
             let _ = attached.await;
-            let reason = this.serve(&own, joining).await;
-            if !matches!(reason, StopReason::Asked) {
-                this.on_failure(id, &reason);
-            }
-            this.forget(id);
+            this.serve(&own, joining).await;
+            this.router.news().send_replace(());
         });
-        open.insert(id, (route, task));
-        lock(&self.router.failures).remove(&id);
-        self.router.news().send_replace(());
+        (log, task)
     }
 
     /// Does the work beside a log until it ends.
-    async fn serve(self: &Arc<Self>, route: &Route<Backing>, joining: Arc<Joining>) -> StopReason {
+    async fn serve(
+        self: &Arc<Self>,
+        OpenLog { route, sample }: &OpenLog<Backing>,
+        joining: Arc<Joining>,
+    ) {
         let Backing {
             node, leaderless, ..
         } = &route.member;
-        tell_client_address(node, self.address, self.router.announced.as_ref()).await;
+        tell_client_address(node, self.address, self.router.announced.as_ref(), false).await;
         tokio::select! {
-            reason = node.stopped() => reason,
-            () = leaderless.clone().follow(node.leadership()) => node.stopped().await,
+            _ = node.stopped() => {}
+            () = leaderless.clone().follow(node.leadership()) => {}
             never = self.await_own_turn(route.id, &joining) => match never {},
             never = observe_each_start(node, joining.clone()) => match never {},
             never = route.evaluator.serve(route.member.clone()) => match never {},
             never = log_fetches(node) => match never {},
+            never = keep_sample(node, sample) => match never {},
             never = free_space(node) => match never {},
             never = free_space_of_moved_slots(node, 1, self.router.news().subscribe()) => match never {},
             never = lead(self, route.id) => match never {},
@@ -176,21 +259,6 @@ impl ShardHost {
         let _ = maps.wait_for(|map| holds(map)).await.map(drop);
         joining.begin_to_serve();
         std::future::pending().await
-    }
-
-    /// Stops serving a log.
-    pub(super) fn forget(&self, id: ShardId) -> Option<Node<KvStore>> {
-        let (route, _) = lock(&self.open).remove(&id)?;
-        self.router.news().send_replace(());
-        Some(route.member.node)
-    }
-
-    pub(super) fn on_failure(&self, id: ShardId, why: &dyn Display) {
-        let why = crate::config::with_flags(&why.to_string());
-        let before = lock(&self.router.failures).insert(id, (Instant::now(), why.clone()));
-        if before.is_none_or(|(_, before)| before != why) {
-            tracing::error!(shard = %id, why, "the log of a shard does not run");
-        }
     }
 
     fn state_of(&self, database: u16) -> Arc<ShardState> {
@@ -215,19 +283,14 @@ impl ShardHost {
         Arc::clone(state)
     }
 
-    async fn keep_map(&self) -> Infallible {
-        let (mut news, mut addresses) = (self.router.news().subscribe(), BTreeMap::new());
-        loop {
-            if let Ok(Some(catalog)) = self.catalog().await {
-                self.publish(catalog, &mut addresses);
-            }
-            let _ = timeout(LOOK_EVERY, news.changed()).await;
-        }
-    }
-
-    /// Gives the connections a new map if anything has changed. The shards have been told these `addresses` of hosts.
-    fn publish(&self, catalog: Arc<Catalog>, addresses: &mut BTreeMap<NodeId, String>) {
-        let first = &self.router.first;
+    /// Gives the connections a new map if anything has changed. The `others` are the logs that serve.
+    fn publish(
+        &self,
+        known: &ClusterCatalog,
+        others: &[&Route<Backing>],
+        unserved: BTreeSet<ShardId>,
+    ) {
+        let (first, catalog) = (&self.router.first, Arc::clone(&known.catalog));
         let node = &first.member.node;
         let (members, links) = (node.status().borrow().configuration.clone(), node.links());
         let mut hosts = BTreeMap::new();
@@ -236,15 +299,7 @@ impl ShardHost {
             let is_up = id == self.id || lanes.any(|lane| lane.outgoing.connected_for.is_some());
             let address = client_address(node, id);
             hosts.insert(id, KnownHost { address, is_up });
-            if let Some(address) =
-                peer_address(node, id).filter(|it| id != self.id && !it.is_empty())
-                && addresses.insert(id, address.clone()).as_ref() != Some(&address)
-            {
-                self.host.set_peer_of_named_logs(id, address);
-            }
         }
-        let open = lock(&self.open);
-        let others: Vec<_> = open.values().map(|(route, _)| route).collect();
         let former = self.router.map();
         let has = |route: &&Route<_>| {
             let known = former.routes.get(&route.id);
@@ -252,82 +307,134 @@ impl ShardHost {
         };
         if Arc::ptr_eq(&former.catalog, &catalog)
             && former.hosts == hosts
+            && former.unserved == unserved
             && former.routes.len() == others.len() + 1
             && others.iter().all(has)
         {
             return;
         }
-        let map = Map::new(self.id, Some(catalog), hosts, first, &others);
-        drop(open);
+        let mut map = Map::new(self.id, Some(catalog), hosts, first, others);
+        map.unserved = unserved;
         // First, because a new subscriber checks the map after it has subscribed.
         let map = self.router.publish(map);
         end_subscriptions(&former, &map);
         self.router.news().send_replace(());
     }
+}
 
-    /// Listens at the port of each data set that has one.
-    async fn keep_ports(&self, arrivals: mpsc::Sender<Arrival>) -> Infallible {
-        let (mut ports, mut failed) = (BTreeMap::new(), BTreeSet::new());
-        let mut maps = self.router.maps.subscribe();
-        loop {
-            let catalog = Arc::clone(&maps.borrow_and_update().catalog);
-            let all = catalog.data_sets.iter();
-            let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
-            ports.retain(|port, _| wanted.contains(port));
-            for (database, offset) in wanted {
-                if offset == 0 || ports.contains_key(&(database, offset)) {
-                    continue;
-                }
-                match listen(
-                    self.address,
-                    Entrance { database, offset },
-                    arrivals.clone(),
-                )
-                .await
-                {
-                    Ok(task) => drop(ports.insert((database, offset), task)),
-                    Err(error) if failed.insert((database, offset)) => {
-                        tracing::error!(database, offset, %error, "cannot listen at the port of a data set");
-                    }
-                    Err(_) => {}
-                }
-            }
-            let _ = timeout(10 * LOOK_EVERY, maps.changed()).await;
+impl Program for Shards {
+    type Machine = KvStore;
+    type Catalog = ClusterCatalog;
+    type Copy = WithTask<OpenLog<Backing>>;
+
+    const PREFIX: &'static str = ClusterCatalog::LOG_PREFIX;
+
+    fn catalog(store: &KvStore) -> Option<ClusterCatalog> {
+        store.cluster_catalog().cloned()
+    }
+
+    fn placement(known: &ClusterCatalog) -> &Arc<Placement> {
+        &known.placement
+    }
+
+    fn commands(&self, placement: &Placement, orders: Vec<Placing>) -> Vec<Bytes> {
+        let orders = ClusterOrder::of_keeper(self.host.id, placement, orders);
+        orders.iter().map(ClusterOrder::encode).collect()
+    }
+
+    fn open(
+        &self,
+        host: Host,
+        id: CopyId,
+        opening: Opening,
+    ) -> Pin<Box<dyn Future<Output = Result<OpenCopy<Self::Copy>, HostError>> + Send>> {
+        let (this, map) = (Arc::clone(&self.host), self.host.router.map());
+        let log = (this.make_log)(opening.policy, &opening.voters);
+        Box::pin(async move {
+            // The map is that of the catalog which has given this order.
+            let shard = &map.catalog.shards[&id.log.into()];
+            let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
+            let own = this.adopt(id.log.into(), shard, &node);
+            Ok(OpenCopy::new(node, own))
+        })
+    }
+
+    fn describe((log, _): &Self::Copy, state: &mut LogState) {
+        // Snapshots are rare, and a split has to know the present size.
+        state.snapshot_bytes = lock(&log.sample).bytes;
+        if log.route.id == ShardId::FIRST && state.status.last == Position::ZERO {
+            // It has met its cluster, and is no member yet.
+            state.history = None;
         }
+    }
+
+    fn publish(driver: &mut Driver<Self>) {
+        let (this, now) = (Arc::clone(&driver.program.host), Instant::now());
+        let Some(known) = driver.catalog().cloned() else {
+            return;
+        };
+        if now >= driver.program.outages.0 + LOOK_EVERY && !known.placement.is_inherited {
+            let (logs, before) = (driver.keeper().health().logs, &driver.program.outages.1);
+            let out = logs
+                .iter()
+                .filter(|it| !it.serves)
+                .map(|it| ShardId::from(it.id));
+            let out = out.map(|id| (id, before.get(&id).copied().unwrap_or(now)));
+            driver.program.outages = (now, out.collect());
+        }
+        let (keeper, keeping) = (driver.keeper(), &this.router.keeping);
+        let is_present =
+            |id: &CopyId| *id == CopyId::CATALOG || known.placement.log_of(*id).is_some();
+        let open = || driver.open_copies().filter(|it| is_present(&it.0));
+        *lock(&keeping.open) = open()
+            .map(|(id, it)| (id.log.into(), it.0.clone()))
+            .collect();
+        let copies = known
+            .placement
+            .all_logs()
+            .map(|(id, log)| CopyId::new(id, log.birth));
+        let failure = |id: CopyId| {
+            let failure = driver
+                .copies()
+                .get(&id)
+                .and_then(|it| it.failure.as_deref());
+            Some((id.log.into(), with_flags(failure.or(keeper.held_for(id))?)))
+        };
+        *lock(&keeping.failures) = copies.filter_map(failure).collect();
+        *lock(&keeping.catalog) = Some(known.clone());
+        let serving: Vec<_> = open()
+            .filter(|it| keeper.serves(it.0))
+            .map(|it| &it.1.0.route)
+            .collect();
+        let outages = driver.program.outages.1.iter();
+        let unserved = outages
+            .filter(|it| now >= *it.1 + OUTAGE_MIN)
+            .map(|it| *it.0);
+        this.publish(&known, &serving, unserved.collect());
     }
 }
 
-async fn listen(
-    client_port: SocketAddr,
-    entrance: Entrance,
-    arrivals: mpsc::Sender<Arrival>,
-) -> std::io::Result<JoinSet<()>> {
-    let port = client_port.port().checked_add(entrance.offset);
-    let port = port.ok_or_else(|| std::io::Error::other("it is above 65535"))?;
-    let (listener, mut task) = (
-        TcpListener::bind((client_port.ip(), port)).await?,
-        JoinSet::new(),
-    );
-    task.spawn(async move {
-        loop {
-            match listener.accept().await {
-                Ok((stream, address)) => drop(arrivals.send((stream, address, entrance)).await),
-                Err(error) => on_accept_error(&error).await,
+/// Follows the size and the frozen slots of a store.
+async fn keep_sample(node: &Node<KvStore>, sample: &Mutex<Sample>) -> Infallible {
+    // Size of the store and number of its slots, when it last had no keys of others.
+    let (mut seen, mut whole) = (None, (0, 1));
+    loop {
+        // A quiet log is not woken.
+        let applied = Some(node.status().borrow().applied);
+        let look = |store: &KvStore, _| (*store.ownership(), store.snapshot_bytes().unwrap_or(0));
+        if applied != seen
+            && let Ok((own, bytes)) = node.inspect(look).await
+        {
+            let slots = u64::from(own.owned.len()).max(1);
+            if own.purge_from.is_none() {
+                whole = (bytes, slots);
             }
+            let mut sample = lock(sample);
+            let since = sample.frozen.map_or_else(Instant::now, |it| it.1);
+            sample.frozen = (!own.frozen.is_empty()).then_some((own.frozen, since));
+            (sample.bytes, seen) = (whole.0 * slots / whole.1, applied);
         }
-    });
-    Ok(task)
-}
-
-/// Waits a moment if a connection could not be accepted, because file descriptors may be used up. There is no need to
-/// wait if the client has already left.
-pub(crate) async fn on_accept_error(error: &std::io::Error) {
-    tracing::warn!(%error, "cannot accept a client");
-    if !matches!(
-        error.kind(),
-        std::io::ErrorKind::ConnectionAborted | std::io::ErrorKind::ConnectionReset
-    ) {
-        sleep(Duration::from_millis(50)).await;
+        sleep(LOOK_EVERY).await;
     }
 }
 
@@ -360,7 +467,8 @@ fn end_subscriptions(former: &Map<Backing>, map: &Map<Backing>) {
         let mut heirs = map
             .shards(old.data_set)
             .filter(|(_, new)| overlaps(new.slots));
-        if !heirs.all(|(id, new)| holds(map, id, new)) {
+        let is_dropped = !map.catalog.data_sets.contains_key(&old.data_set);
+        if is_dropped || !heirs.all(|(id, new)| holds(map, id, new)) {
             former.routes[&id].state.events.changes.on_gap();
         }
     }

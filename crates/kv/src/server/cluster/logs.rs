@@ -1,33 +1,24 @@
-//! The logs of a [`Host`](quorate_node::Host), for the code that makes them follow the catalog.
+//! The logs of a [`Host`](quorate_node::Host), for the code that gives them their slots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::{Keeper, Peer};
 use quorate_core::{Change, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind};
-use quorate_node::{HostError, Node, OrderError};
+use quorate_node::{Node, OrderError};
 use tokio::time::{sleep, timeout};
 
 use super::host::ShardHost;
-use crate::catalog::{Shard, ShardId};
-use crate::reconciler::{LogState, Logs, Peer};
-use crate::server::support::lock;
+use crate::catalog::{ClusterCatalog, ShardId};
+use crate::reconciler::{LogState, Logs};
 use crate::store::{KvStore, Reply};
 
-/// Time before a log that has failed is opened again.
-const REOPEN_AFTER: Duration = Duration::from_secs(5);
 /// Time after which a change of members counts as undecided.
 const ORDER_MAX: Duration = Duration::from_secs(2);
 /// Largest size of the keys and values that are copied with one command, in bytes.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Beginning of the name of a shard's log. Its number follows.
-const PREFIX: &str = "shard-";
-
-fn name(id: ShardId) -> String {
-    format!("{PREFIX}{id}")
-}
-
 fn state_of(node: &Node<KvStore>) -> LogState {
     let status = node.status();
     let (status, comparison) = (status.borrow(), node.state_comparison());
@@ -111,12 +102,9 @@ impl Logs for Arc<ShardHost> {
             return Vec::new();
         };
         let peers = node.peers().await.unwrap_or_default().into_iter();
-        let peer = |it: quorate_node::PeerProgress| Peer {
-            id: it.id,
-            matched: it.matched,
-            silent_for: it.silent_for,
-        };
-        peers.map(peer).collect()
+        peers
+            .map(|it| Peer::new(it.id, it.matched, it.silent_for))
+            .collect()
     }
 
     async fn memory_room(&self, log: ShardId) -> BTreeMap<NodeId, u64> {
@@ -140,70 +128,15 @@ impl Logs for Arc<ShardHost> {
         transferred.map(drop).map_err(|error| error.to_string())
     }
 
-    fn stored(&self) -> Vec<ShardId> {
-        let names = self.host.logs().unwrap_or_default();
-        let number = |name: &String| name.strip_prefix(PREFIX)?.parse().ok();
-        names.iter().filter_map(number).map(ShardId::new).collect()
+    fn catalog(&self) -> Option<ClusterCatalog> {
+        self.router.keeping.catalog()
     }
 
-    async fn open(
+    async fn keeper<R: Send + 'static>(
         &self,
-        log: ShardId,
-        shard: &Shard,
-        founds: bool,
-        check: impl FnOnce(&LogState) -> Result<(), String>,
-    ) {
-        let failed = lock(&self.router.failures)
-            .get(&log)
-            .map(|(at, _)| at.elapsed());
-        if failed.is_some_and(|since| since < REOPEN_AFTER) {
-            return;
-        }
-        let (name, config) = (name(log), (self.make_log)(shard.policy, &shard.hosts));
-        // A sole founder would listen for a log that has grown. A current catalog knows that there is none, and only such a
-        // catalog opens a log that is not stored.
-        let founds_alone = founds && shard.hosts.len() == 1 && !self.stored().contains(&log);
-        let opened = if founds {
-            // The catalog knows whether the log runs elsewhere.
-            match self.host.clear_mark(&name).await {
-                Ok(()) => self.host.found(&name, config).await,
-                Err(error) => Err(error),
-            }
-        } else {
-            self.host.join(&name, config).await
-        };
-        match opened {
-            Ok(node) => {
-                if let Err(why) = check(&state_of(&node)) {
-                    node.stop().await;
-                    return self.on_failure(log, &why);
-                }
-                self.adopt(log, shard, node.clone());
-                if founds_alone {
-                    // It fails if the log is founded already.
-                    let _ = node.found().await;
-                }
-            }
-            Err(HostError::Stopped) => {}
-            Err(error) => self.on_failure(log, &error),
-        }
-    }
-
-    async fn close(&self, log: ShardId) -> Option<LogState> {
-        let node = self.forget(log)?;
-        node.stop().await;
-        Some(state_of(&node))
-    }
-
-    async fn remove(&self, log: ShardId) {
-        self.forget(log);
-        lock(&self.router.failures).remove(&log);
-        let removed = self.host.remove(&name(log)).await;
-        // Otherwise a file would stay for each shard that has left this host.
-        match removed.and(self.host.clear_mark(&name(log)).await) {
-            Ok(()) => tracing::info!(shard = %log, "the log of a shard was deleted"),
-            Err(HostError::Stopped) => {}
-            Err(error) => tracing::warn!(shard = %log, %error, "cannot delete the log of a shard"),
-        }
+        look: impl FnOnce(&Keeper, &ClusterCatalog) -> R + Send + 'static,
+    ) -> Option<R> {
+        let look = |keeper: &Keeper, known: Option<&ClusterCatalog>| Some(look(keeper, known?));
+        self.router.keeping.ask(look).await?
     }
 }

@@ -2,10 +2,13 @@
 
 pub(crate) mod host;
 mod logs;
+mod options;
+pub(crate) mod ports;
 
 use quorate_core::{NodeId, Policy};
 use quorate_node::LogConfig;
 
+pub use self::options::ClusterOptions;
 use crate::KvStore;
 
 /// Source of the config of a shard, for its policy and its voters.

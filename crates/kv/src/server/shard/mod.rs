@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod evaluator;
 pub(crate) mod joining;
+pub(crate) mod keeper;
 pub(crate) mod leaderless;
 pub(crate) mod node;
 pub(crate) mod readers;

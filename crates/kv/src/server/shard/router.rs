@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use quorate_core::{Durability, NodeId, Policy, ReadLevel, WriteAck};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{timeout, timeout_at};
 
 use super::ShardState;
 use super::address::ClientAddress;
 use super::evaluator::Evaluator;
+use super::keeper::Keeping;
 use super::topology::History;
 use crate::catalog::{Catalog, Shard, ShardId};
 use crate::server::commands::answer::{Answer, NO_ANSWER, NO_DATABASE, refused};
@@ -78,7 +79,9 @@ pub(crate) struct Map<M> {
     /// `false` as long as no catalog was read from the first log. Then `hosts` is empty.
     pub(crate) is_stored: bool,
     pub(crate) hosts: BTreeMap<NodeId, KnownHost>,
-    /// Logs that are open on this host.
+    /// Shards that have been out of service for a while, by the health of the cluster.
+    pub(crate) unserved: BTreeSet<ShardId>,
+    /// Logs that may serve on this host.
     pub(crate) routes: BTreeMap<ShardId, Arc<Route<M>>>,
     pub(crate) history: History,
     /// Shards of each data set in the order of their slots, so that a request needs one search.
@@ -123,6 +126,7 @@ impl<M: super::Shard> Map<M> {
             is_stored,
             hosts,
             history: History::default(),
+            unserved: BTreeSet::new(),
             spans: BTreeMap::new(),
         };
         let changes = map.catalog.open_changes().map(|(_, change)| change);
@@ -238,8 +242,9 @@ impl<M: super::Shard> Map<M> {
         let has_leader = is_held && self.has_leader(id);
         let is_up = |host: &NodeId| self.is_up(*host) && (*host != self.own || has_leader);
         let has_quorum = 2 * shard.hosts.iter().filter(|it| is_up(it)).count() > shard.hosts.len();
-        if is_held && !has_leader && !self.has_leader(ShardId::FIRST) {
-            // A link can be open and carry nothing.
+        // A link can be open and carry nothing.
+        let is_cut_off = is_held && !has_leader && !self.has_leader(ShardId::FIRST);
+        if is_cut_off || self.unserved.contains(&id) {
             false
         } else if shard.policy.protocol.is_consensus() {
             has_leader || has_quorum
@@ -321,8 +326,7 @@ pub(crate) struct Router<M> {
     /// The first log, which has the catalog.
     pub(crate) first: Route<M>,
     pub(crate) maps: watch::Sender<Arc<Map<M>>>,
-    /// Time and reason of the last failure of each log that does not run.
-    pub(crate) failures: Mutex<BTreeMap<ShardId, (Instant, String)>>,
+    pub(crate) keeping: Keeping<M>,
     pub(crate) config: ServerConfig,
     /// Address to which clients are sent for this host, if the operator has set one.
     pub(crate) announced: Option<ClientAddress>,
@@ -340,7 +344,7 @@ impl<M: super::Shard> Router<M> {
         Self {
             first,
             maps: watch::Sender::new(Arc::new(map)),
-            failures: Mutex::default(),
+            keeping: Keeping::new(),
             config: config.clone(),
             announced: None,
             has_host,

@@ -7,10 +7,9 @@ use quorate_core::{Policy, Protocol};
 use tokio::time::sleep;
 
 use super::Args;
-use super::growth::{Ended, Growth, Stage, Step};
+use super::growth::{Ended, Growth, Stage, Step, other_policies, uneven_hosts};
 use crate::cluster::operator::PATIENCE;
 use crate::cluster::shards::{self, Change};
-use crate::cluster::status::text;
 use crate::fault::{Fault, PlannedFault};
 use crate::load::Clients;
 use crate::report::console::Tone;
@@ -20,15 +19,12 @@ use crate::scenario::{Event, Run};
 pub(super) const HOSTS: u16 = 6;
 /// The stages that get the first, second and third fault.
 pub(super) const FAULTY: [Stage; 3] = [Stage::Policy, Stage::Rebalance, Stage::Split];
-const SLOTS: u32 = 16_384;
 /// Time of load alone before the first stage, and after the last.
 const CALM: Duration = Duration::from_secs(1);
 /// Duration of a fault.
 const LASTS: Duration = Duration::from_secs(1);
 /// Latest time of a fault in its stage, in milliseconds. The seed chooses, so that faults hit different steps of a change.
 const DELAY_MAX: u64 = 600;
-/// Number of times that an order is given before the demo gives up.
-const ATTEMPTS: usize = 4;
 const POLL: Duration = Duration::from_millis(20);
 
 /// Returns the policy in the end: `first` with the other consensus protocol.
@@ -40,7 +36,7 @@ pub(super) fn last_policy(first: Policy) -> Policy {
     Policy { protocol, ..first }
 }
 
-/// An operator who grows the cluster of a demo.
+/// An operator who starts hosts, and watches the cluster grow.
 pub(super) struct Grower<'a, 'b> {
     run: &'a mut Run<'b>,
     /// Least length of the load.
@@ -95,23 +91,20 @@ impl<'a, 'b> Grower<'a, 'b> {
             Stage::Before => self.run.pass_until(CALM).await?,
             Stage::Add => {
                 for _ in self.run.cluster.layout.nodes..HOSTS {
-                    let id = self.run.cluster.join(&[]).await?;
+                    let id = self.run.cluster.start_host().await?;
                     self.run.tell(&format!("host {id} has joined"), Tone::Good);
                 }
                 self.run.publish(self.run.cluster.addresses());
             }
-            Stage::Split => {
-                self.order("DATABASE 0 CLUSTER").await?;
-                for part in (1..HOSTS).rev() {
-                    let slot = SLOTS * u32::from(part) / u32::from(HOSTS);
-                    self.change(stage, &format!("SHARD 0 SPLIT {slot}")).await?;
-                }
-            }
-            Stage::Rebalance => self.change(stage, "REBALANCE").await?,
+            Stage::Split | Stage::Rebalance => self.follow(stage).await?,
             Stage::Policy => {
-                let policy = last_policy(self.run.cluster.layout.policy);
-                let order = format!("DATABASE 0 POLICY {policy}");
-                self.change(stage, &order).await?;
+                let policy = last_policy(self.run.cluster.layout.policy).to_string();
+                let order = ["DATABASE", "0", "POLICY", &policy];
+                self.run
+                    .tell(&format!("QUORATE {}", order.join(" ")), Tone::Strong);
+                let operator = self.run.cluster.operator();
+                operator.order_unless(&order, |_| false).await?;
+                self.follow(stage).await?;
             }
             Stage::After => {
                 let end = self.least.max(self.run.now() + CALM);
@@ -121,53 +114,58 @@ impl<'a, 'b> Grower<'a, 'b> {
         Ok(())
     }
 
-    /// Gives an order, and returns the numbers of its changes.
-    async fn order(&self, order: &str) -> Result<Vec<u64>> {
-        self.run.tell(&format!("QUORATE {order}"), Tone::Strong);
-        let words: Vec<_> = order.split(' ').collect();
-        let operator = self.run.cluster.operator();
-        let answer = text(&operator.order_unless(&words, |_| false).await?);
-        Ok(answer.split(',').flat_map(str::parse).collect())
-    }
-
-    /// Repeats an order until none of its changes is undone.
-    async fn change(&mut self, stage: Stage, order: &str) -> Result<()> {
-        for _ in 0..ATTEMPTS {
-            let (before, numbers) = (self.growth.changes.len(), self.order(order).await?);
-            self.follow(stage, numbers).await?;
-            let mut ended = self.growth.changes[before..].iter();
-            if !ended.any(|ended| ended.change.is_undone()) {
-                return Ok(());
-            }
-        }
-        bail!("QUORATE {order} was undone {ATTEMPTS} times")
-    }
-
-    /// Waits until these changes have ended, and so has the fault that hits one of them.
-    async fn follow(&mut self, stage: Stage, mut open: Vec<u64>) -> Result<()> {
-        let end = self.run.now() + PATIENCE;
-        while !open.is_empty() || self.present.is_some() {
-            if self.run.now() > end {
-                bail!("the changes {open:?} have not ended within {PATIENCE:?}");
-            }
+    /// Records changes until the cluster has reached the goal of a stage, and its fault has ended.
+    async fn follow(&mut self, stage: Stage) -> Result<()> {
+        let mut end = self.run.now() + PATIENCE;
+        loop {
             self.run.pass_until(Duration::ZERO).await?;
             // A host that is too busy to answer is asked again.
-            let mut changes = shards::changes(&self.witness()).await.unwrap_or_default();
-            changes.retain(|change| open.contains(&change.number));
-            for change in changes {
-                // A rebalance begins with a copy out of the first log, and the other stages hit copies already.
-                let is_spared = stage == Stage::Rebalance && change.new_shard.is_some();
-                if change.has_ended() {
-                    open.retain(|number| *number != change.number);
+            let missing = self
+                .missing(stage)
+                .await
+                .unwrap_or_else(|error| vec![error.to_string()]);
+            for change in shards::changes(&self.witness()).await.unwrap_or_default() {
+                let mut known = self.growth.changes.iter();
+                if change.has_ended() && !known.any(|it| it.change.number == change.number) {
+                    end = if change.is_undone() {
+                        end
+                    } else {
+                        self.run.now() + PATIENCE
+                    };
                     self.record(stage, change);
-                } else if change.state == "running" && !is_spared {
+                } else if change.state == "running" {
                     self.inject(&change).await?;
                 }
             }
             self.clear().await?;
+            if missing.is_empty() && self.present.is_none() {
+                return Ok(());
+            } else if self.run.now() > end {
+                bail!(
+                    "no change was done for {PATIENCE:?}: {}",
+                    missing.join("; ")
+                );
+            }
             sleep(POLL).await;
         }
-        Ok(())
+    }
+
+    /// Returns what is left to do in a stage.
+    async fn missing(&self, stage: Stage) -> Result<Vec<String>> {
+        let witness = self.witness();
+        let all = shards::shards(&witness).await?;
+        let policy = last_policy(self.run.cluster.layout.policy).to_string();
+        if all.len() < HOSTS.into() {
+            return Ok(vec![format!("there are {} shards", all.len())]);
+        }
+        let mut missing = match stage {
+            Stage::Split => return Ok(Vec::new()),
+            Stage::Policy => other_policies(&all, &policy),
+            _ => Vec::new(),
+        };
+        missing.extend(uneven_hosts(&all));
+        missing.extend(shards::unmet_goals(&witness).await?);
+        Ok(missing)
     }
 
     /// Returns the address of a host without a fault.

@@ -128,13 +128,12 @@ impl Growth {
     }
 
     fn is_spread(&self, policy: &str) -> Check {
-        let others = self.shards.iter().filter(|shard| shard.policy != policy);
-        let others = others.map(|it| format!("shard {} has {}", it.id, it.policy));
-        let held = |id| self.shards.iter().filter(move |it| it.hosts.contains(&id));
-        let uneven = (1..=HOSTS).filter(|id| held(*id).count() != 3);
-        let uneven = uneven.map(|id| format!("host {id} holds {}", held(id).count()));
+        let wrong = [
+            other_policies(&self.shards, policy),
+            uneven_hosts(&self.shards),
+        ];
         let claim = format!("each of {HOSTS} hosts holds 3 of {HOSTS} shards, all with {policy}");
-        Check::new(claim, others.chain(uneven).collect())
+        Check::new(claim, wrong.concat())
     }
 
     /// Checks a run without faults.
@@ -198,6 +197,23 @@ impl Growth {
             .add("leader", |it| joined(it.leader.as_slice()))
             .table(&self.shards)
     }
+}
+
+/// Names the shards that do not have this policy.
+pub(super) fn other_policies(shards: &[Shard], policy: &str) -> Vec<String> {
+    let others = shards.iter().filter(|shard| shard.policy != policy);
+    others
+        .map(|it| format!("shard {} has {}", it.id, it.policy))
+        .collect()
+}
+
+/// Names the hosts that do not have three shards.
+pub(super) fn uneven_hosts(shards: &[Shard]) -> Vec<String> {
+    let held = |id| shards.iter().filter(|it| it.hosts.contains(&id)).count();
+    let uneven = (1..=HOSTS).filter(|id| held(*id) != 3);
+    uneven
+        .map(|id| format!("host {id} holds {}", held(id)))
+        .collect()
 }
 
 /// Returns the shards if all hosts list the same, each with a leader and without former hosts.

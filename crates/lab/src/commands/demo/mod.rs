@@ -64,7 +64,7 @@ pub(crate) struct Args {
     /// Run with the members, links and clients of a condition of `cargo xtask networks`, such as narrow5 or far-follower.
     #[arg(long, value_name = "NAME", value_parser = Condition::named, conflicts_with_all = ["nodes", "clients"])]
     network: Option<Condition>,
-    /// Grow from three hosts to six: split into six shards, rebalance, and change between Raft and Multi-Paxos. The load lasts
+    /// Grow from three hosts to six: the data splits and spreads by itself, and one order changes between Raft and Multi-Paxos. The load lasts
     /// until that is done. Up to three faults hit the change of policy, the rebalance and the splits [default: three kills].
     #[arg(long, conflicts_with_all = ["nodes", "network", "member"])]
     grow: bool,
@@ -178,7 +178,13 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
         None => args.nodes,
     };
     let layout = Layout::new(&binary, &dir.path, args.nodes, most, args.choice.policy()?)?;
-    let outcome = show(args, Cluster::bound(layout), console).await;
+    let cluster = Cluster::bound(layout);
+    let cluster = if args.grow {
+        cluster.managed()
+    } else {
+        cluster
+    };
+    let outcome = show(args, cluster, console).await;
     dir.finish(matches!(outcome, Ok(true)));
     outcome
 }

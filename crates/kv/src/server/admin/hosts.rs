@@ -1,0 +1,166 @@
+//! Orders about members and leaders, with what they mean for the catalog.
+
+use quorate_cluster::{HostRecord, HostState, Order as Placing};
+use quorate_core::{AutoPromotion, Change, Configuration, Member as Entry, NodeId, ReadLevel};
+
+use super::member::Member;
+use super::members::{MemberOrder, Ordered, ordered};
+use super::orders::{Orders, wait_for};
+use crate::catalog::{ClusterCatalog, ClusterOrder, ShardId};
+use crate::server::commands::answer::Answer;
+use crate::server::shard::router::Route;
+
+/// Executes an order for the log of `route`.
+pub(super) async fn execute<M: Member>(
+    orders: &Orders<'_, M>,
+    route: &Route<M>,
+    order: MemberOrder,
+) -> Result<Answer, Answer> {
+    tracing::warn!(?order, "ordered by a client");
+    let MemberOrder::Change(change) = order else {
+        return Ok(transfer(orders, route, order).await);
+    };
+    let members = route.member.status().await.node.configuration;
+    let (change, removed) = without_new_vote(&members, change);
+    let answer = change_members(orders, &members, change).await?;
+    match removed {
+        Some(old) => {
+            let members = route.member.status().await.node.configuration;
+            change_members(orders, &members, Change::Remove(old)).await
+        }
+        None => Ok(answer),
+    }
+}
+
+/// Executes an order that changes no members. A cluster that manages itself would take a leadership
+/// back, so it learns of the new leader.
+async fn transfer<M: Member>(
+    orders: &Orders<'_, M>,
+    route: &Route<M>,
+    order: MemberOrder,
+) -> Answer {
+    let (outcome, known) = (
+        route.member.order(order).await,
+        orders.router.keeping.catalog(),
+    );
+    if let Ok(Ordered::Transferred(transferred)) = outcome
+        && route.id != ShardId::FIRST
+        && known.is_some_and(|it| it.placement.is_managed)
+    {
+        let lead = ClusterOrder::Place(vec![Placing::Lead(route.id.into(), transferred.to)]);
+        // The transfer is done either way.
+        let _ = orders.propose(&lead).await;
+    }
+    ordered(outcome)
+}
+
+/// Returns the change that replaces a learner by a learner, with the member to remove after it. Any
+/// other change stays as it is.
+fn without_new_vote(members: &Configuration, change: Change) -> (Change, Option<NodeId>) {
+    let learners = members.learners();
+    match change {
+        Change::Replace { old, new }
+            if old != new && [old, new].iter().all(|it| learners.contains(it)) =>
+        {
+            (Change::Remove(old), None)
+        }
+        Change::Add(new) => match new.wish {
+            Some(AutoPromotion::Replace(old)) if learners.contains(&old) => {
+                (Change::Add(Entry { wish: None, ..new }), Some(old))
+            }
+            _ => (Change::Add(new), None),
+        },
+        change => (change, None),
+    }
+}
+
+async fn change_members<M: Member>(
+    orders: &Orders<'_, M>,
+    members: &Configuration,
+    change: Change,
+) -> Result<Answer, Answer> {
+    let first = &orders.router.first.member;
+    let reconfigure = |change| async {
+        let changed = first.order(MemberOrder::Change(change)).await;
+        changed
+            .map(|done| ordered(Ok(done)))
+            .map_err(|error| ordered(Err(error)))
+    };
+    let known = match orders.router.map().stored_catalog() {
+        Some(_) => orders.read(ReadLevel::Linearizable).await?,
+        None => None,
+    };
+    let Some(known) = known else {
+        return reconfigure(change).await;
+    };
+    let (placement, is_inherited) = (&known.placement, known.placement.is_inherited);
+    if let Change::Remove(id) = change
+        && placement.state_of(id) != HostState::Removed
+    {
+        return remove(orders, &known, id).await;
+    }
+    let Ok(next) = members.changed(&change) else {
+        return reconfigure(change).await;
+    };
+    let mut gone: Vec<_> = members.members().iter().map(|it| it.id).collect();
+    let is_replaced =
+        |id| matches!(&change, Change::Add(new) if new.wish == Some(AutoPromotion::Replace(id)));
+    gone.retain(|id| !next.contains(*id) || is_replaced(*id));
+    for id in gone.iter().filter(|_| !placement.is_managed) {
+        known.catalog.check_removal(*id).map_err(Answer::err)?;
+    }
+    let new = next.members().iter().filter(|it| !members.contains(it.id));
+    let (before, after) = (members.voters().len(), next.voters().len());
+    let add = |it: &Entry| Placing::Add(it.id, HostRecord::at(&it.address));
+    let voters = Placing::Voters(after as u64);
+    // The planner would undo these at once: it removes a removed host, and replaces a lost voter.
+    let early = new
+        .clone()
+        .filter(|it| placement.hosts.contains_key(&it.id))
+        .map(add);
+    let early: Vec<_> = early
+        .chain(Some(voters.clone()).filter(|_| after < before))
+        .collect();
+    if !early.is_empty() && !is_inherited {
+        orders.propose(&ClusterOrder::Place(early)).await?;
+    }
+    let answer = reconfigure(change.clone()).await?;
+    let late = new
+        .map(add)
+        .chain(Some(voters).filter(|_| after > before.max(placement.voters.into())));
+    let late: Vec<_> = late
+        .chain(gone.iter().map(|id| Placing::Host(*id, HostState::Leaving)))
+        .collect();
+    if !late.is_empty() && !is_inherited {
+        // The members have changed either way. The health shows a host that is left over.
+        let _ = orders.propose(&ClusterOrder::Place(late)).await;
+    }
+    Ok(answer)
+}
+
+/// Lets a host leave. Its vote and its shards go to other hosts first.
+async fn remove<M: Member>(
+    orders: &Orders<'_, M>,
+    known: &ClusterCatalog,
+    id: NodeId,
+) -> Result<Answer, Answer> {
+    orders.propose(&ClusterOrder::Remove(id)).await?;
+    let leaving = super::map(vec![("leaving", id.to_string())]);
+    if !known.catalog.logs_of(id).is_empty() {
+        return Ok(leaving);
+    }
+    let router = orders.router;
+    let left = wait_for(|| async {
+        let (status, known) = (
+            router.first.member.status().await.node,
+            router.keeping.catalog()?,
+        );
+        // The last entry need not reach the host that it removes.
+        let is_out = id == status.id || !status.configuration.contains(id);
+        let is_removed = known.placement.state_of(id) == HostState::Removed;
+        (is_removed && is_out).then_some(status.log.configured)
+    });
+    Ok(left
+        .await
+        .map_or(leaving, |at| ordered(Ok(Ordered::Changed(at)))))
+}

@@ -1,0 +1,118 @@
+//! The way of an operator's order into the catalog, and the waits for what follows from it.
+
+use std::time::Duration;
+
+use quorate_cluster::Keeper;
+use quorate_core::{NodeId, ReadLevel, RequestError};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::member::Member;
+use crate::catalog::{ClusterCatalog, ClusterOrder};
+use crate::server::commands::answer::{Answer, NO_ANSWER, failure};
+use crate::server::shard::router::Router;
+use crate::server::support::Deadline;
+use crate::store::{KvStore, Reply};
+
+/// Time for which the first order waits until all hosts have told their versions.
+const VERSIONS_WAIT: Duration = Duration::from_millis(500);
+/// Time for which an order waits for keepers, which start with the catalog, and for changes of members.
+const KEEPERS_WAIT: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+const TOO_OLD: &str = "not every member is known to know version 5 of the stored commands, which this needs: \
+    update all members and start those that are down. Nothing was applied";
+
+/// Orders of one request.
+pub(super) struct Orders<'a, M> {
+    pub(super) router: &'a Router<M>,
+    /// Time limit of each step.
+    span: Duration,
+}
+
+/// Repeats `look` until it finds something, or the time for keepers is over.
+pub(super) async fn wait_for<T, F: Future<Output = Option<T>>>(
+    mut look: impl FnMut() -> F,
+) -> Option<T> {
+    let found = async {
+        loop {
+            if let Some(found) = look().await {
+                return found;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    timeout_at(Instant::now() + KEEPERS_WAIT, found).await.ok()
+}
+
+impl<'a, M: Member> Orders<'a, M> {
+    pub(super) const fn new(router: &'a Router<M>, deadline: Deadline) -> Self {
+        let span = deadline.span;
+        Self { router, span }
+    }
+
+    pub(super) fn deadline(&self) -> Deadline {
+        Deadline::after(self.span)
+    }
+
+    /// Reads the catalog. With [`ReadLevel::Linearizable`], it has all that was ordered before.
+    pub(super) async fn read(&self, level: ReadLevel) -> Result<Option<ClusterCatalog>, Answer> {
+        let catalog = |store: &KvStore, _| store.cluster_catalog().cloned();
+        let read = self.router.first.member.read(level.into(), catalog);
+        let read = timeout_at(self.deadline().at, read).await;
+        Ok(read.unwrap_or(Err(NO_ANSWER)).map_err(failure)?.0)
+    }
+
+    /// Proposes an order, and returns the number that it has made.
+    pub(super) async fn propose(&self, order: &ClusterOrder) -> Result<u32, Answer> {
+        tracing::warn!(?order, "ordered by a client");
+        self.propose_if_known(order)
+            .await?
+            .ok_or_else(|| Answer::err(TOO_OLD))
+    }
+
+    /// Does the same, but returns `None` if a member may not know the version of the order.
+    pub(super) async fn propose_if_known(
+        &self,
+        order: &ClusterOrder,
+    ) -> Result<Option<u32>, Answer> {
+        let (first, command) = (&self.router.first.member, order.encode());
+        let (begun, deadline) = (Instant::now(), self.deadline());
+        loop {
+            let outcome = timeout_at(deadline.at, first.propose(None, command.clone())).await;
+            let outcome = outcome.unwrap_or(Err(RequestError::Unknown));
+            match outcome.map_err(failure)?.reply {
+                Reply::Integer(number) => return Ok(u32::try_from(number).ok()),
+                Reply::Bulk(why) => return Err(Answer::err(String::from_utf8_lossy(&why))),
+                _ if begun.elapsed() < VERSIONS_WAIT.min(self.span / 2) => sleep(LOOK_EVERY).await,
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    /// Looks at the keeper once it follows the present catalog, and hears those of the hosts that are `up`.
+    pub(super) async fn with_keeper<R: Send + 'static>(
+        &self,
+        up: &[NodeId],
+        look: impl Fn(&Keeper, &ClusterCatalog) -> R + Clone + Send + 'static,
+    ) -> Result<R, Answer> {
+        let serial = self
+            .read(ReadLevel::Local)
+            .await?
+            .map_or(0, |it| it.placement.serial);
+        // A host may be linked, and its keeper not run.
+        let patient_until = Instant::now() + KEEPERS_WAIT / 2;
+        let seen = wait_for(|| {
+            let (look, up, is_late) = (look.clone(), up.to_vec(), Instant::now() >= patient_until);
+            let seen = self.router.keeping.ask(move |keeper, known| {
+                let known = known
+                    .filter(|it| it.placement.serial >= serial && !it.placement.is_inherited)?;
+                let hears_all = is_late || up.iter().all(|id| keeper.hears(*id));
+                (keeper.is_confirmed() && hears_all).then(|| look(keeper, known))
+            });
+            async { seen.await? }
+        });
+        let late =
+            || Answer::Error("TRYAGAIN this host does not follow the present catalog yet".into());
+        seen.await.ok_or_else(late)
+    }
+}

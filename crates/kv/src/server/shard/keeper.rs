@@ -1,0 +1,89 @@
+//! Access to the keeper of this host, and to all logs that it has opened.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use quorate_cluster::Keeper;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::router::Route;
+use crate::catalog::{ClusterCatalog, ShardId};
+use crate::reconciler::Goals;
+use crate::server::support::lock;
+use crate::store::Slots;
+
+/// Look at the keeper, and at its catalog if it has one.
+pub(crate) type Question = Box<dyn FnOnce(&Keeper, Option<&ClusterCatalog>) + Send>;
+
+/// Facts that the keeper's task shares with the connections.
+#[derive(Debug)]
+pub(crate) struct Keeping<M> {
+    /// Settings of this host. Not set if it can run no further logs.
+    pub(crate) goals: OnceLock<Goals>,
+    /// Set once the keeper runs.
+    pub(crate) questions: OnceLock<mpsc::Sender<Question>>,
+    /// Catalog that it follows.
+    pub(crate) catalog: Mutex<Option<ClusterCatalog>>,
+    /// Logs that are open, also those that must not serve, and the first.
+    pub(crate) open: Mutex<BTreeMap<ShardId, OpenLog<M>>>,
+    /// Reason for which each log does not run, or does not serve.
+    pub(crate) failures: Mutex<BTreeMap<ShardId, String>>,
+    /// Reason for which this host cannot listen at the port of a data set.
+    pub(crate) taken_ports: Mutex<BTreeMap<u16, String>>,
+}
+
+/// Log that runs on this host.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenLog<M> {
+    pub(crate) route: Route<M>,
+    pub(crate) sample: Arc<Mutex<Sample>>,
+}
+
+/// Recent facts about a store.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sample {
+    /// Size of a snapshot of its own slots, in bytes.
+    pub(crate) bytes: u64,
+    /// Slots that are frozen, and since when.
+    pub(crate) frozen: Option<(Slots, Instant)>,
+}
+
+impl<M> Keeping<M> {
+    pub(crate) fn new() -> Self {
+        Self {
+            goals: OnceLock::new(),
+            questions: OnceLock::new(),
+            catalog: Mutex::default(),
+            open: Mutex::default(),
+            failures: Mutex::default(),
+            taken_ports: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn catalog(&self) -> Option<ClusterCatalog> {
+        lock(&self.catalog).clone()
+    }
+
+    /// Looks at the keeper between two of its turns. Returns `None` if it does not run.
+    pub(crate) async fn ask<R: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Keeper, Option<&ClusterCatalog>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (answer, seen) = oneshot::channel();
+        let question: Question =
+            Box::new(move |keeper, known| drop(answer.send(look(keeper, known))));
+        self.questions.get()?.send(question).await.ok()?;
+        seen.await.ok()
+    }
+
+    /// Returns the slots of each log that have been frozen for this time.
+    pub(crate) fn frozen(&self, time: Duration) -> Vec<(ShardId, Slots)> {
+        let frozen = |(id, log): (&ShardId, &OpenLog<M>)| {
+            let (slots, since) = lock(&log.sample).frozen?;
+            (since.elapsed() >= time).then_some((*id, slots))
+        };
+        lock(&self.open).iter().filter_map(frozen).collect()
+    }
+}

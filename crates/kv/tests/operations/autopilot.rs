@@ -1,0 +1,200 @@
+//! Clusters that manage themselves, and orders that are goals.
+
+use std::fmt::Write;
+use std::fs;
+
+use crate::cluster::Cluster;
+use crate::data_sets::{fill, remove_shard};
+use crate::process::{in_time, refused, until};
+use crate::shards::{Row, rows};
+
+const OK: &str = "+OK\r\n";
+
+impl Cluster {
+    /// Starts a host with the command line that all have. The zones are a, b and c in turn.
+    fn run_seeded(&mut self, id: u64, more: &[&str]) {
+        let zone = ["c", "a", "b"][id as usize % 3];
+        let all = [
+            "--seeds",
+            &self.peers(&[1, 2, 3]),
+            "--zone",
+            zone,
+            "--cluster-name",
+            "test",
+        ];
+        self.run(
+            id,
+            &[&all, &["--replace-after-ms", "5000"][..], more].concat(),
+        );
+    }
+
+    /// Waits until host `id` sees no problem, and the shards are as wanted.
+    #[track_caller]
+    pub(crate) fn settles(&self, id: u64, is_wanted: impl Fn(&[Row]) -> bool) {
+        let (mut seen, host) = (Default::default(), self.host(id));
+        let reached = in_time(|| {
+            seen = (rows(host, "SHARDS"), rows(host, "HEALTH"));
+            let is_idle = |it: &Row| it["change"] == "none" && it["leaving"].is_empty();
+            let (shards, health): &(Vec<_>, Vec<_>) = &seen;
+            is_wanted(shards)
+                && shards.iter().all(is_idle)
+                && health.iter().all(|it| it["level"] != "problem")
+        });
+        assert!(reached, "{seen:#?}");
+    }
+}
+
+/// Returns the number of shards that have a copy on a host.
+pub(crate) fn held_by(shards: &[Row], host: u64) -> usize {
+    let has = |it: &&Row| it["hosts"].split(',').any(|id| id == host.to_string());
+    shards.iter().filter(has).count()
+}
+
+/// Number of the keys of 10 kB that are enough for four shards.
+const KEYS: usize = 600;
+
+fn value(key: usize) -> String {
+    format!("{key:.<10000}")
+}
+
+fn has_all_keys(hosts: &Cluster) {
+    for key in 0..KEYS {
+        let mut answers = hosts
+            .running
+            .keys()
+            .map(|id| hosts.ask(*id, &format!("GET {key}")));
+        let found = answers.find(|it| !it.starts_with("-MOVED"));
+        assert!(
+            found == Some(format!("$10000\r\n{}\r\n", value(key))),
+            "key {key}"
+        );
+    }
+}
+
+#[test]
+fn hosts_that_start_get_shards_a_dead_one_is_replaced_and_one_order_removes_it() {
+    let (mut hosts, more) = (Cluster::new(), ["--redis-cluster"]);
+    (1..=3).for_each(|id| hosts.run_seeded(id, &more));
+    hosts.host(1).until("QUORATE AUTOPILOT\n", "$2\r\non\r\n");
+    hosts.settles(1, |shards| shards[0]["shard"] != "0");
+    let sets = (0..KEYS).fold(String::new(), |mut all, key| {
+        writeln!(all, "SET {key} {}", value(key)).unwrap();
+        all
+    });
+    until(|| hosts.host(1).ask(&sets) == OK.repeat(KEYS));
+    hosts.settles(1, |shards| shards.len() == 3);
+
+    // Host 4 shares the zone of host 1.
+    hosts.run_seeded(4, &more);
+    hosts.settles(2, |all| {
+        all.len() == 4 && held_by(all, 4) == 2 && held_by(all, 1) == 2
+    });
+    hosts.kill(1);
+    hosts.settles(2, |shards| {
+        held_by(shards, 4) == 4 && held_by(shards, 1) == 0
+    });
+    hosts.shows(0, "replaced start it, or order QUORATE REMOVE 1");
+    assert_eq!(hosts.field(2, "members"), "2,3,4");
+    has_all_keys(&hosts);
+
+    hosts.order("QUORATE REMOVE 1");
+    until(|| rows(hosts.host(2), "MEMBERS").len() == 3);
+    let said = hosts.ask(2, "QUORATE DRAIN 4");
+    assert!(said.contains("too few hosts"), "{said}");
+    hosts.run_seeded(1, &more);
+    until(|| hosts.running.get_mut(&1).unwrap().exit_code() == Some(77));
+}
+
+#[test]
+fn a_host_without_the_name_of_the_cluster_waits_for_an_order() {
+    let mut hosts = Cluster::new();
+    (1..=3).for_each(|id| hosts.run_seeded(id, &[]));
+    hosts.run(4, &["--seeds", &hosts.peers(&[1, 2, 3])]);
+    hosts.shows(1, "host 4 waits to be added");
+    assert_eq!(rows(hosts.host(2), "MEMBERS").len(), 3);
+    hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
+    hosts.shows(0, "learner");
+
+    // A seed that has lost its disk founds nothing.
+    let count = hosts.increment();
+    hosts.kill(1);
+    fs::remove_dir_all(hosts.data(1)).unwrap();
+    hosts.run_seeded(1, &[]);
+    hosts
+        .host(1)
+        .until("GET n\n", &format!("$1\r\n{count}\r\n"));
+}
+
+#[test]
+fn nothing_moves_unasked_until_the_autopilot_is_on() {
+    let mut hosts = Cluster::start(&["--replace-after-ms", "1000"]);
+    hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");
+    hosts.run(4, &["--join", &hosts.peers(&[1, 2, 3])]);
+    hosts.order(&format!("QUORATE ADD 4 {}", hosts.peer(4)));
+    fill(hosts.host(1), 1);
+    hosts.kill(3);
+    hosts.shows(1, "host 3 is silent: start it, or drain it");
+    assert_eq!(hosts.ask(1, "QUORATE AUTOPILOT"), "$3\r\noff\r\n");
+    assert!(rows(hosts.host(1), "CHANGES").is_empty());
+
+    hosts.order("QUORATE AUTOPILOT ON");
+    hosts.settles(1, |all| {
+        held_by(&all[1..], 4) == 4 && held_by(&all[1..], 3) == 0
+    });
+    hosts.until("another voter", |it| it.field(1, "members") == "1,2,4");
+}
+
+#[test]
+fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
+    let mut hosts = Cluster::with_data_set("raft");
+    let said = hosts.ask(1, "QUORATE SHARD 1 GIVE-UP");
+    assert!(said.contains("has a live copy"), "{said}");
+    assert!(hosts.ask(1, "QUORATE DATABASE 0 DROP").contains("FLUSHDB"));
+    (1..=3).for_each(|id| hosts.kill(id));
+    for id in 1..=3 {
+        remove_shard(&hosts.data(id), 1);
+        hosts.run_founder(id, &["--repair"]);
+    }
+    hosts.shows(1, "shard 1 service problem");
+    hosts.order("QUORATE SHARD 1 GIVE-UP");
+    hosts.host(2).until("SELECT 1\nDBSIZE\n", "+OK\r\n:0\r\n");
+    fill(hosts.host(2), 1);
+
+    hosts.order("QUORATE DATABASE 1 DROP");
+    for id in 1..=3 {
+        assert_eq!(
+            hosts.ask(id, "SELECT 1"),
+            "-ERR DB index is out of range\r\n"
+        );
+    }
+    hosts.order("QUORATE DATABASE 1 CREATE paxos");
+    hosts.host(3).until("SELECT 1\nDBSIZE\n", "+OK\r\n:0\r\n");
+    until(|| {
+        let mut files = fs::read_dir(hosts.data(3).join("logs")).unwrap().flatten();
+        !files.any(|it| {
+            ["shard-1", "shard-2"]
+                .iter()
+                .any(|name| it.file_name().to_string_lossy().starts_with(name))
+        })
+    });
+}
+
+#[test]
+fn settings_that_contradict_the_seeds_are_refused() {
+    let hosts = Cluster::new();
+    let seeds = hosts.peers(&[1, 2, 3]);
+    for (more, why) in [
+        (["--peers", &seeds], "does not go with"),
+        (["--protocol", "primary-backup"], "need raft or paxos"),
+        (["--zone", "a\nb"], "no control character"),
+    ] {
+        let (code, said) =
+            refused(&mut hosts.command(1, &[&["--seeds", &seeds], &more[..]].concat()));
+        assert!(code == 78 && said.contains(why), "{code}: {said}");
+    }
+    assert!(
+        hosts
+            .refused(1, &["--redis-cluster"])
+            .contains("needs --seeds")
+    );
+}

@@ -1,0 +1,59 @@
+//! Parts of a host of a cluster that depend on its state machines.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_cluster::{Catalog, CopyId, LogState, Opening, Order};
+use quorate_core::StateMachine;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::copy::OpenCopy;
+use super::driver::Driver;
+use crate::runtime::BoxFuture;
+use crate::{Host, HostError};
+
+/// Program for which a [`Driver`] keeps the logs of a host.
+///
+/// [`Cluster`](crate::Cluster) is one. The key-value server is another, which has the catalog within
+/// the state of its first log.
+pub trait Program: Sized + Send + 'static {
+    /// State machine of the log that has the catalog.
+    type Machine: StateMachine;
+    /// Catalog, with all that the program stores beside it for the next start.
+    type Catalog: Clone + Send + Serialize + DeserializeOwned + 'static;
+    /// Value that the program holds while a copy is open.
+    type Copy: Send + 'static;
+
+    /// Start of the names that the copies have on their [`Host`].
+    const PREFIX: &'static str;
+
+    /// Returns the catalog in a state, if that has one.
+    fn catalog(machine: &Self::Machine) -> Option<Self::Catalog>;
+
+    /// Returns the part of a catalog that the keeper follows.
+    fn placement(catalog: &Self::Catalog) -> &Arc<Catalog>;
+
+    /// Returns the commands that apply these orders, which were made for this `placement`.
+    fn commands(&self, placement: &Catalog, orders: Vec<Order>) -> Vec<Bytes>;
+
+    /// Opens a copy, with [`open_copy`](super::copy::open_copy).
+    fn open(
+        &self,
+        host: Host,
+        id: CopyId,
+        opening: Opening,
+    ) -> BoxFuture<'static, Result<OpenCopy<Self::Copy>, HostError>>;
+
+    /// Completes the state of a copy.
+    fn describe(_copy: &Self::Copy, _state: &mut LogState) {}
+
+    /// Lets clients use the copies that serve. It follows each turn of the keeper, before other
+    /// hosts hear of that.
+    fn publish(driver: &mut Driver<Self>);
+
+    /// Returns the name of a copy on its host.
+    fn name(id: CopyId) -> String {
+        format!("{}{id}", Self::PREFIX)
+    }
+}
