@@ -118,7 +118,9 @@ fn the_dashboard_asks_for_metrics_that_exist() {
     let more = ["--peer-addr", "127.0.0.1:0", "--metrics-addr", &metrics];
     let member = Member::start(1, dir.path(), &more);
     member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
-    member.until("SET a 1\n", "+OK\r\n"); let said = get(&metrics, "/metrics").1; let dashboard = include_str!("../../../../deploy/grafana.json");
+    member.until("SET a 1\n", "+OK\r\n");
+    let said = get(&metrics, "/metrics").1;
+    let dashboard = include_str!("../../../../deploy/grafana.json");
     let queries = dashboard.lines().filter(|line| line.contains("\"expr\""));
     let queries = queries.collect::<String>();
     assert!(names(&queries).len() > 10, "{queries}");

@@ -79,7 +79,14 @@ impl ServerMetrics {
 
     /// Returns the log of a shard, if that is open on this host.
     pub fn shard(&self, id: ShardId) -> Option<Node<KvStore>> {
-        Some(lock(&self.router()?.keeping.open).get(&id)?.route.member.node.clone())
+        Some(
+            lock(&self.router()?.keeping.open)
+                .get(&id)?
+                .route
+                .member
+                .node
+                .clone(),
+        )
     }
 
     /// Returns the health of a cluster with a catalog, in the text format of Prometheus.

@@ -89,7 +89,7 @@ impl ClusterOptions {
         );
         let mut settings = Settings::new(status.id, record, self.seeds.clone());
         let is_local = listening.is_ok_and(|it| it.ip().is_loopback());
- settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());
+        settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());
         (settings.cluster_name, settings.replace_after) = (self.name.clone(), self.replace_after);
         settings.kinds.insert(ClusterCatalog::KIND.to_owned());
         // An empty first log listens by itself.

@@ -3,8 +3,8 @@
 //! There is always a map. A cluster without a catalog has one with a single shard, the first log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_core::{Durability, NodeId, Policy, ReadLevel, WriteAck};

@@ -37,7 +37,7 @@ use crate::server::admin::member::{Admin, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
 use crate::server::admin::status::{Status, StoreStatus};
-use crate::server::cluster::host::Arrival;
+use crate::server::cluster::ports::Arrival;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
 use crate::server::shard::router::Router;
