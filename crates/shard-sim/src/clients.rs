@@ -1,10 +1,8 @@
 //! Clients with old maps, and the model that their histories have to fit.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use quorate_core::ReadLevel;
-use quorate_kv::catalog::{Catalog, ShardId};
+use quorate_core::{Policy, ReadLevel};
+use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::reconciler::Logs;
 use quorate_kv::store::{
     Expiry, NOT_SERVED, Outcome, Outcomes, Raw, SetCondition, Step, Transaction, Update,
@@ -13,15 +11,14 @@ use quorate_kv::{Command, KvStore, Reply};
 use quorate_sim::linearizability::{self, Model, Operation};
 
 use crate::host::Process;
-use crate::log::Request;
+use crate::log::{FIRST, Request};
 use crate::rare::Rare;
 use crate::world::{Sim, World, ms};
 
-pub(crate) const DATA_SETS: u16 = 2;
 /// Number of the keys of each data set. The first four are counters.
 const KEYS: u64 = 16;
 
-/// Data set and number of a key.
+/// Data set, as the checker numbers it, and number of a key.
 pub(crate) type Key = (u16, u64);
 
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +82,7 @@ fn get(store: &KvStore, key: Key) -> Option<Reply> {
 }
 
 pub(crate) async fn send_requests(sim: Sim) {
-    let (mut map, first) = (None::<Arc<Catalog>>, ShardId::FIRST);
+    let (mut map, first) = (None, ClusterCatalog::of_first_log(Policy::default()));
     while sim.world().is_busy() {
         sim.dawdle(ms(120)).await;
         let id = sim.world().any_host();
@@ -94,16 +91,16 @@ pub(crate) async fn send_requests(sim: Sim) {
             id,
         };
         if map.is_none() || sim.world().rng.one_in(8) {
-            let read = host.read(first, ReadLevel::Local, |store, _| store.catalog().cloned());
-            map = read.await.ok().flatten();
+            map = host.catalog();
         }
         let (key, action) = sim.world().draw_request();
-        let catalog = map.clone().unwrap_or_else(World::no_catalog);
+        let catalog = &map.as_ref().unwrap_or(&first).catalog;
         let mut shards = catalog.serving().filter(|(_, it)| it.data_set == key.0);
         let Some((log, shard)) = shards.find(|(_, it)| it.slots.covers(&name(key))) else {
             continue;
         };
         host.id = sim.world().pick(&shard.hosts).unwrap_or(id);
+        let key = (sim.world().checker.data_set(log), key.1);
         // Each request has a task, so that a shard without a leader does not take the load off the others.
         let request = send(host, (log, shard.index_base), key, action);
         sim.world().spawn(None, request);
@@ -117,7 +114,9 @@ async fn send(host: Process, (log, base): (ShardId, u64), key: Key, action: Acti
         return read(&host, log, key, called).await;
     };
     // The simulator sees each effect when it happens, so no outcome is unknown to the checker.
-    let Ok((reply, state)) = host.reach_leader(log, &Request::Command(command)).await else {
+    let request = Request::Command(command);
+    let answer = async { host.reach_leader(host.route(log)?, &request).await };
+    let Ok((reply, state)) = answer.await else {
         return;
     };
     let mut world = host.sim.world();
@@ -134,7 +133,7 @@ async fn send(host: Process, (log, base): (ShardId, u64), key: Key, action: Acti
         Some(Outcome::Reply(inner)) => inner,
         _ => reply,
     };
-    world.check_fence(key, base + state.position.get());
+    world.check_fence(log, key, base + state.position.get());
     world.record(called, key, action, &reply);
 }
 
@@ -210,8 +209,10 @@ impl World {
 
     /// Reads each key from the shard that serves it, so that the history shows every loss.
     pub(crate) fn read_all_keys(&mut self) {
-        for (id, shard) in self.catalog().serving() {
-            for key in (0..KEYS).map(|number| (shard.data_set, number)) {
+        for (shard, _) in self.catalog().catalog.serving() {
+            let id = self.log_of(shard).expect("it has a leader");
+            let data_set = self.logs[&id].data_set;
+            for key in (0..KEYS).map(|number| (data_set, number)) {
                 if let Some(reply) = get(&self.logs[&id].head.store, key) {
                     self.record(self.now.as_nanos() as u64, key, Action::Get, &reply);
                 }
@@ -225,5 +226,5 @@ pub(crate) async fn write_many_keys(host: Process) {
     let names: Vec<_> = (0..4200_u16).map(u16::to_le_bytes).collect();
     let pairs = names.iter().map(|name| (Raw(name), Raw(b""))).collect();
     let request = Request::Command(Command::SetMany { pairs }.encode());
-    let _ = host.reach_leader(ShardId::FIRST, &request).await;
+    let _ = host.reach_leader(FIRST, &request).await;
 }

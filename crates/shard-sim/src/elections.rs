@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use quorate_cluster::CopyId;
 use quorate_core::{NodeId, StateMachine};
-use quorate_kv::catalog::ShardId;
 
-use crate::log::{Replica, State};
+use crate::log::{FIRST, Replica, Request, State};
 use crate::rare::Rare;
 use crate::world::{World, ms};
 
 impl World {
-    pub(crate) fn step_down(&mut self, id: ShardId, host: NodeId) {
+    pub(crate) fn step_down(&mut self, id: CopyId, host: NodeId) {
         if let Some(replica) = self.replica(id, host) {
             replica.leads = None;
         }
@@ -19,7 +19,7 @@ impl World {
     }
 
     /// Begins an epoch whose leader goes on from `state`.
-    pub(crate) fn elect(&mut self, id: ShardId, host: NodeId, state: &State) {
+    pub(crate) fn elect(&mut self, id: CopyId, host: NodeId, state: &State) {
         let (_, mut next) = self.successor(state, host, None);
         let (now, log) = (self.now, self.log(id));
         (log.epoch, log.leader, log.led_at) = (log.epoch + 1, host, now);
@@ -31,13 +31,15 @@ impl World {
     }
 
     /// Sometimes elects another leader for one of the logs of the copy that fills `target`, without any other fault.
-    pub(crate) fn replace_leader_of_copy(&mut self, target: ShardId) {
-        let source = self.catalog().change_of(target).map(|(_, it)| it.shard);
+    pub(crate) fn replace_leader_of_copy(&mut self, target: CopyId) {
+        let catalog = self.catalog().catalog;
+        let change = catalog.change_of(target.log.into());
+        let source = change.and_then(|(_, it)| self.log_of(it.shard));
         let Some(source) = source.filter(|_| self.plan.has_elections && self.rng.one_in(4)) else {
             return;
         };
         let id = self
-            .pick(&[source, source, target, ShardId::FIRST])
+            .pick(&[source, source, target, FIRST])
             .unwrap_or(source);
         let head = self.logs[&id].head.clone();
         let next = self.pick(&head.members.voters());
@@ -53,12 +55,10 @@ impl World {
     }
 
     /// Does what the members of a log do by their timers.
-    pub(crate) fn tick(&mut self, id: ShardId) {
+    pub(crate) fn tick(&mut self, id: CopyId) {
         let log = &self.logs[&id];
         let (head, hosts): (_, Vec<_>) = (log.head.clone(), log.replicas.keys().copied().collect());
-        if head.epoch > 0 && log.is_in_memory() && !head.has_quorum(|it| log.is_admitted(it)) {
-            return self.lose_memory(id);
-        }
+
         for host in hosts.iter().copied() {
             self.try_to_found(id, host);
             // It takes a while until a deposed leader notices.
@@ -95,18 +95,24 @@ impl World {
         }
     }
 
-    fn lead(&mut self, id: ShardId, leader: NodeId, head: &State) {
+    fn lead(&mut self, id: CopyId, leader: NodeId, head: &State) {
         self.log(id).led_at = self.now;
         if head.members.is_joint() {
             self.set_members(id, leader, head.members.settled());
         } else if (head.store.wakeup()).is_some_and(|at| at <= self.wall_clock(leader)) {
             let (_, next) = self.successor(head, leader, None);
             self.commit(id, next);
+        } else if self.logs[&id].policy.protocol.is_consensus() && self.rng.one_in(20) {
+            let priority = |host| head.members.member(host).map(|it| it.priority);
+            let voters = head.members.voters().into_iter();
+            if let Some(next) = voters.filter(|it| priority(*it) > priority(leader)).last() {
+                self.submit(id, leader, &Request::Transfer(next));
+            }
         }
     }
 
     /// Lets a random voter try to become the leader. With primary-backup, that is a promotion by force.
-    pub(crate) fn campaign(&mut self, id: ShardId, hosts: &[NodeId]) {
+    pub(crate) fn campaign(&mut self, id: CopyId, hosts: &[NodeId]) {
         let Some(host) = self.pick(hosts) else { return };
         let log = &self.logs[&id];
         let (head, own) = (log.head.clone(), log.replicas[&host].held.clone());
@@ -129,7 +135,7 @@ impl World {
     }
 
     /// Founds a log if `host` and all other founders that it names are empty and agree.
-    fn try_to_found(&mut self, id: ShardId, host: NodeId) {
+    fn try_to_found(&mut self, id: CopyId, host: NodeId) {
         let log = &self.logs[&id];
         let own = &log.replicas[&host].held;
         let agrees = |other: &NodeId| {
@@ -140,35 +146,40 @@ impl World {
         if !agrees(&host) || !own.members.voters().iter().all(agrees) || !own.members.votes(host) {
             return;
         }
-        if log.head.epoch > 0 {
+        if (log.head.epoch > 0 || log.has_served) && !log.is_in_memory() && self.is_needed(id) {
+            return self.fail("a log is founded once (K4)", format_args!("shard {id}"));
+        } else if log.head.epoch > 0 {
             // Empty founders of a log in memory wait until the members that have it call them.
-            if !log.is_in_memory() && self.is_needed(id) {
-                self.fail("a log is founded once (K4)", format_args!("shard {id}"));
-            }
             return;
         }
-        let own = own.clone();
+        let (own, history) = (own.clone(), Some(log.history()));
         for voter in own.members.voters() {
-            self.replica(id, voter).expect("it is reached").is_admitted = true;
+            let replica = self.replica(id, voter).expect("it is reached");
+            (replica.is_admitted, replica.history) = (true, history);
         }
         self.elect(id, host, &own);
     }
 
-    /// Ends a log in memory that has lost its quorum, as an operator does by restarting the other members.
-    fn lose_memory(&mut self, id: ShardId) {
-        self.trace(format_args!("log {id} is lost"));
-        let log = self.log(id);
+    /// Deletes a copy. A log that has no quorum without it is lost: its other copies stay as they are.
+    pub(crate) fn delete(&mut self, id: CopyId, host: NodeId) {
+        let is_needed = self.is_needed(id);
+        let Some(log) = self.logs.get_mut(&id) else {
+            return;
+        };
+        log.replicas.remove(&host);
+        if log.head.epoch == 0 || log.head.has_quorum(|it| log.is_admitted(it)) {
+            return;
+        }
         let empty = State::empty(id, (*log.head.members).clone());
         let former = std::mem::replace(&mut log.head, empty);
         log.floor = log.epoch;
-        log.replicas
-            .retain(|_, it| it.held.epoch == 0 && !it.is_admitted);
-        if self.is_needed(id) {
-            self.mark(Rare::LostMemory, true);
-            self.mark(
-                Rare::LostFrozen,
-                !former.store.ownership().frozen.is_empty(),
-            );
+        log.replicas.values_mut().for_each(|it| it.leads = None);
+        if is_needed {
+            let (is_in_memory, own) = (log.is_in_memory(), former.store.ownership());
+            self.trace(format_args!("log {id} is lost"));
+            self.mark(Rare::LostMemory, is_in_memory);
+            self.mark(Rare::LostFrozen, is_in_memory && !own.frozen.is_empty());
+            self.mark(Rare::LostShard, !is_in_memory);
             self.on_loss(id);
         }
     }

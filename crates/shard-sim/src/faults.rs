@@ -3,13 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_cluster::CopyId;
 use quorate_core::{ApplyContext, NodeId, StateMachine};
-use quorate_kv::catalog::{Order, ShardId, State as Progress};
+use quorate_kv::catalog::{ClusterCatalog, Order, State as Progress};
 use quorate_kv::store::{Raw, ShardCommand};
 use quorate_kv::{Command, KvStore};
 
 use crate::host::Process;
-use crate::log::{Replica, Request, State};
+use crate::log::{FIRST, Replica, Request, State};
 use crate::rare::Rare;
 use crate::world::{Sim, World, ms};
 
@@ -24,20 +25,20 @@ pub(crate) async fn inject(sim: Sim) {
         }
         sim.dawdle(ms(gap)).await;
         let host = sim.world().any_host();
-        sim.world().strike(host, ShardId::FIRST);
+        sim.world().strike(host, FIRST);
     }
 }
 
 impl World {
     /// Returns the logs that a host has, apart from the first.
-    pub(crate) fn stored(&self, host: NodeId) -> Vec<ShardId> {
+    pub(crate) fn stored(&self, host: NodeId) -> Vec<CopyId> {
         let logs = self.logs.iter().skip(1);
         let own = logs.filter(|(_, log)| log.replicas.contains_key(&host));
         own.map(|(id, _)| *id).collect()
     }
 
     /// Sometimes strikes the host that has just taken a step of a change, or another one, because chance rarely does.
-    pub(crate) fn ambush(&mut self, log: ShardId, host: NodeId) {
+    pub(crate) fn ambush(&mut self, log: CopyId, host: NodeId) {
         if self.is_stormy() && self.rng.one_in(self.plan.ambushes) {
             let victim = if self.rng.one_in(2) {
                 host
@@ -67,14 +68,14 @@ impl World {
     }
 
     /// Sometimes damages the state of one member for a while, if the other voters can outvote it.
-    pub(crate) fn damage(&mut self, log: ShardId, host: NodeId) {
+    pub(crate) fn damage(&mut self, log: CopyId, host: NodeId) {
         let is_outvoted = self.logs[&log].head.has_quorum(|it| it != host);
         if self.is_stormy() && is_outvoted && self.rng.one_in(self.plan.ambushes) {
             let until = self.now + self.up_to(ms(1500));
             self.trace(format_args!(
                 "host {host} has a wrong state of log {log} until {until:?}"
             ));
-            self.mark(Rare::WrongState, self.is_frozen(log));
+            self.mark(Rare::WrongState, self.is_frozen(log.log.into()));
             if let Some(replica) = self.replica(log, host) {
                 replica.wrong_until = until;
             }
@@ -82,7 +83,7 @@ impl World {
     }
 
     /// Returns the state that a host reads in its copy of a log.
-    pub(crate) fn visible_state(&mut self, log: ShardId, host: NodeId) -> Option<Rc<State>> {
+    pub(crate) fn visible_state(&mut self, log: CopyId, host: NodeId) -> Option<Rc<State>> {
         let now = self.now;
         let replica = self.replica(log, host)?;
         let mut state = replica.applied.clone();
@@ -113,11 +114,8 @@ impl World {
         else {
             return false;
         };
-        let catalog = self.catalog();
-        let log = catalog
-            .changes
-            .get(&number)
-            .and_then(|it| self.logs.get(&it.shard));
+        let change = self.catalog().catalog.changes.get(&number).cloned();
+        let log = change.and_then(|it| self.logs.get(&self.log_of(it.shard)?));
         let voters = log
             .filter(|it| it.is_in_memory())
             .map(|it| it.head.members.voters());
@@ -131,7 +129,46 @@ impl World {
         true
     }
 
-    fn strike(&mut self, id: NodeId, log: ShardId) {
+    /// Cuts the link between two hosts for a while, unless another is cut.
+    pub(crate) fn cut_link(&mut self, hosts: [NodeId; 2], lasts: Duration) {
+        if self.cut.is_none() && hosts[0] != hosts[1] {
+            self.trace(format_args!("the link {hosts:?} is cut for {lasts:?}"));
+            (self.cut, self.quiet_from) = (Some(hosts), self.quiet_from.max(self.now + lasts));
+            self.after(lasts, |world| world.cut = None);
+        }
+    }
+
+    /// Returns `true` while a member of the first log may run version 0.1.2.
+    pub(crate) fn has_older_member(&self) -> bool {
+        let members = &self.logs[&FIRST].head.members;
+        self.now < self.plan.upgraded || self.dead_host.is_some_and(|it| members.contains(it))
+    }
+
+    /// Kills a host before its upgrade, so that it holds up the takeover of the catalog.
+    pub(crate) fn kill_older_host(&mut self) {
+        let host = self.any_host();
+        if self.is_spare(FIRST, host) {
+            self.trace(format_args!("host {host} dies"));
+            self.dead_host = Some(host);
+            self.crash(host, Duration::ZERO, false);
+        }
+    }
+
+    /// Starts that host, unless the others have to take the catalog over without it.
+    pub(crate) fn revive_older_host(&mut self) {
+        let ClusterCatalog {
+            catalog, placement, ..
+        } = self.catalog();
+        let is_awaited = |host: &NodeId| {
+            let has_shards = !catalog.logs_of(*host).is_empty();
+            placement.is_inherited && catalog.drained.contains(host) && has_shards
+        };
+        if let Some(host) = self.dead_host.take_if(|it| !is_awaited(it)) {
+            self.restart(host);
+        }
+    }
+
+    fn strike(&mut self, id: NodeId, log: CopyId) {
         if !self.is_stormy() {
             return;
         }
@@ -139,7 +176,7 @@ impl World {
         let lasts = self
             .up_to(ms(most))
             .min(self.plan.heals.saturating_sub(self.now));
-        let (until, kind) = (self.now + lasts, self.rng.below(12));
+        let (until, kind) = (self.now + lasts, self.rng.below(13));
         let name = match kind {
             0..=2 => {
                 self.crash(id, lasts, kind == 0);
@@ -169,8 +206,12 @@ impl World {
                 self.after(lasts, move |world| world.host(id).lag = Duration::ZERO);
                 "lags"
             }
+            12 => {
+                self.cut_link([id, self.logs[&FIRST].leader], lasts);
+                "may lose its link to the leader of the catalog"
+            }
             _ => {
-                let stalled = if kind == 9 { ShardId::FIRST } else { log };
+                let stalled = if kind == 9 { FIRST } else { log };
                 if let Some(replica) = self.replica(stalled, id) {
                     replica.stalled_until = until;
                 }
@@ -184,68 +225,75 @@ impl World {
         if self.host(id).run.take().is_none() {
             return;
         }
-        let (catalog, first) = (self.catalog(), ShardId::FIRST);
+        self.host(id).driver = None;
+        let catalog = self.catalog().catalog;
         let was_copying = catalog.open_changes().any(|(_, change)| {
             matches!(change.state, Progress::Running { host, .. } if host == id)
                 && self.is_frozen(change.shard)
         });
         self.mark(Rare::CrashFrozen, was_copying);
-        let own = &self.logs[&first].replicas[&id];
-        let is_older = own
-            .snapshot
-            .store
-            .catalog()
-            .is_some_and(|it| it.shards != catalog.shards);
-        self.mark(Rare::OldCatalog, is_older);
-        for log in self.stored(id).into_iter().chain([first]) {
+        for log in self.stored(id).into_iter().chain([FIRST]) {
             self.close(log, id);
         }
         if loses_disk && self.can_lose_disk(id) {
             self.trace(format_args!("host {id} loses its disk"));
             for log in self.stored(id) {
                 self.mark(Rare::LostDisk, self.logs[&log].head.members.votes(id));
-                self.log(log).replicas.remove(&id);
-                self.put_back_older_copy(log, id, lasts + ms(2000));
+                self.delete(log, id);
+                self.put_back_older_copy(log, id);
             }
-            let empty = State::empty(first, (*self.logs[&first].head.members).clone());
-            self.log(first)
-                .replicas
-                .insert(id, Replica::new(&empty, false));
+            let empty = State::empty(FIRST, (*self.logs[&FIRST].head.members).clone());
+            let replicas = &mut self.log(FIRST).replicas;
+            replicas.insert(id, Replica::new(&empty, false));
+            self.host(id).saved = None;
         }
-        self.after(lasts, move |world| {
-            let has_removed = world.stored(id).iter().any(|log| !world.is_needed(*log));
-            world.mark(Rare::RemovedLog, has_removed);
-            Process::start(world, id);
-        });
+        self.after(lasts, move |world| world.restart(id));
     }
 
-    /// Gives a host the copy that it had as the only voter of a log that has grown since. The operator deletes it when it has `lasted`.
-    fn put_back_older_copy(&mut self, id: ShardId, host: NodeId, lasted: Duration) {
-        let (catalog, log) = (self.catalog(), &self.logs[&id]);
-        let (Some(state), Some(shard)) = (log.last_alone.clone(), catalog.shards.get(&id)) else {
-            return;
-        };
-        let has_grown = shard.hosts != [host] && shard.settled >= state.configured;
-        if log.is_in_memory() || state.members.voters() != [host] || !has_grown {
+    fn restart(&mut self, id: NodeId) {
+        if self.dead_host == Some(id) || self.hosts[&id].run.is_some() {
             return;
         }
-        self.mark(Rare::OlderCopy, shard.hosts.contains(&host));
+        let (saved, catalog) = (self.hosts[&id].saved.as_ref(), self.catalog().catalog);
+        let is_older = saved.is_some_and(|it| it.1.catalog.shards != catalog.shards);
+        self.mark(Rare::OldCatalog, is_older);
+        let has_removed = self.stored(id).iter().any(|log| !self.is_needed(*log));
+        self.mark(Rare::RemovedLog, has_removed);
+        Process::start(self, id);
+    }
+
+    /// Gives a host the copy that it had as the only voter of a log that has grown since.
+    fn put_back_older_copy(&mut self, id: CopyId, host: NodeId) {
+        let (placement, log) = (self.catalog().placement, &self.logs[&id]);
+        let (Some(state), Some(entry)) = (log.last_alone.clone(), placement.log_of(id)) else {
+            return;
+        };
+        let has_grown = entry.hosts != [host] && entry.settled > state.configured;
+        if state.members.voters() != [host] || !has_grown || log.floor > 0 {
+            return;
+        }
         let copy = Replica {
             is_older_copy: true,
+            history: Some(log.history()),
             ..Replica::new(&state, false)
         };
+        self.mark(Rare::OlderCopy, entry.hosts.contains(&host));
         self.log(id).replicas.insert(host, copy);
-        self.after(lasted, move |world| {
-            let replicas = &mut world.log(id).replicas;
-            replicas.retain(|id, it| *id != host || !it.is_older_copy);
-        });
     }
 
-    /// Returns `true` if each log on disk keeps a quorum without this host. Otherwise only a backup would help.
-    fn can_lose_disk(&self, id: NodeId) -> bool {
-        self.logs.iter().all(|(shard, log)| {
-            let is_spare = log.head.has_quorum(|it| it != id && log.is_admitted(it));
-            is_spare || log.head.epoch == 0 || log.is_in_memory() || !self.is_needed(*shard)
+    /// Returns `true` if a log keeps a quorum without this host.
+    fn is_spare(&self, id: CopyId, host: NodeId) -> bool {
+        let log = &self.logs[&id];
+        (log.head).has_quorum(|it| it != host && Some(it) != self.dead_host && log.is_admitted(it))
+    }
+
+    /// Returns `true` if each log on disk keeps a quorum without this host, or is a shard that has
+    /// no other copy and can be given up. Otherwise only a rescue would help.
+    fn can_lose_disk(&self, host: NodeId) -> bool {
+        self.logs.iter().all(|(id, log)| {
+            let is_alone = *id != FIRST && log.replicas.keys().eq([&host]);
+            let is_harmless = log.head.epoch == 0 || log.is_in_memory() || !self.is_needed(*id);
+            is_harmless || self.is_spare(*id, host) || (is_alone && self.plan.has_weak_logs)
         })
     }
 }

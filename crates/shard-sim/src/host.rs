@@ -5,26 +5,30 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::{CopyId, Keeper, LogState as CopyState, Peer};
 use quorate_core::{
-    Change, Configuration, Epoch, Instant, NodeId, Position, ReadLevel, RequestError,
+    Change, Epoch, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind, Status,
 };
-use quorate_kv::catalog::{Shard, ShardId};
-use quorate_kv::reconciler::{LogState, Logs, Peer, keep_logs, lead};
+use quorate_kv::catalog::{ClusterCatalog, ShardId};
+use quorate_kv::reconciler::{LogState, Logs};
+use quorate_kv::store::Slots;
 use quorate_kv::{KvStore, Reply};
 
-use crate::log::{Answer, Log, Replica, Request, State};
+use crate::driver::Driver;
+use crate::log::{Answer, FIRST, Request};
 use crate::rare::Rare;
 use crate::world::{HEARTBEAT, Owner, Sim, World, ms};
 
 /// Time after which a request without a leader fails.
 const REQUEST_TIMEOUT: Duration = ms(1000);
-/// Time in which a new host fetches a large shard. It exceeds that after which a silent host is given up.
-const SLOW_FETCH: Duration = ms(7000);
 
 #[derive(Default)]
 pub(crate) struct Host {
     /// Present while its process runs.
     pub(crate) run: Option<Rc<()>>,
+    pub(crate) driver: Option<Box<Driver>>,
+    /// Catalog that its keeper has stored, with the history of the first log.
+    pub(crate) saved: Option<(u64, ClusterCatalog)>,
     pub(crate) paused_until: Duration,
     /// Hosts can talk if this is equal.
     pub(crate) side: u64,
@@ -47,19 +51,62 @@ impl World {
         }
     }
 
+    /// Starts the copy of a log on a host, and returns it as the owner of tasks.
+    pub(crate) fn run_log(&mut self, id: CopyId, host: NodeId) -> Owner {
+        let replica = self.log(id).replicas.get_mut(&host).expect("it is stored");
+        let run = Rc::downgrade(replica.run.insert(Rc::new(())));
+        Owner { host, run }
+    }
+
     /// Stops the copy of a log on a host. One in memory is gone then.
-    pub(crate) fn close(&mut self, id: ShardId, host: NodeId) {
+    pub(crate) fn close(&mut self, id: CopyId, host: NodeId) {
         let log = self.log(id);
         if log.is_in_memory() {
-            log.replicas.remove(&host);
+            self.delete(id, host);
         } else if let Some(replica) = log.replicas.get_mut(&host) {
             (replica.run, replica.leads) = (None, None);
             replica.applied = replica.snapshot.clone();
         }
     }
 
+    /// Returns the state of a copy as its keeper sees it, without the peers.
+    pub(crate) fn describe(&self, id: CopyId, host: NodeId) -> CopyState {
+        let replica = &self.logs[&id].replicas[&host];
+        let (held, leads) = (&replica.held, replica.leads.map(|_| host));
+        let (round, node) = (held.epoch, NodeId::ZERO);
+        let status = Status {
+            role: leads.map_or(RoleKind::Follower, |_| RoleKind::Leader),
+            epoch: Epoch { round, node },
+            leader: leads.or_else(|| self.leader(id).filter(|it| self.reaches(id, *it, host))),
+            last: held.position,
+            durable: held.position,
+            committed: replica.applied.position,
+            compacted: Position::ZERO,
+            bytes: 0,
+            configured: held.configured,
+        };
+        let mut state = CopyState::new(status, held.members.clone());
+        state.history = replica.history.filter(|_| id != FIRST || round > 0);
+        state.is_returning = !replica.is_admitted && !replica.is_older_copy;
+        let slots = u64::from(replica.applied.store.ownership().owned.len());
+        state.snapshot_bytes = (self.plan.mebibytes << 20) * slots / u64::from(Slots::COUNT);
+        state
+    }
+
+    /// Returns the other members of a log. Empty unless `host` leads it.
+    pub(crate) fn peers(&self, id: CopyId, host: NodeId) -> Vec<Peer> {
+        let replica = &self.logs[&id].replicas[&host];
+        let members = replica.held.members.members().iter().map(|it| it.id);
+        let peer = |id| match replica.peers.get(&id) {
+            Some((matched, at)) => Peer::new(id, *matched, self.now.saturating_sub(*at)),
+            None => Peer::new(id, Position::ZERO, Duration::MAX),
+        };
+        let others = members.filter(|id| *id != host && replica.leads.is_some());
+        others.map(peer).collect()
+    }
+
     /// Lets a request reach the leader much later, whatever has become of its sender.
-    fn submit_late(&mut self, id: ShardId, request: Request) {
+    fn submit_late(&mut self, id: CopyId, request: Request) {
         let most = self.pick(&[50, 500, 3000, 10_000]).unwrap_or_default();
         let (delay, floor) = (self.up_to(ms(most)), self.logs[&id].floor);
         self.quiet_from = self.quiet_from.max(self.now + delay);
@@ -85,37 +132,43 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(world: &mut World, id: NodeId) {
-        let (sim, run) = (world.sim(), Rc::new(()));
-        let (this, owner) = (
-            Self { sim, id },
-            Owner {
-                host: id,
-                run: Rc::downgrade(&run),
-            },
-        );
-        world.host(id).run = Some(run);
-        this.run_log(world, ShardId::FIRST);
-        world.spawn(Some(owner), async move { match keep_logs(&this).await {} });
+        let run = Rc::downgrade(world.host(id).run.insert(Rc::new(())));
+        world.run_log(FIRST, id);
+        let sim = world.sim();
+        world.spawn(Some(Owner { host: id, run }), Self { sim, id }.keep());
     }
 
-    fn run_log(&self, world: &mut World, log: ShardId) {
-        let (this, run) = (self.clone(), Rc::new(()));
-        let owner = Owner {
-            host: self.id,
-            run: Rc::downgrade(&run),
-        };
-        let replica = world.log(log).replicas.get_mut(&self.id);
-        replica.expect("it is stored").run = Some(run);
-        world.spawn(Some(owner), async move { match lead(&this, log).await {} });
+    /// Runs a task until this process ends.
+    pub(crate) fn spawn(&self, task: impl AsyncFnOnce(Self) + 'static) {
+        let (this, host, mut world) = (self.clone(), self.id, self.sim.world());
+        let run = Rc::downgrade(world.hosts[&host].run.as_ref().expect("it runs"));
+        world.spawn(Some(Owner { host, run }), async { task(this).await });
+    }
+
+    /// Returns the copy of a shard, if that takes requests on this host.
+    pub(crate) fn route(&self, shard: ShardId) -> Result<CopyId, RequestError> {
+        let mut world = self.sim.world();
+        let driver = world.hosts[&self.id].driver.as_ref();
+        let route = driver.and_then(|it| it.routes.get(&shard).copied());
+        let route = route.or((shard == ShardId::FIRST).then_some(FIRST));
+        (route.filter(|id| world.replica(*id, self.id).is_some())).ok_or(RequestError::Stopped)
+    }
+
+    pub(crate) async fn read_catalog(
+        &self,
+        level: ReadLevel,
+    ) -> Result<Option<ClusterCatalog>, RequestError> {
+        let catalog = |store: &KvStore, _| store.cluster_catalog().cloned();
+        self.read(ShardId::FIRST, level, catalog).await
     }
 
     /// Takes as long as a message or a call to the disk.
-    async fn hop(&self) {
+    pub(crate) async fn hop(&self) {
         let most = self.sim.world().plan.delay;
         self.sim.dawdle(most).await;
     }
 
-    fn is_unlucky(&self) -> bool {
+    pub(crate) fn is_unlucky(&self) -> bool {
         let mut world = self.sim.world();
         let mishaps = world.plan.mishaps;
         world.is_stormy() && world.rng.one_in(4 * mishaps)
@@ -124,7 +177,7 @@ impl Process {
     /// Gets a request to the leader, and waits for its effect there.
     pub(crate) async fn reach_leader(
         &self,
-        log: ShardId,
+        log: CopyId,
         request: &Request,
     ) -> Result<Answer, RequestError> {
         self.hop().await;
@@ -143,7 +196,11 @@ impl Process {
     }
 
     /// Sends a request that may be dropped, late or repeated, and whose answer may be lost.
-    async fn request(&self, log: ShardId, request: Request) -> Result<Reply, RequestError> {
+    pub(crate) async fn request(
+        &self,
+        log: CopyId,
+        request: Request,
+    ) -> Result<Reply, RequestError> {
         self.sim
             .world()
             .replica(log, self.id)
@@ -179,26 +236,25 @@ impl Process {
         Err(RequestError::Unknown)
     }
 
-    async fn order(&self, log: ShardId, order: Request) -> Result<(), String> {
+    async fn order(&self, log: CopyId, order: Request) -> Result<(), String> {
         match self.request(log, order).await {
             Ok(Reply::Ok) => Ok(()),
             Ok(_) => Err("the leader has refused it".into()),
             Err(error) => Err(error.to_string()),
         }
     }
-}
 
-fn state_of(replica: &Replica, now: Duration) -> LogState {
-    let node = NodeId::ZERO;
-    LogState {
-        leads: replica.leads.map(|round| Epoch { round, node }),
-        configuration: replica.held.members.clone(),
-        configured: replica.held.configured,
-        committed: replica.applied.position,
-        durable: replica.held.position,
-        // It is noticed only when the repair begins, which a host can miss.
-        differs: now < replica.wrong_until && replica.wrong_until < now + HEARTBEAT,
-        is_returning: !replica.is_admitted && !replica.is_older_copy,
+    pub(crate) async fn change_members(&self, log: CopyId, change: Change) -> Result<(), String> {
+        let is_deposed = self.sim.world().logs[&log].is_deposed(self.id);
+        self.sim.world().mark(Rare::Deposed, is_deposed);
+        self.order(log, Request::Reconfigure(change)).await?;
+        for _ in 0..20 {
+            if !self.sim.world().logs[&log].head.members.is_joint() {
+                return Ok(());
+            }
+            self.sim.sleep(HEARTBEAT).await;
+        }
+        Err(RequestError::Unknown.to_string())
     }
 }
 
@@ -235,7 +291,8 @@ impl Logs for Process {
     }
 
     async fn propose(&self, log: ShardId, command: Bytes) -> Result<Reply, RequestError> {
-        self.request(log, Request::Command(command)).await
+        self.request(self.route(log)?, Request::Command(command))
+            .await
     }
 
     async fn read<R: Send + 'static>(
@@ -244,6 +301,7 @@ impl Logs for Process {
         level: ReadLevel,
         query: impl FnOnce(&KvStore, Position) -> R + Send + 'static,
     ) -> Result<R, RequestError> {
+        let log = self.route(log)?;
         if level != ReadLevel::Local {
             self.request(log, Request::Read).await?;
         }
@@ -254,6 +312,7 @@ impl Logs for Process {
     }
 
     async fn compare(&self, log: ShardId) -> Result<Position, RequestError> {
+        let log = self.route(log)?;
         self.request(log, Request::Read).await?;
         let mut world = self.sim.world();
         let (now, is_soon) = (world.now, world.rng.one_in(2));
@@ -268,118 +327,59 @@ impl Logs for Process {
     }
 
     fn state(&self, log: ShardId) -> Option<LogState> {
-        let mut world = self.sim.world();
-        let now = world.now;
-        Some(state_of(world.replica(log, self.id)?, now))
+        let (log, world) = (self.route(log).ok()?, self.sim.world());
+        let (state, replica) = (
+            world.describe(log, self.id),
+            &world.logs[&log].replicas[&self.id],
+        );
+        Some(LogState {
+            leads: replica.leads.map(|_| state.status.epoch),
+            configuration: state.configuration,
+            configured: state.status.configured,
+            committed: state.status.committed,
+            durable: state.status.durable,
+            // It is noticed only when the repair begins, which a host can miss.
+            differs: (world.now..world.now + HEARTBEAT).contains(&replica.wrong_until),
+            is_returning: state.is_returning,
+        })
     }
 
     async fn peers(&self, log: ShardId) -> Vec<Peer> {
-        let mut world = self.sim.world();
-        let now = world.now;
-        let Some(replica) = world.replica(log, self.id).filter(|it| it.leads.is_some()) else {
-            return Vec::new();
-        };
-        let members = replica.held.members.members().iter().map(|it| it.id);
-        let peer = |id| {
-            let known = replica.peers.get(&id);
-            Peer {
-                id,
-                matched: known.map_or(Position::ZERO, |it| it.0),
-                silent_for: known.map_or(Duration::MAX, |it| now.saturating_sub(it.1)),
-            }
-        };
-        members.filter(|id| *id != self.id).map(peer).collect()
+        let peers = self
+            .route(log)
+            .map(|log| self.sim.world().peers(log, self.id));
+        peers.unwrap_or_default()
     }
 
     async fn memory_room(&self, log: ShardId) -> BTreeMap<NodeId, u64> {
-        let mut world = self.sim.world();
-        let full = world.plan.full_host;
-        let members = world
-            .replica(log, self.id)
-            .map(|it| it.held.members.clone());
-        let full = full.filter(|id| members.is_some_and(|all| all.contains(*id)));
+        let (state, world) = (self.state(log), self.sim.world());
+        let full = world.plan.full_host.filter(|_| world.is_busy());
+        let full = full.filter(|id| state.is_some_and(|it| it.configuration.contains(*id)));
         full.map(|id| (id, 0)).into_iter().collect()
     }
 
     async fn reconfigure(&self, log: ShardId, change: Change) -> Result<(), String> {
-        let is_deposed = self.sim.world().logs[&log].is_deposed(self.id);
-        self.sim.world().mark(Rare::Deposed, is_deposed);
-        self.order(log, Request::Reconfigure(change)).await?;
-        for _ in 0..20 {
-            if !self.sim.world().logs[&log].head.members.is_joint() {
-                return Ok(());
-            }
-            self.sim.sleep(HEARTBEAT).await;
-        }
-        Err(RequestError::Unknown.to_string())
+        let log = self.route(log).map_err(|error| error.to_string())?;
+        self.change_members(log, change).await
     }
 
     async fn transfer(&self, log: ShardId, to: NodeId) -> Result<(), String> {
+        let log = self.route(log).map_err(|error| error.to_string())?;
         self.order(log, Request::Transfer(to)).await
     }
 
-    fn stored(&self) -> Vec<ShardId> {
-        self.sim.world().stored(self.id)
+    fn catalog(&self) -> Option<ClusterCatalog> {
+        let world = self.sim.world();
+        world.hosts[&self.id].driver.as_ref()?.published.clone()
     }
 
-    async fn open(
+    async fn keeper<R: Send + 'static>(
         &self,
-        id: ShardId,
-        shard: &Shard,
-        founds: bool,
-        check: impl FnOnce(&LogState) -> Result<(), String>,
-    ) {
+        look: impl FnOnce(&Keeper, &ClusterCatalog) -> R + Send + 'static,
+    ) -> Option<R> {
         self.hop().await;
-        if self.is_unlucky() || self.state(id).is_some() {
-            return;
-        }
-        let mut world = self.sim.world();
-        world.trace(format_args!(
-            "host {} opens {id}, founds: {founds}",
-            self.id
-        ));
-        let empty = State::empty(id, Configuration::founding(&shard.hosts, &[]));
-        let new = || Log::new(shard.policy, shard.data_set, empty.clone());
-        let is_slow = !shard.hosts.contains(&self.id) && world.is_busy() && world.rng.one_in(12);
-        world.mark(Rare::SlowFetch, is_slow);
-        let fetches_until = world.now + if is_slow { SLOW_FETCH } else { Duration::ZERO };
-        let now = world.now;
-        let replicas = &mut world.logs.entry(id).or_insert_with(new).replicas;
-        let replica = replicas.entry(self.id).or_insert_with(|| Replica {
-            fetches_until,
-            ..Replica::new(&empty, founds)
-        });
-        let is_older_copy = replica.is_older_copy;
-        if let Err(why) = check(&state_of(replica, now)) {
-            return world.trace(format_args!("host {} closes {id}: {why}", self.id));
-        }
-        if is_older_copy && shard.hosts.contains(&self.id) {
-            let invariant = "an older copy does not serve alone (K4)";
-            world.fail(invariant, format_args!("host {} in shard {id}", self.id));
-        }
-        self.run_log(&mut world, id);
-        world.notify(self.id);
-    }
-
-    async fn close(&self, log: ShardId) -> Option<LogState> {
-        // The log goes on until it gets the order.
-        self.hop().await;
-        let (state, mut world) = (self.state(log)?, self.sim.world());
-        world.trace(format_args!("host {} closes {log}", self.id));
-        if world.logs[&log].is_in_memory() {
-            world.check_deletion(log, self.id);
-        }
-        world.close(log, self.id);
-        Some(state)
-    }
-
-    async fn remove(&self, log: ShardId) {
-        self.hop().await;
-        if !self.is_unlucky() {
-            let mut world = self.sim.world();
-            world.trace(format_args!("host {} deletes {log}", self.id));
-            world.check_deletion(log, self.id);
-            world.log(log).replicas.remove(&self.id);
-        }
+        let world = self.sim.world();
+        let driver = world.hosts[&self.id].driver.as_ref()?;
+        Some(look(&driver.keeper, driver.catalog()?))
     }
 }

@@ -9,16 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::CopyId;
 use quorate_core::{
     ApplyContext, Change, Configuration, Durability, NodeId, Policy, Position, SnapshotSource,
     StateMachine, Timestamp,
 };
-use quorate_kv::catalog::ShardId;
+
+use quorate_kv::store::ShardCommand;
 use quorate_kv::{KvStore, Reply};
 
 use crate::rare::Rare;
 use crate::world::{World, ms};
 
+/// The first log, which has the catalog.
+pub(crate) const FIRST: CopyId = CopyId::CATALOG;
 /// Wall clock at the beginning of a run, in milliseconds.
 const WALL_CLOCK: u64 = 1_000_000;
 
@@ -34,8 +38,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn empty(id: ShardId, members: Configuration) -> Rc<Self> {
-        let store = if id == ShardId::FIRST {
+    pub(crate) fn empty(id: CopyId, members: Configuration) -> Rc<Self> {
+        let store = if id == FIRST {
             KvStore::new()
         } else {
             KvStore::without_slots()
@@ -73,6 +77,8 @@ pub(crate) struct Replica {
     pub(crate) snapshot: Rc<State>,
     /// `true` if it was opened to found the log.
     pub(crate) founds: bool,
+    /// History that it has founded or joined.
+    pub(crate) history: Option<u64>,
     /// `true` if its vote counts. An empty copy has to catch up first.
     pub(crate) is_admitted: bool,
     /// `true` if it was put back from the time when it was the only voter.
@@ -97,6 +103,7 @@ impl Replica {
             applied: state.clone(),
             snapshot: state.clone(),
             founds,
+            history: None,
             is_admitted: false,
             is_older_copy: false,
             leads: None,
@@ -108,8 +115,10 @@ impl Replica {
     }
 }
 
+/// One birth of the log of a shard.
 pub(crate) struct Log {
     pub(crate) policy: Policy,
+    /// Its data set, as the checker numbers it.
     pub(crate) data_set: u16,
     /// Last committed state.
     pub(crate) head: Rc<State>,
@@ -118,6 +127,8 @@ pub(crate) struct Log {
     /// Last epoch before the log was founded. Messages up to it belong to a log that was lost.
     pub(crate) floor: u64,
     pub(crate) epoch: u64,
+    /// `true` once it has been granted slots.
+    pub(crate) has_served: bool,
     /// Last time at which the leader reached a quorum.
     pub(crate) led_at: Duration,
     /// Last state with a single voter before a change of the members.
@@ -134,6 +145,7 @@ impl Log {
             leader: NodeId::ZERO,
             floor: 0,
             epoch: 0,
+            has_served: false,
             led_at: Duration::ZERO,
             last_alone: None,
         }
@@ -143,8 +155,14 @@ impl Log {
         self.policy.durability == Durability::Memory
     }
 
+    /// Returns the id of its present history, or of the next one if it has none.
+    pub(crate) const fn history(&self) -> u64 {
+        self.floor + 1
+    }
+
     pub(crate) fn is_admitted(&self, host: NodeId) -> bool {
-        self.replicas.get(&host).is_some_and(|it| it.is_admitted)
+        let replica = self.replicas.get(&host);
+        replica.is_some_and(|it| it.is_admitted && it.history == Some(self.history()))
     }
 
     /// Returns `true` if a host believes that it leads, but another one was elected since.
@@ -159,6 +177,8 @@ impl Log {
 pub(crate) enum Request {
     Command(Bytes),
     Read,
+    /// Commits an entry without effect.
+    Touch,
     Reconfigure(Change),
     Transfer(NodeId),
 }
@@ -167,18 +187,18 @@ pub(crate) enum Request {
 pub(crate) type Answer = (Reply, Rc<State>);
 
 impl World {
-    pub(crate) fn log(&mut self, id: ShardId) -> &mut Log {
+    pub(crate) fn log(&mut self, id: CopyId) -> &mut Log {
         self.logs.get_mut(&id).expect("it was opened")
     }
 
     /// Returns a copy that is open.
-    pub(crate) fn replica(&mut self, id: ShardId, host: NodeId) -> Option<&mut Replica> {
+    pub(crate) fn replica(&mut self, id: CopyId, host: NodeId) -> Option<&mut Replica> {
         let replica = self.logs.get_mut(&id)?.replicas.get_mut(&host);
         replica.filter(|it| it.run.is_some())
     }
 
     pub(crate) fn found_first_log(&mut self) {
-        let (hosts, id) = (self.host_ids(), ShardId::FIRST);
+        let (hosts, id) = (self.host_ids(), FIRST);
         let (voters, learners) = hosts.split_at(if self.rng.one_in(8) { 1 } else { 3 });
         let empty = State::empty(id, Configuration::founding(voters, learners));
         let mut log = Log::new(Policy::default(), 0, empty.clone());
@@ -187,34 +207,37 @@ impl World {
     }
 
     /// Returns `true` if the copies of a log on two hosts can talk.
-    pub(crate) fn reaches(&self, id: ShardId, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn reaches(&self, id: CopyId, from: NodeId, to: NodeId) -> bool {
+        let log = &self.logs[&id];
+        let takes_part = |it: &Replica| {
+            let is_foreign = it.is_older_copy || it.history.is_some_and(|it| it != log.history());
+            it.run.is_some() && !is_foreign && (from == to || it.stalled_until <= self.now)
+        };
         let runs = |host| {
-            let replica = self.logs[&id].replicas.get(&host);
-            replica
-                .is_some_and(|it| it.run.is_some() && (from == to || it.stalled_until <= self.now))
+            log.replicas.get(&host).is_some_and(takes_part)
                 && self.hosts[&host].paused_until <= self.now
         };
-        runs(from) && runs(to) && self.hosts[&from].side == self.hosts[&to].side
+        runs(from) && (from == to || (runs(to) && !self.is_cut(from, to)))
     }
 
-    pub(crate) fn reaches_quorum(&self, id: ShardId, from: NodeId, state: &State) -> bool {
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        self.hosts[&from].side != self.hosts[&to].side
+            || [Some([from, to]), Some([to, from])].contains(&self.cut)
+    }
+
+    pub(crate) fn reaches_quorum(&self, id: CopyId, from: NodeId, state: &State) -> bool {
         state.has_quorum(|to| self.reaches(id, from, to) && self.logs[&id].is_admitted(to))
     }
 
     /// Returns the leader of the last epoch, if it still runs.
-    pub(crate) fn leader(&self, id: ShardId) -> Option<NodeId> {
+    pub(crate) fn leader(&self, id: CopyId) -> Option<NodeId> {
         let log = self.logs.get(&id)?;
         let leads = log.replicas.get(&log.leader)?.leads == Some(log.epoch);
         (leads && self.reaches(id, log.leader, log.leader)).then_some(log.leader)
     }
 
     /// Carries out a request of a host. Returns `None` if no leader can do that now.
-    pub(crate) fn submit(
-        &mut self,
-        id: ShardId,
-        from: NodeId,
-        request: &Request,
-    ) -> Option<Answer> {
+    pub(crate) fn submit(&mut self, id: CopyId, from: NodeId, request: &Request) -> Option<Answer> {
         let log = &self.logs[&id];
         let acts_alone = !log.policy.keeps_acknowledged() && matches!(request, Request::Command(_));
         if let Request::Command(command) = request
@@ -240,12 +263,23 @@ impl World {
         }
         let is_done = match request {
             Request::Command(command) => {
+                if id == FIRST
+                    && self.has_older_member()
+                    && let Some(refusal) = head.store.reject_above(command, ShardCommand::VERSION)
+                {
+                    return Some((refusal, head));
+                }
                 let (reply, next) = self.successor(&head, leader, Some(command));
                 self.commit(id, next);
                 self.on_command(id, from, command, &head, &reply);
                 return Some((reply, self.logs[&id].head.clone()));
             }
             Request::Read => true,
+            Request::Touch => {
+                let (_, next) = self.successor(&head, leader, None);
+                self.commit(id, next);
+                true
+            }
             Request::Reconfigure(change) => self.reconfigure(id, leader, change).is_some(),
             Request::Transfer(to) => {
                 let is_fit = head.members.votes(*to) && log.is_admitted(*to);
@@ -261,7 +295,7 @@ impl World {
         Some((reply, self.logs[&id].head.clone()))
     }
 
-    fn reconfigure(&mut self, id: ShardId, leader: NodeId, change: &Change) -> Option<()> {
+    fn reconfigure(&mut self, id: CopyId, leader: NodeId, change: &Change) -> Option<()> {
         let log = &self.logs[&id];
         let (present, peers) = (&log.head.members, &log.replicas[&leader].peers);
         let target = present.changed(change).ok()?;
@@ -279,21 +313,15 @@ impl World {
 
     pub(crate) fn set_members(
         &mut self,
-        id: ShardId,
+        id: CopyId,
         leader: NodeId,
         members: Configuration,
     ) -> Option<()> {
         let (_, mut next) = self.successor(&self.logs[&id].head.clone(), leader, None);
         (next.members, next.configured) = (Arc::new(members), next.position);
         self.reaches_quorum(id, leader, &next).then_some(())?;
-        let members = next.members.clone();
-        self.trace(format_args!(
-            "log {id} at {}: voters {:?}, outgoing {:?}, learners {:?}",
-            next.position,
-            members.voters(),
-            members.outgoing(),
-            members.learners()
-        ));
+        let (members, at) = (next.members.clone(), next.position);
+        self.trace(format_args!("log {id} at {at}: members {members}"));
         self.commit(id, next);
         (self.replica(id, leader)?.peers).retain(|peer, _| members.contains(*peer));
         if !members.votes(leader) {
@@ -327,10 +355,11 @@ impl World {
         (command.map_or(Reply::Ok, apply), next)
     }
 
-    pub(crate) fn commit(&mut self, id: ShardId, next: State) {
+    pub(crate) fn commit(&mut self, id: CopyId, next: State) {
         let (log, next) = (self.log(id), Rc::new(next));
         let former = std::mem::replace(&mut log.head, next.clone());
         let leader = log.leader;
+        log.has_served |= next.store.ownership().generation > 0;
         if next.configured > former.configured && former.has_quorum(|it| it == leader) {
             log.last_alone = Some(former.clone());
         }
@@ -355,7 +384,7 @@ impl World {
     }
 
     /// Sends the last state to a follower.
-    pub(crate) fn send(&mut self, id: ShardId, leader: NodeId, to: NodeId) {
+    pub(crate) fn send(&mut self, id: CopyId, leader: NodeId, to: NodeId) {
         let state = self.logs[&id].head.clone();
         if self.now < self.logs[&id].replicas[&to].fetches_until {
             let nothing = State {
@@ -376,7 +405,7 @@ impl World {
         });
     }
 
-    fn acknowledge(&mut self, id: ShardId, leader: NodeId, follower: NodeId, state: &State) {
+    fn acknowledge(&mut self, id: CopyId, leader: NodeId, follower: NodeId, state: &State) {
         let now = self.now;
         let sender = self.replica(id, leader).expect("it is reached");
         if sender.leads == Some(state.epoch) && sender.held.members.contains(follower) {
@@ -386,11 +415,14 @@ impl World {
     }
 
     /// Lets a host apply a state, unless it has a later one. Returns `true` if it follows the leader of that state.
-    pub(crate) fn deliver(&mut self, id: ShardId, host: NodeId, state: &Rc<State>) -> bool {
+    pub(crate) fn deliver(&mut self, id: CopyId, host: NodeId, state: &Rc<State>) -> bool {
         let (floor, takes_snapshot) = (self.logs[&id].floor, self.rng.one_in(30));
-        let Some(replica) = self.replica(id, host).filter(|_| state.epoch > floor) else {
+        let is_of_it = |it: &&mut Replica| it.history.is_none_or(|it| it == floor + 1);
+        let replica = self.replica(id, host).filter(is_of_it);
+        let Some(replica) = replica.filter(|_| state.epoch > floor) else {
             return false;
         };
+        replica.history = Some(floor + 1);
         if state.order() > replica.held.order() {
             replica.held = state.clone();
         }

@@ -1,10 +1,11 @@
 //! Deterministic simulator of the shards of `quorate-kv`.
 //!
-//! Hosts run the production code of `quorate_kv::{catalog, shards, store}` in virtual time, over modelled logs.
-//! `docs/testing.md` says what is modelled and checked.
+//! Hosts run the production code of `quorate_kv::{catalog, reconciler, store}` and the keeper of
+//! `quorate-cluster` in virtual time, over modelled logs. `docs/testing.md` says what is modelled and checked.
 
 mod checker;
 mod clients;
+mod driver;
 mod elections;
 mod faults;
 mod host;

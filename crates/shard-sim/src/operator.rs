@@ -1,56 +1,68 @@
 //! Operators, who give the orders that the server would make of their commands.
 
-use std::sync::Arc;
-
-use quorate_core::{NodeId, Policy, ReadLevel};
+use quorate_cluster::{CopyId, Order as Placing};
+use quorate_core::{Change, Member, NodeId, Policy, Position, ReadLevel, Timestamp};
 use quorate_kv::Reply;
-use quorate_kv::catalog::{Catalog, Goal, Order, ShardId};
-use quorate_kv::reconciler::Logs;
-use quorate_kv::store::{ShardCommand, Slots};
+use quorate_kv::catalog::{Catalog, ClusterCatalog, ClusterOrder, DataSet, Goal, Order, ShardId};
+use quorate_kv::reconciler::{Logs, moves};
+use quorate_kv::store::Slots;
 
-use crate::clients::DATA_SETS;
 use crate::host::Process;
+use crate::log::{FIRST, Request};
 use crate::rare::Rare;
 use crate::world::{Sim, World, ms};
 
-/// Number of shards from which on none is split.
+/// Number of shards from which on no operator splits one.
 const SHARDS_MAX: usize = 6;
+/// Order that lets database 0 speak Redis Cluster.
+const CLUSTER: ClusterOrder = ClusterOrder::Shards(Order::Cluster {
+    data_set: 0,
+    port_offset: 0,
+});
 
 pub(crate) async fn give_orders(sim: Sim) {
     let gap = sim.world().pick(&[600, 2500]).unwrap_or_default();
     while sim.world().is_busy() {
         sim.dawdle(ms(gap)).await;
-        let id = sim.world().any_host();
-        let (host, first) = (
-            Process {
-                sim: sim.clone(),
-                id,
-            },
-            ShardId::FIRST,
-        );
-        let read = host.read(first, ReadLevel::Linearizable, |store, _| {
-            store.catalog().cloned()
-        });
-        let (orders, rare) = match read.await {
-            Ok(Some(catalog)) => sim.world().draw_orders(catalog).unwrap_or_default(),
+        let (id, sim) = (sim.world().any_host(), sim.clone());
+        let host = Process { sim, id };
+        let order = match host.read_catalog(ReadLevel::Linearizable).await {
+            Ok(Some(known)) => host.sim.world().draw_order(id, &known),
             Ok(None) => {
-                let cluster = Order::Cluster {
-                    data_set: 0,
-                    port_offset: 0,
-                };
-                (vec![Order::Found(Policy::default()), cluster], None)
+                let first = host.sim.world().first_order();
+                host.give(&first).await;
+                host.sim
+                    .world()
+                    .rng
+                    .one_in(8)
+                    .then_some(first)
+                    .or(Some(CLUSTER))
             }
             Err(_) => continue,
         };
-        for order in orders {
-            let opens = matches!(&order, Order::Change { goals, .. } if !goals.is_empty());
-            let reply = host
-                .propose(first, ShardCommand::Catalog(order).encode())
-                .await;
-            if let (Ok(Reply::Integer(_)), Some(rare)) = (reply, rare) {
-                sim.world().mark(rare, opens);
+        // Without an order, it rebalances.
+        let evens = order.is_none();
+        if let Some(order) = order {
+            let drains = matches!(order, ClusterOrder::Shards(Order::Drain(_, true)));
+            if !host.give(&order).await || !drains {
+                continue;
             }
+            host.sleep(ms(20)).await;
         }
+        let planned = host.sim.world().plan_moves(id, evens);
+        for order in planned.unwrap_or_default() {
+            let is_done = host.give(&order).await;
+            let rare = if evens { Rare::Rebalance } else { Rare::Drain };
+            host.sim.world().mark(rare, is_done);
+        }
+    }
+}
+
+impl Process {
+    /// Returns `true` if the catalog is known to have taken the order.
+    async fn give(&self, order: &ClusterOrder) -> bool {
+        let reply = self.propose(ShardId::FIRST, order.encode()).await;
+        matches!(reply, Ok(Reply::Integer(_)))
     }
 }
 
@@ -58,6 +70,13 @@ impl World {
     /// Returns `true` while clients and operators send requests.
     pub(crate) fn is_busy(&self) -> bool {
         self.now < self.plan.heals
+    }
+
+    fn first_order(&self) -> ClusterOrder {
+        if self.has_older_member() {
+            return ClusterOrder::Shards(Order::Found(Policy::default()));
+        }
+        self.plan.goals.take_over(&self.logs[&FIRST].head.members)
     }
 
     fn draw_policy(&mut self) -> Policy {
@@ -82,66 +101,152 @@ impl World {
         (0..self.hosts.len().min(count)).map(draw).collect()
     }
 
-    /// Returns the orders for one command, and the rare state that they reach if they open changes.
-    fn draw_orders(&mut self, mut catalog: Arc<Catalog>) -> Option<(Vec<Order>, Option<Rare>)> {
-        let voters = self.logs[&ShardId::FIRST].head.members.voters();
-        let serving: Vec<_> =
-            (catalog.serving().map(|(id, it)| (id, it.as_goal(&voters)))).collect();
-        let (id, mut goal) = self.pick(&serving)?;
-        let after = catalog.last_change;
-        let change = |goals| Order::Change { after, goals };
-        let order = match self.rng.below(16) {
-            0..=2 if serving.len() < SHARDS_MAX => {
+    /// Returns an order for `host` to propose, or `None` for a rebalance.
+    fn draw_order(&mut self, host: NodeId, known: &ClusterCatalog) -> Option<ClusterOrder> {
+        let (catalog, voters) = (&known.catalog, self.logs[&FIRST].head.members.voters());
+        let serving: Vec<_> = catalog.serving().collect();
+        let (id, shard) = self.pick(&serving)?;
+        let open: Vec<_> = catalog.open_changes().map(|it| it.0).collect();
+        let (hosts, is_inherited) = (self.draw_hosts(), known.placement.is_inherited);
+        let drain = |host, is_on| ClusterOrder::Shards(Order::Drain(host, is_on));
+        let dead = self.dead_host.filter(|it| !catalog.drained.contains(it));
+        let order = match self.rng.below(24) {
+            0..=11 if dead.is_some() => drain(dead?, true),
+            0..=3 if serving.len() < SHARDS_MAX => {
+                let mut goal = shard.as_goal(&voters);
                 let lower = self.rng.below(goal.slots.len().into()) as u16;
                 goal.slots = Slots::new(goal.slots.start() + lower, goal.slots.end());
-                change(vec![(id, goal)])
+                ClusterOrder::Copy(id, goal)
             }
-            0..=5 => {
-                let (policy, data_set) = (self.draw_policy(), catalog.shards[&id].data_set);
-                let differs = |(id, goal): &(ShardId, Goal)| {
-                    catalog.shards[id].data_set == data_set && goal.policy != policy
-                };
-                let goals = serving.into_iter().filter(differs);
-                change(
-                    goals
-                        .map(|(id, it)| (id, Goal::new(it.slots, policy, it.hosts)))
-                        .collect(),
-                )
+            0..=7 => ClusterOrder::Policy(shard.data_set, self.draw_policy(), voters.clone()),
+            8..=11 => ClusterOrder::Move(id, hosts),
+            12..=15 if !catalog.data_sets.contains_key(&1) => self.draw_data_set(host, hosts),
+            12 => ClusterOrder::Drop(1),
+            13 => ClusterOrder::Place(vec![Placing::Copies(id.into(), hosts.len() as u64)]),
+            14 => ClusterOrder::Place(vec![Placing::Manage(self.rng.one_in(2))]),
+            15 => CLUSTER,
+            16 | 17 if !catalog.drained.is_empty() => drain(*catalog.drained.first()?, false),
+            16 | 17 => drain(hosts[0], true),
+            18 | 19 if self.is_stormy() && !open.is_empty() => {
+                ClusterOrder::Cancel(self.pick(&open)?)
             }
-            6..=9 => {
-                goal.hosts = self.draw_hosts();
-                change(vec![(id, goal)])
+            20 | 21 if self.is_stormy() && !is_inherited => {
+                // Its hosts may only be down or cut off.
+                let logs = self.hosts[&host].driver.as_ref()?.keeper.health().logs;
+                let lost = logs.iter().find(|it| it.live_copies == 0)?;
+                ClusterOrder::GiveUp(lost.id.into(), hosts)
             }
-            10 => {
-                let size = (1 + self.rng.below(2) as u16, self.draw_hosts().len());
-                Order::Create {
-                    data_set: self.rng.below(DATA_SETS.into()) as u16,
-                    shards: catalog.place(self.draw_policy(), size, &self.host_ids())?,
-                    port_offset: 0,
-                    is_cluster: true,
-                }
-            }
-            11 if !catalog.drained.is_empty() => Order::Drain(*catalog.drained.first()?, false),
-            kind @ (11 | 12) => {
-                let drained = (kind == 11).then(|| self.any_host());
-                Arc::make_mut(&mut catalog).drained.extend(drained);
-                let plan = catalog.rebalance((&self.host_ids(), &voters), drained.is_none());
-                let plan = change(
-                    plan.ok()
-                        .filter(|_| catalog.open_changes().next().is_none())?,
-                );
-                if let Err(why) = Catalog::apply(&mut Some(catalog), plan.clone()) {
-                    self.fail("the catalog accepts each plan (K6)", format_args!("{why}"));
-                }
-                let drain = drained.map(|host| Order::Drain(host, true));
-                let rare = drained.map_or(Rare::Rebalance, |_| Rare::Drain);
-                return Some((drain.into_iter().chain([plan]).collect(), Some(rare)));
-            }
-            _ => {
-                let (number, _) = catalog.due().next().filter(|_| self.is_stormy())?;
-                Order::Undo(number, "an operator has cancelled it".into())
-            }
+            _ if is_inherited => return self.move_as_older_program(catalog),
+            _ => return None,
         };
-        Some((vec![order], None))
+        if is_inherited {
+            return older_order(catalog, order, &voters).map(ClusterOrder::Shards);
+        }
+        Some(order)
     }
+
+    /// Returns the order that creates database 1, on these hosts or on as many that the planner chooses.
+    fn draw_data_set(&mut self, host: NodeId, named: Vec<NodeId>) -> ClusterOrder {
+        let (count, policy) = (1 + self.rng.below(2) as u16, self.draw_policy());
+        let (is_chosen, copies) = (self.rng.one_in(2), named.len());
+        let driver = self.hosts[&host].driver.as_ref().filter(|_| is_chosen);
+        let chosen = driver.map(|it| it.keeper.forecast().hosts(count.into(), copies as u8, &[]));
+        let chosen = chosen.filter(|all| 2 * all[0].len() > copies);
+        let mut data_set = DataSet::default();
+        data_set.is_cluster = count > 1 || self.rng.one_in(2);
+        let goal = |at: u16| {
+            let (size, hosts) = (Slots::COUNT / count, chosen.as_ref());
+            let hosts = hosts.map_or(&named, |all| &all[usize::from(at)]).clone();
+            Goal::new(Slots::new(at * size, (at + 1) * size), policy, hosts)
+        };
+        ClusterOrder::Create {
+            number: 1,
+            data_set,
+            shards: (0..count).map(goal).collect(),
+            copies: chosen.is_some().then_some(copies as u8),
+        }
+    }
+
+    /// Returns the moves of a drain, or with `evens` of a rebalance, as the keeper of `host` plans them.
+    fn plan_moves(&mut self, host: NodeId, evens: bool) -> Option<Vec<ClusterOrder>> {
+        let driver = self.hosts[&host].driver.as_ref()?;
+        let known = driver.catalog().filter(|it| !it.placement.is_inherited)?;
+        let is_free = !evens || known.catalog.open_changes().next().is_none();
+        (driver.keeper.is_confirmed() && is_free).then_some(())?;
+        let (orders, mut trial) = (moves(known, &driver.keeper, evens), Some(known.clone()));
+        for order in &orders {
+            if let Err(why) = ClusterCatalog::apply(&mut trial, Timestamp::ZERO, order.clone()) {
+                self.fail("the catalog accepts each plan (K6)", format_args!("{why}"));
+            }
+        }
+        Some(orders)
+    }
+
+    /// Takes a step of a move as a leader of version 0.1.2 does: the new hosts vote beside the old ones.
+    fn move_as_older_program(&mut self, catalog: &Catalog) -> Option<ClusterOrder> {
+        let (number, change) = catalog.due().find(|it| it.1.target.is_none())?;
+        let id = CopyId::new(change.shard.into(), 0);
+        let leader = self.leader(id).filter(|_| self.has_older_member())?;
+        let (present, goal) = (self.logs[&id].head.members.clone(), &change.goal.hosts);
+        if goal.iter().all(|it| present.votes(*it)) && !present.is_joint() {
+            return Some(ClusterOrder::Shards(Order::Finish(number, Position::ZERO)));
+        }
+        let mut members = present.members().to_vec();
+        members.retain(|it| !goal.contains(&it.id));
+        members.extend(goal.iter().map(|it| match present.member(*it) {
+            Some(_) => Member::voter(*it, ""),
+            None => Member::learner(*it, ""),
+        }));
+        self.submit(id, leader, &Request::Reconfigure(Change::Set(members)));
+        Some(ClusterOrder::Shards(Order::Start(number, leader)))
+    }
+
+    /// Does what the health asks for after the faults: gives up a shard on disk that has lost its
+    /// only copy, and ends a drain that leaves too few hosts for a shard.
+    pub(crate) fn help(&mut self) -> Option<()> {
+        let (known, leader) = (self.catalog(), self.leader(FIRST)?);
+        let active: Vec<_> = known.placement.active().collect();
+        let order = known.placement.all_logs().find_map(|(id, log)| {
+            let model = self.logs.get(&CopyId::new(id, log.birth));
+            let is_lost = model.is_some_and(|it| it.floor > 0 && it.head.epoch == 0);
+            if is_lost && !log.is_in_memory() {
+                return Some(ClusterOrder::GiveUp(id.into(), vec![*active.first()?]));
+            }
+            let drained = known.catalog.drained.first();
+            let host = drained.filter(|_| usize::from(log.copies) > active.len())?;
+            Some(ClusterOrder::Shards(Order::Drain(*host, false)))
+        })?;
+        self.submit(FIRST, leader, &Request::Command(order.encode()));
+        Some(())
+    }
+}
+
+/// Returns the order that version 0.1.2 makes of the same command, if it knows that.
+fn older_order(catalog: &Catalog, order: ClusterOrder, voters: &[NodeId]) -> Option<Order> {
+    let goal = |id| catalog.shards[&id].as_goal(voters);
+    let goals = match order {
+        ClusterOrder::Shards(order) => return Some(order),
+        ClusterOrder::Cancel(number) => return Some(Order::Undo(number, "cancelled".into())),
+        ClusterOrder::Create {
+            data_set, shards, ..
+        } => {
+            return Some(Order::Create {
+                data_set: 1,
+                shards,
+                port_offset: 0,
+                is_cluster: data_set.is_cluster,
+            });
+        }
+        ClusterOrder::Copy(id, goal) => vec![(id, goal)],
+        ClusterOrder::Move(id, hosts) => {
+            vec![(id, Goal::new(goal(id).slots, goal(id).policy, hosts))]
+        }
+        ClusterOrder::Policy(number, policy, _) => (catalog.serving())
+            .filter(|(_, it)| it.data_set == number && it.policy != policy)
+            .map(|(id, it)| (id, Goal::new(it.slots, policy, goal(id).hosts)))
+            .collect(),
+        _ => return None,
+    };
+    let after = catalog.last_change;
+    Some(Order::Change { after, goals })
 }

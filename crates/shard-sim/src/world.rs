@@ -10,8 +10,10 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_core::{NodeId, Rng};
-use quorate_kv::catalog::ShardId;
+use quorate_cluster::CopyId;
+use quorate_core::{NodeId, Policy, Rng};
+use quorate_kv::catalog::DataSet;
+use quorate_kv::reconciler::Goals;
 
 use crate::checker::Checker;
 use crate::host::{Host, Process};
@@ -22,7 +24,8 @@ use crate::{clients, faults, operator};
 /// Time between two heartbeats of each log.
 pub(crate) const HEARTBEAT: Duration = ms(50);
 /// Time after the faults, and after the last late request, in which everything has to be in order.
-const RECOVERY: Duration = ms(60_000);
+/// Several attempts may each wait for a minute.
+const RECOVERY: Duration = ms(300_000);
 /// Number of events at one moment that counts as an endless loop.
 const SPIN_MAX: u32 = 100_000;
 
@@ -43,15 +46,27 @@ pub(crate) struct Report {
 }
 
 /// Settings of a run.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub(crate) struct Plan {
     /// `true` if nothing fails and nothing is cancelled.
     pub(crate) is_calm: bool,
     /// `true` if the leaders of a calm run change while keys are copied.
     pub(crate) has_elections: bool,
+    /// `true` if a calm run cuts the link between the host that copies and the leader of the catalog.
+    pub(crate) has_cut: bool,
     /// `true` if the operator also chooses policies that can lose writes.
     pub(crate) has_weak_logs: bool,
-    /// Host that reports that its memory is full.
+    /// Host that reports that its memory is full, until the run heals.
     pub(crate) full_host: Option<NodeId>,
+    /// Time until which some member knows only version 4 of the stored commands. Mostly zero.
+    pub(crate) upgraded: Duration,
+    pub(crate) goals: Goals,
+    pub(crate) replace_after: Duration,
+    /// Size that hosts report for all slots of a data set, in MiB.
+    pub(crate) mebibytes: u64,
     /// End of faults, orders and load.
     pub(crate) heals: Duration,
     /// Longest usual delay of a message.
@@ -85,7 +100,11 @@ pub(crate) struct World {
     pub(crate) rng: Rng,
     pub(crate) now: Duration,
     pub(crate) hosts: BTreeMap<NodeId, Host>,
-    pub(crate) logs: BTreeMap<ShardId, Log>,
+    pub(crate) logs: BTreeMap<CopyId, Log>,
+    /// Two hosts that cannot talk with each other.
+    pub(crate) cut: Option<[NodeId; 2]>,
+    /// Host that has died before its upgrade.
+    pub(crate) dead_host: Option<NodeId>,
     pub(crate) checker: Checker,
     pub(crate) report: Report,
     /// Time at which the last late request arrives.
@@ -186,11 +205,22 @@ impl World {
     fn new(seed: u64, this: Weak<RefCell<Self>>, traces: bool) -> Self {
         let mut rng = Rng::new(seed);
         let mut pick = |all: &[u64]| all[rng.below(all.len() as u64) as usize];
-        let kind = pick(&[0, 1, 2, 2, 2, 2, 2, 3]);
+        let kind = pick(&[0, 0, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4]);
+        let mut first = DataSet::default();
+        first.is_cluster = pick(&[0, 1, 1]) == 1;
         let plan = Plan {
-            is_calm: kind < 2,
+            is_calm: kind < 3,
             has_elections: kind == 1,
-            full_host: (kind == 3).then_some(NodeId(4)),
+            has_cut: kind == 2,
+            full_host: (kind == 4).then_some(NodeId(4)),
+            upgraded: ms(pick(&[0, 0, 0, 0, 0, 0, 4000, 7500])),
+            goals: Goals {
+                policy: Policy::default(),
+                managed: (pick(&[0, 1]) == 1).then_some(first),
+                shard_mebibytes_max: pick(&[1, 256]),
+            },
+            replace_after: ms(pick(&[4000, 300_000])),
+            mebibytes: pick(&[0, 1, 3]),
             has_weak_logs: pick(&[0, 1]) == 1,
             heals: ms(pick(&[8000, 15_000, 25_000])),
             delay: ms(pick(&[1, 5, 20])),
@@ -206,6 +236,8 @@ impl World {
             rng,
             now: Duration::ZERO,
             logs: BTreeMap::new(),
+            cut: None,
+            dead_host: None,
             checker: Checker::default(),
             report: Report::default(),
             quiet_from: Duration::ZERO,
@@ -235,6 +267,9 @@ impl World {
             let (sim, id) = (self.sim(), self.any_host());
             self.spawn(None, clients::write_many_keys(Process { sim, id }));
         }
+        if !self.plan.is_calm && !self.plan.upgraded.is_zero() && self.rng.one_in(2) {
+            self.after(self.plan.upgraded * 3 / 4, Self::kill_older_host);
+        }
         self.after(self.plan.heals + ms(1000), Self::await_recovery);
     }
 
@@ -247,6 +282,8 @@ impl World {
     }
 
     fn await_recovery(&mut self) {
+        self.revive_older_host();
+        self.help();
         let since = self.quiet_from.max(self.plan.heals);
         match self.disorder() {
             None if self.now > since => return self.finish(),
