@@ -254,9 +254,7 @@ impl World {
                 // The moment that matters most.
                 self.ambush(id, host);
                 self.damage(id, host);
-                if self.plan.has_cut && self.is_busy() && self.rng.one_in(2) {
-                    self.cut_link([host, self.logs[&FIRST].leader], ms(10_000));
-                }
+                self.disturb_freeze(id, host, former);
             }
             ShardCommand::Purge => self.mark(Rare::Purges, *reply == Reply::Nil),
             ShardCommand::Catalog(order) => {
@@ -337,6 +335,9 @@ impl World {
                 self.mark(Rare::Abandoned, is_abandoned && new.target.is_some());
                 self.on_undone(new, &former.catalog, is_ordered);
             }
+            if self.plan.has_cut && !new.is_open() {
+                self.expect_grant(new, &known.catalog);
+            }
             if let Some(log) = self
                 .log_of(old.shard)
                 .filter(|_| runner(old) != runner(new))
@@ -398,6 +399,28 @@ impl World {
         }
     }
 
+    /// Checks that the source of a copy gets its next grant, although its leader may not hear of it.
+    fn expect_grant(&mut self, change: &Change, catalog: &Catalog) -> Option<()> {
+        let (shard, id) = (
+            catalog.shards.get(&change.shard)?,
+            self.log_of(change.shard)?,
+        );
+        // One of two followers reaches both the catalog and the leader.
+        change.target.filter(|_| shard.hosts.len() > 2)?;
+        self.cut_off_catalog(self.logs[&id].leader);
+        let generation = shard.generation;
+        self.after(ms(3000), move |world| {
+            let own = world.logs[&id].head.store.ownership();
+            if own.generation < generation && !own.frozen.is_empty() && world.is_needed(id) {
+                world.fail(
+                    "no grant hangs on one link (K5)",
+                    format_args!("shard {id}"),
+                );
+            }
+        });
+        Some(())
+    }
+
     /// Checks a change that was undone. `is_ordered` if that follows from the order of an operator.
     fn on_undone(&mut self, change: &Change, former: &Catalog, is_ordered: bool) {
         let (source, is_copy) = (&former.shards[&change.shard], change.target.is_some());
@@ -422,24 +445,12 @@ impl World {
             Rare::UndoneMove,
             !is_copy && new.any(|it| members.votes(*it)),
         );
-        if self.plan.has_cut {
-            // One of two followers reaches both the catalog and the leader.
-            let (generation, has_way) = (source.generation, is_copy && members.voters().len() > 2);
-            self.after(ms(3000), move |world| {
-                let is_granted = world.logs[&id].head.store.ownership().generation > generation;
-                if has_way && is_frozen && world.is_needed(id) && !is_granted {
-                    world.fail(
-                        "no grant hangs on one link (K5)",
-                        format_args!("shard {id}"),
-                    );
-                }
-            });
-        } else if self.plan.has_elections {
+        if self.plan.has_elections {
             if is_copy && !is_frozen {
                 let invariant = "an election undoes no copy that has frozen nothing (K6)";
                 self.fail(invariant, format_args!("{change:?}"));
             }
-        } else if self.plan.is_calm {
+        } else if self.plan.is_calm && !self.plan.has_cut {
             let invariant = "without faults every change is done (K6)";
             self.fail(invariant, format_args!("{change:?}"));
         }
@@ -449,6 +460,8 @@ impl World {
         let (id, source) = (change.shard, &former.shards[&change.shard]);
         self.report.done += 1;
         let Some(target) = change.target else {
+            self.rob_sole_host(&source.hosts);
+            self.rob_sole_host(&change.goal.hosts);
             let is_new = |host| !source.hosts.contains(host);
             return self.mark(Rare::Moved, change.goal.hosts.iter().any(is_new));
         };

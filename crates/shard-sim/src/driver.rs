@@ -15,13 +15,13 @@ use crate::log::{FIRST, Log, Replica, Request, State};
 use crate::rare::Rare;
 use crate::world::{HEARTBEAT, World, ms};
 
-/// Shortest time between two turns.
-const TURN_GAP: Duration = ms(10);
 /// Time in which a new host fetches a large shard. It exceeds that after which a silent host is given up.
 const SLOW_FETCH: Duration = ms(7000);
 
 pub(crate) struct Driver {
     pub(crate) keeper: Keeper,
+    /// Task that takes its turns.
+    task: usize,
     local: Local,
     /// Last catalog that the keeper has taken.
     taken: Option<ClusterCatalog>,
@@ -53,7 +53,7 @@ impl Process {
             self.sleep(HEARTBEAT).await;
         }
         let goals = self.sim.world().start_keeper(settings);
-        self.spawn(async |this| match lead(&this, ShardId::FIRST).await {});
+        self.spawn(async |this| match lead(&this, FIRST).await {});
         self.spawn(async move |this| match pursue(&this, goals).await {});
         loop {
             let (began, actions) = (self.now(), self.sim.world().turn(self.id));
@@ -62,7 +62,8 @@ impl Process {
             }
             let pause = self.sim.world().driver(self.id).keeper.pause();
             self.pause(ShardId::FIRST, pause).await;
-            self.sleep((began + TURN_GAP).since(self.now())).await;
+            let next = began + self.sim.world().plan.turn_gap;
+            self.sleep(next.since(self.now())).await;
         }
     }
 
@@ -75,7 +76,8 @@ impl Process {
                 let delay = world.up_to(most);
                 world.after(delay, move |world| world.receive(from, to, message));
             }
-            Action::Connect(_) => {}
+            // A host is only removed by a takeover without it, and the operator adds it again.
+            Action::Connect(_) | Action::End => {}
             Action::Save(history, _) => {
                 let known = self.sim.world().driver(self.id).catalog().cloned();
                 self.spawn(async move |this| {
@@ -112,11 +114,11 @@ impl Process {
         }
     }
 
-    /// Tells the keeper the end of an action, and brings its next turn forward.
+    /// Tells the keeper the end of an action.
     fn end(&self, tell: impl FnOnce(&mut Driver)) {
         let mut world = self.sim.world();
         tell(world.driver(self.id));
-        world.notify(self.id);
+        world.wake_keeper(self.id);
     }
 
     async fn perform(&self, id: CopyId, task: Task) {
@@ -167,9 +169,7 @@ impl Process {
             ..Replica::new(&empty, opening.founds)
         });
         let (this, owner) = (self.clone(), world.run_log(id, self.id));
-        world.spawn(Some(owner), async move {
-            match lead(&this, id.log.into()).await {}
-        });
+        world.spawn(Some(owner), async move { match lead(&this, id).await {} });
         world.show(id, self.id);
     }
 }
@@ -177,6 +177,15 @@ impl Process {
 impl World {
     fn driver(&mut self, host: NodeId) -> &mut Driver {
         self.host(host).driver.as_mut().expect("its keeper runs")
+    }
+
+    /// Brings the next turn of a keeper forward.
+    pub(crate) fn wake_keeper(&mut self, host: NodeId) {
+        let host = self.host(host);
+        host.news += 1;
+        if let Some(task) = host.driver.as_ref().map(|it| it.task) {
+            self.wake(Duration::ZERO, task);
+        }
     }
 
     fn settings(&self, host: NodeId) -> Settings {
@@ -208,6 +217,7 @@ impl World {
         let (now, run) = (Instant::ZERO + self.now, self.rng.next());
         self.host(host).driver = Some(Box::new(Driver {
             keeper: Keeper::new(settings, now, run, placement),
+            task: self.current,
             local,
             taken: saved.map(|it| it.1),
             published: None,

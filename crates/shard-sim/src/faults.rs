@@ -129,9 +129,37 @@ impl World {
         true
     }
 
-    /// Cuts the link between two hosts for a while, unless another is cut.
-    pub(crate) fn cut_link(&mut self, hosts: [NodeId; 2], lasts: Duration) {
-        if self.cut.is_none() && hosts[0] != hosts[1] {
+    /// Cuts the host that has frozen slots off from the catalog, or lets a follower repeat the last grant.
+    pub(crate) fn disturb_freeze(&mut self, log: CopyId, host: NodeId, former: &State) {
+        let own = former.store.ownership();
+        let (generation, slots) = (own.generation, own.owned);
+        if self.plan.has_cut && self.rng.one_in(8) {
+            self.cut_off_catalog(host);
+        } else if self.is_stormy() && self.rng.one_in(self.plan.mishaps) {
+            let grant = ShardCommand::Grant { generation, slots };
+            self.submit_late(log, Request::Command(grant.encode()));
+        }
+    }
+
+    /// Takes the disk from the only host of a shard, once a move from or to it has settled.
+    pub(crate) fn rob_sole_host(&mut self, hosts: &[NodeId]) {
+        if let [host] = *hosts {
+            let lasts = self.up_to(ms(500));
+            self.after(ms(2600), move |world| {
+                if world.is_stormy() {
+                    world.crash(host, lasts, true);
+                }
+            });
+        }
+    }
+
+    /// Cuts the link between a host and the leader of the catalog for a while, unless another is cut.
+    pub(crate) fn cut_off_catalog(&mut self, host: NodeId) {
+        let (hosts, lasts) = (
+            [host, self.logs[&FIRST].leader],
+            self.up_to(ms(4000)) + ms(4000),
+        );
+        if self.cut.is_none() && hosts[0] != hosts[1] && self.is_busy() {
             self.trace(format_args!("the link {hosts:?} is cut for {lasts:?}"));
             (self.cut, self.quiet_from) = (Some(hosts), self.quiet_from.max(self.now + lasts));
             self.after(lasts, |world| world.cut = None);
@@ -206,10 +234,7 @@ impl World {
                 self.after(lasts, move |world| world.host(id).lag = Duration::ZERO);
                 "lags"
             }
-            12 => {
-                self.cut_link([id, self.logs[&FIRST].leader], lasts);
-                "may lose its link to the leader of the catalog"
-            }
+            12 => return self.cut_off_catalog(id),
             _ => {
                 let stalled = if kind == 9 { FIRST } else { log };
                 if let Some(replica) = self.replica(stalled, id) {
@@ -293,7 +318,7 @@ impl World {
         self.logs.iter().all(|(id, log)| {
             let is_alone = *id != FIRST && log.replicas.keys().eq([&host]);
             let is_harmless = log.head.epoch == 0 || log.is_in_memory() || !self.is_needed(*id);
-            is_harmless || self.is_spare(*id, host) || (is_alone && self.plan.has_weak_logs)
+            is_harmless || self.is_spare(*id, host) || is_alone
         })
     }
 }

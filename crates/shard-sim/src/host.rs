@@ -37,7 +37,7 @@ pub(crate) struct Host {
     /// Error of its wall clock, in milliseconds.
     pub(crate) clock_ahead: u64,
     /// Number of the changes of its catalog, grants and leaders.
-    news: u64,
+    pub(crate) news: u64,
     /// Tasks that wait for the next one.
     waiting: BTreeSet<usize>,
 }
@@ -106,7 +106,7 @@ impl World {
     }
 
     /// Lets a request reach the leader much later, whatever has become of its sender.
-    fn submit_late(&mut self, id: CopyId, request: Request) {
+    pub(crate) fn submit_late(&mut self, id: CopyId, request: Request) {
         let most = self.pick(&[50, 500, 3000, 10_000]).unwrap_or_default();
         let (delay, floor) = (self.up_to(ms(most)), self.logs[&id].floor);
         self.quiet_from = self.quiet_from.max(self.now + delay);
@@ -213,8 +213,8 @@ impl Process {
         if !is_dropped && !is_late {
             let answer = self.reach_leader(log, &request).await;
             self.hop().await;
-            let is_unanswered = self.is_unlucky();
-            let mut world = self.sim.world();
+            let (is_unlucky, mut world) = (self.is_unlucky(), self.sim.world());
+            let is_unanswered = is_unlucky || world.is_cut(self.id, world.logs[&log].leader);
             match answer {
                 Ok((reply, state)) if !is_unanswered => {
                     // A host that is no member is sent no entries.

@@ -439,11 +439,10 @@ impl World {
         let has_shrunk = former.epoch > 0 && new.owned.len() < old.owned.len();
         self.mark(Rare::SkippedSplit, has_shrunk && old.frozen.is_empty());
         let catalog = |state: &State| state.store.catalog().map(Arc::as_ptr);
-        if former.epoch != state.epoch
-            || old.generation != new.generation
-            || catalog(&former) != catalog(state)
-        {
+        if former.epoch != state.epoch || old.generation != new.generation {
             self.notify(host);
+        } else if catalog(&former) != catalog(state) {
+            self.wake_keeper(host);
         }
         true
     }

@@ -1,6 +1,6 @@
 //! Operators, who give the orders that the server would make of their commands.
 
-use quorate_cluster::{CopyId, Order as Placing};
+use quorate_cluster::{CopyId, HostRecord, HostState, Order as Placing};
 use quorate_core::{Change, Member, NodeId, Policy, Position, ReadLevel, Timestamp};
 use quorate_kv::Reply;
 use quorate_kv::catalog::{Catalog, ClusterCatalog, ClusterOrder, DataSet, Goal, Order, ShardId};
@@ -8,7 +8,7 @@ use quorate_kv::reconciler::{Logs, moves};
 use quorate_kv::store::Slots;
 
 use crate::host::Process;
-use crate::log::{FIRST, Request};
+use crate::log::{FIRST, Replica, Request};
 use crate::rare::Rare;
 use crate::world::{Sim, World, ms};
 
@@ -201,11 +201,23 @@ impl World {
         Some(ClusterOrder::Shards(Order::Start(number, leader)))
     }
 
-    /// Does what the health asks for after the faults: gives up a shard on disk that has lost its
-    /// only copy, and ends a drain that leaves too few hosts for a shard.
+    /// Does what needs an operator after the faults: gives up a shard on disk that has lost its only
+    /// copy, ends a drain that leaves too few hosts, and adds a host that the takeover has left out.
     pub(crate) fn help(&mut self) -> Option<()> {
         let (known, leader) = (self.catalog(), self.leader(FIRST)?);
         let active: Vec<_> = known.placement.active().collect();
+        let first = &self.logs[&FIRST];
+        let is_removed = |host| known.placement.state_of(host) == HostState::Removed;
+        let is_out = |(host, copy): &(&NodeId, &Replica)| {
+            !first.head.members.contains(**host) && (copy.history.is_none() || is_removed(**host))
+        };
+        let out = first.replicas.iter().find(is_out).map(|it| *it.0);
+        if let Some(host) = out.filter(|_| !known.placement.is_inherited) {
+            let add = ClusterOrder::Place(vec![Placing::Add(host, HostRecord::default())]);
+            self.submit(FIRST, leader, &Request::Command(add.encode()));
+            let add = Change::Add(Member::learner(host, ""));
+            self.submit(FIRST, leader, &Request::Reconfigure(add));
+        }
         let order = known.placement.all_logs().find_map(|(id, log)| {
             let model = self.logs.get(&CopyId::new(id, log.birth));
             let is_lost = model.is_some_and(|it| it.floor > 0 && it.head.epoch == 0);

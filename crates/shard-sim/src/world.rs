@@ -71,6 +71,8 @@ pub(crate) struct Plan {
     pub(crate) heals: Duration,
     /// Longest usual delay of a message.
     pub(crate) delay: Duration,
+    /// Shortest time between two turns of a keeper. By so much, a host may lag behind its log.
+    pub(crate) turn_gap: Duration,
     /// One in so many requests is dropped, late, repeated or unanswered. Zero for none.
     pub(crate) mishaps: u64,
     /// One in so many steps of a change is followed by a fault. Zero for none.
@@ -160,7 +162,7 @@ impl Sim {
     pub(crate) async fn wait(&self, time: Duration, is_over: impl Fn(&mut World) -> bool) {
         let end = self.world().now + time;
         let task = self.world().current;
-        self.world().wake(time, task);
+        let timer = self.world().plan_event(time, Event::Wake(task));
         poll_fn(|_| {
             let mut world = self.world();
             if world.now >= end || is_over(&mut world) {
@@ -170,6 +172,7 @@ impl Sim {
             }
         })
         .await;
+        self.world().agenda.remove(&timer);
     }
 
     fn drive(&self) {
@@ -224,6 +227,7 @@ impl World {
             has_weak_logs: pick(&[0, 1]) == 1,
             heals: ms(pick(&[8000, 15_000, 25_000])),
             delay: ms(pick(&[1, 5, 20])),
+            turn_gap: ms(pick(&[10, 50, 100])),
             mishaps: pick(&[0, 5, 15, 50]),
             ambushes: pick(&[0, 4, 10, 30]),
             chunk_bytes: pick(&[40, 200, 1 << 20]) as usize,
@@ -282,6 +286,7 @@ impl World {
     }
 
     fn await_recovery(&mut self) {
+        self.hosts.values_mut().for_each(|it| it.clock_ahead = 0);
         self.revive_older_host();
         self.help();
         let since = self.quiet_from.max(self.plan.heals);
@@ -332,9 +337,11 @@ impl World {
         self.plan_event(delay, Event::Call(Box::new(call)));
     }
 
-    fn plan_event(&mut self, delay: Duration, event: Event) {
+    fn plan_event(&mut self, delay: Duration, event: Event) -> (Duration, u64) {
         self.planned += 1;
-        self.agenda.insert((self.now + delay, self.planned), event);
+        let key = (self.now + delay, self.planned);
+        self.agenda.insert(key, event);
+        key
     }
 
     /// Returns `true` while faults happen.

@@ -66,6 +66,11 @@ impl Keeper {
         if self.is_confirmed_since(duty.since) {
             let members = self.members(id, state);
             match catalog.change_of(log) {
+                // Only a host of the log fills another from it, and a move may have left the lead here.
+                Some((_, change)) if change.source.is_some() && !log.hosts.contains(&self.id()) => {
+                    self.watch(id);
+                    self.take_step(id, log, members.step(&log.hosts));
+                }
                 Some((_, change)) if change.source.is_some() || changes.0.is_none() => {}
                 Some(change) => self.run_change(id, log, change, &members, &mut duty),
                 None => self.tidy(id, log, &members, &duty),

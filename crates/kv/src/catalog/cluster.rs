@@ -218,7 +218,15 @@ impl ClusterCatalog {
             ClusterOrder::Policy(number, policy, first) => {
                 self.set_policy(number, policy, &first)?
             }
-            ClusterOrder::Copy(id, goal) => self.copy(id, goal)?,
+            ClusterOrder::Copy(id, goal) => {
+                let shard = self.shard(id)?;
+                let wanted = self.policies.get(&shard.data_set);
+                // Nothing would take a policy back that is no longer the goal.
+                if goal.policy != shard.policy && wanted != Some(&goal.policy) {
+                    return Err("another policy was ordered meanwhile".into());
+                }
+                self.copy(id, goal)?
+            }
             ClusterOrder::Move(id, hosts) => self.name_hosts(id, hosts)?,
             ClusterOrder::Cancel(number) => self.cancel(number)?,
             ClusterOrder::GiveUp(id, hosts) => self.give_up(id, hosts)?,
@@ -488,6 +496,15 @@ impl ClusterCatalog {
             };
             let record = Some(HostRecord::at(address)).filter(|it| it.check().is_ok());
             placement.inherit_host(id, record.unwrap_or_default(), state);
+        }
+        let active: Vec<_> = placement.active().collect();
+        for log in placement.logs.values_mut() {
+            // Its move goes on, but must not be tried again with a drained host.
+            if !log.wanted_hosts.iter().all(|it| active.contains(it)) {
+                let log = Arc::make_mut(log);
+                let named = std::mem::take(&mut log.wanted_hosts);
+                log.copies = named.len().min(active.len()).max(1) as u8;
+            }
         }
         let least = if managed.is_some() {
             placement.voters

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use quorate_cluster::CopyId;
 use quorate_core::{Epoch, Instant, NodeId, Position, ReadLevel};
 
 use super::{LogState, Logs, TICK, Why, answering, check_room, command, copy, failed, order};
@@ -11,11 +12,14 @@ use crate::store::{Ownership, ShardCommand};
 /// Time for which other hosts leave a grant to the leader, which the catalog may not reach.
 const GRANT_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Does this host's work for a shard, for as long as its log is open.
-pub async fn lead(host: &impl Logs, id: ShardId) -> Infallible {
+/// Does this host's work for a shard, for as long as this copy of its log is open.
+pub async fn lead(host: &impl Logs, copy: CopyId) -> Infallible {
+    let id = copy.log.into();
     let mut shard = Work {
         host,
         id,
+        birth: copy.birth,
+        announced: None,
         granted: None,
         lacks_grant_since: None,
         unchecked: (0, Vec::new()),
@@ -31,6 +35,9 @@ pub async fn lead(host: &impl Logs, id: ShardId) -> Infallible {
 struct Work<'a, H> {
     host: &'a H,
     id: ShardId,
+    birth: u32,
+    /// Epoch and time at which this host has last told the catalog that it leads.
+    announced: Option<(Epoch, Instant)>,
     /// Last grant that the store was seen to have, with the epoch in which this host led then, or
     /// else the log index. A promotion can lose a grant.
     granted: Option<(u64, Result<Epoch, Position>)>,
@@ -46,11 +53,19 @@ impl<H: Logs> Work<'_, H> {
         let Some((known, state)) = host.catalog().zip(host.state(id)) else {
             return Ok(false);
         };
-        let Some(shard) = known.catalog.shards.get(&id) else {
+        // The copy of a lost log stays open for a moment beside the next, which has its own task.
+        let is_present = known.log(id).is_none_or(|it| it.birth == self.birth);
+        let Some(shard) = known.catalog.shards.get(&id).filter(|_| is_present) else {
             return Ok(false);
         };
         let leads = state.leads.is_some();
-        if leads && shard.leader != Some(host.id()) {
+        // The catalog of this host shows an order only a moment later.
+        let is_told = |epoch: &Epoch| {
+            let last = self.announced.filter(|it| it.0 == *epoch);
+            shard.leader == Some(host.id()) || last.is_some_and(|it| host.now().since(it.1) < TICK)
+        };
+        if let Some(epoch) = state.leads.filter(|it| !is_told(it)) {
+            self.announced = Some((epoch, host.now()));
             // The grant does not wait for a quorum of the catalog.
             let _ = order(host, Order::Lead(id, host.id())).await;
         }
@@ -117,6 +132,11 @@ impl<H: Logs> Work<'_, H> {
         let why = match (change.target, &change.state) {
             (None, _) => self.lacks_room(shard, number, change).await,
             (Some(target), State::Waiting) if shard.hosts.contains(&host.id()) => {
+                // After a restart, this host may have begun it already, and its chunks may be under way.
+                let present = present_catalog(host).await?;
+                if present.changes.get(&number) != Some(change) || self.transfer(shard).await {
+                    return Ok(());
+                }
                 return copy::run(host, &known.catalog, (number, change), target).await;
             }
             // A copy of this host would not let it get here.
@@ -131,6 +151,19 @@ impl<H: Logs> Work<'_, H> {
             order(host, Order::Undo(number, why)).await?;
         }
         Ok(())
+    }
+
+    /// Passes the lead to a host with a higher priority, which would take it in the middle of a copy.
+    /// Returns `true` if it has.
+    async fn transfer(&self, shard: &Shard) -> bool {
+        let (host, id) = (self.host, self.id);
+        let (up, state) = (answering(host, id).await, host.state(id));
+        let priority = |it: NodeId| Some(state.as_ref()?.configuration.member(it)?.priority);
+        let hosts = shard.hosts.iter().copied().filter(|it| up.contains(it));
+        match hosts.max_by_key(|it| (priority(*it), *it == host.id())) {
+            Some(next) if next != host.id() => host.transfer(id, next).await.is_ok(),
+            _ => false,
+        }
     }
 
     /// Returns the reason for which the shard does not fit into the memory of a new host.

@@ -132,7 +132,7 @@ impl ShardHost {
                 never = self.tell_if_managed() => match never {},
                 never = keep_sample(&node, &sample) => match never {},
                 never = free_space_of_moved_slots(&node, 0, news.subscribe()) => match never {},
-                never = lead(&self, ShardId::FIRST) => match never {},
+                never = lead(&self, CopyId::CATALOG) => match never {},
                 never = pursue(&self, goals) => match never {},
             };
             if !matches!(end, ClusterEnd::Removed) {
@@ -199,7 +199,7 @@ impl ShardHost {
     /// Starts the work for a log that was opened.
     fn adopt(
         self: &Arc<Self>,
-        id: ShardId,
+        id: CopyId,
         shard: &Shard,
         node: &Node<KvStore>,
     ) -> WithTask<OpenLog<Backing>> {
@@ -210,7 +210,13 @@ impl ShardHost {
             ..self.router.config.clone()
         };
         let scripts = Arc::clone(&first.evaluator.scripts);
-        let route = Route::new(id, member, self.state_of(shard.data_set), config, scripts);
+        let route = Route::new(
+            id.log.into(),
+            member,
+            self.state_of(shard.data_set),
+            config,
+            scripts,
+        );
         // Queued before any command of a client.
         let joining = Joining::new(Arc::clone(&route.state), shard.hosts.contains(&self.id));
         let observer = Arc::clone(&joining);
@@ -222,7 +228,7 @@ impl ShardHost {
         let (this, own, mut task) = (Arc::clone(self), log.clone(), JoinSet::new());
         task.spawn(async move {
             let _ = attached.await;
-            this.serve(&own, joining).await;
+            this.serve(id, &own, joining).await;
             this.router.news().send_replace(());
         });
         (log, task)
@@ -231,6 +237,7 @@ impl ShardHost {
     /// Does the work beside a log until it ends.
     async fn serve(
         self: &Arc<Self>,
+        id: CopyId,
         OpenLog { route, sample }: &OpenLog<Backing>,
         joining: Arc<Joining>,
     ) {
@@ -248,7 +255,7 @@ impl ShardHost {
             never = keep_sample(node, sample) => match never {},
             never = free_space(node) => match never {},
             never = free_space_of_moved_slots(node, 1, self.router.news().subscribe()) => match never {},
-            never = lead(self, route.id) => match never {},
+            never = lead(self, id) => match never {},
         }
     }
 
@@ -354,7 +361,7 @@ impl Program for Shards {
             // The map is that of the catalog which has given this order.
             let shard = &map.catalog.shards[&id.log.into()];
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
-            let own = this.adopt(id.log.into(), shard, &node);
+            let own = this.adopt(id, shard, &node);
             Ok(OpenCopy::new(node, own))
         })
     }
