@@ -48,7 +48,15 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         // Its program places shards with the planner of the server, and prints the usual tables.
         "quorate-netsim" => (SIMULATED, &["quorate-kv", "quorate-load"]),
         // It is apart from the simulator, which the tests of the server use.
-        "quorate-shard-sim" => (&["quorate-cluster", "quorate-core", "quorate-kv", "quorate-sim"], &[]),
+        "quorate-shard-sim" => (
+            &[
+                "quorate-cluster",
+                "quorate-core",
+                "quorate-kv",
+                "quorate-sim",
+            ],
+            &[],
+        ),
         // It meets members only as their clients and operators do.
         "quorate-lab" => (
             &[

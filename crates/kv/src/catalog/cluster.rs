@@ -138,7 +138,7 @@ impl ClusterCatalog {
             ) if is_inherited => {
                 let managed = managed.filter(|_| this.is_none());
                 let mut next = this.clone().unwrap_or_else(|| Self::of_first_log(policy));
-                next.take_over(hosts, voters, managed)?;
+                next.take_over(hosts, voters, managed);
                 *this = Some(next);
                 Ok(0)
             }
@@ -472,12 +472,7 @@ impl ClusterCatalog {
         });
     }
 
-    fn take_over(
-        &mut self,
-        hosts: Vec<(NodeId, String)>,
-        voters: u8,
-        managed: Option<DataSet>,
-    ) -> Outcome {
+    fn take_over(&mut self, hosts: Vec<(NodeId, String)>, voters: u8, managed: Option<DataSet>) {
         let catalog = Arc::clone(&self.catalog);
         let placement = self.parts().1;
         let members: BTreeSet<_> = hosts.iter().map(|it| it.0).collect();
@@ -515,7 +510,6 @@ impl ClusterCatalog {
         (placement.is_inherited, placement.is_managed) = (false, managed.is_some());
         self.parts().0.data_sets.extend(managed.map(|it| (0, it)));
         self.follow();
-        Ok(0)
     }
 }
 

@@ -163,7 +163,7 @@ impl Goals {
             let mut goal = shard.as_goal(&[]);
             match need {
                 Need::Policy(policy) if health_of(&health, id).is_some_and(is_whole) => {
-                    goal.policy = policy
+                    goal.policy = policy;
                 }
                 Need::Split if is_calm => {
                     // A smaller part fits where a half has not, and makes room once it has moved.
@@ -250,7 +250,8 @@ async fn step(
         None if goals.managed.is_some() => drop(propose(goals.take_over(members)).await?),
         // The log rejects the order until all members know its version.
         Some(known) if known.placement.is_inherited => {
-            if !propose(goals.take_over(members)).await? {
+            let is_taken_over = propose(goals.take_over(members)).await?;
+            if !is_taken_over {
                 exclude_dead(host, &known.catalog, members).await?;
             }
         }

@@ -319,7 +319,7 @@ impl<P: Program> Driver<P> {
             log.inspect(|_, _| ()).await.ok()
         };
         self.spawn(timeout(TASK_TIMEOUT, propose), |this, _| {
-            this.keeper.on_proposed()
+            this.keeper.on_proposed();
         });
     }
 

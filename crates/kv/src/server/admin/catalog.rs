@@ -203,7 +203,7 @@ impl Basis {
                 return self.open_moves(orders, false).await.or(Ok(numbers(0, 0)));
             }
             ClusterOrder::Create { number, .. } => {
-                await_leaders(orders.router, number, orders.deadline()).await
+                await_leaders(orders.router, number, orders.deadline()).await;
             }
             ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..) => await_all_hosts(orders).await?,
             _ => {}
@@ -221,14 +221,14 @@ impl Basis {
         let Some(take_over) = &self.take_over else {
             return Ok((order, false));
         };
-        let older = match order.clone().filter(|_| self.exists) {
+        let of_version_4 = match order.clone().filter(|_| self.exists) {
             Some(ClusterOrder::Cancel(number)) => Order::Undo(number, Change::CANCELLED.into()),
-            Some(ClusterOrder::Shards(older)) => older,
+            Some(ClusterOrder::Shards(it)) => it,
             _ => return orders.propose(take_over).await.map(|_| (order, false)),
         };
         Ok(match orders.propose_if_known(take_over).await? {
             Some(_) => (order, false),
-            None => (Some(ClusterOrder::Shards(older)), true),
+            None => (Some(ClusterOrder::Shards(of_version_4)), true),
         })
     }
 
@@ -456,12 +456,12 @@ impl Basis {
             match (&name.to_ascii_lowercase()[..], given) {
                 (b"shards", [word]) => count = value("number of shards", word)?,
                 (b"copies", [word]) if named.is_none() => {
-                    copies = Some(value("number of copies", word)?)
+                    copies = Some(value("number of copies", word)?);
                 }
                 (b"hosts", [_, ..]) if copies.is_none() => named = Some(self.new_hosts(given)?),
                 (b"cluster", []) => data_set.is_cluster = true,
                 (b"port-offset", [word]) => {
-                    data_set.port_offset = self.port_offset(number, word)?
+                    data_set.port_offset = self.port_offset(number, word)?;
                 }
                 _ => return Err(usage(DATABASE)),
             }

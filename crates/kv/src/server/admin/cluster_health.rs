@@ -1,5 +1,6 @@
 //! Health of a cluster with a catalog: that of its logs, and what only the server knows.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use quorate_cluster::{Goal, Health, HostState, LogHealth, LogId};
@@ -30,12 +31,7 @@ pub(crate) struct ClusterHealth {
 }
 
 impl Finding {
-    fn new(
-        about: impl ToString,
-        goal: impl ToString,
-        is_problem: bool,
-        why: impl ToString,
-    ) -> Self {
+    fn new(about: impl Display, goal: impl Display, is_problem: bool, why: impl Display) -> Self {
         let [about, goal, why] = [about.to_string(), goal.to_string(), why.to_string()];
         Self {
             about,

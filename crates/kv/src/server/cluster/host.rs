@@ -117,10 +117,10 @@ impl ShardHost {
                 sample: Arc::clone(&sample),
             };
             driver.use_first_log(node.clone(), (first, JoinSet::new()), news.subscribe());
-            let (asker, (questions, mut asked)) = (driver.asker(), mpsc::channel::<Question>(1));
+            let (asker, (questions, mut inbox)) = (driver.asker(), mpsc::channel::<Question>(1));
             self.router.keeping.questions.get_or_init(|| questions);
             let answers = async {
-                while let Some(question) = asked.recv().await {
+                while let Some(question) = inbox.recv().await {
                     asker.ask(|it| question(it.keeper(), it.catalog())).await;
                 }
                 std::future::pending::<Infallible>().await
@@ -138,7 +138,7 @@ impl ShardHost {
             if !matches!(end, ClusterEnd::Removed) {
                 // The process ends with the journal.
                 tracing::error!(%end, "the logs of shards are no longer kept");
-                return std::future::pending().await;
+                std::future::pending::<()>().await;
             } else if self.router.map().catalog.logs_of(self.id).is_empty() {
                 sleep(FAREWELL).await;
             }
