@@ -1,4 +1,5 @@
 //! One data set on more and more hosts, whose links are the bottleneck.
+#![allow(deprecated, reason = "this plan is even without the reports of hosts")]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -115,8 +115,8 @@ fn more_hosts(sizes: &[Size]) -> String {
 
 ![Writes a second and the largest share of the data, by the number of hosts](growth.svg)
 
-One data set with `raft/push` begins as six [shards](../shards.md) on three hosts. At each step the hosts are doubled, every shard is split, and the planner
-of `REBALANCE` places the three copies and the leader of each. A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients
+One data set with `raft/push` begins as six [shards](../shards.md) on three hosts. At each step the hosts are doubled, every shard is split, and the three
+copies and the leader of each are spread evenly. A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients
 write {kilobytes} kB to random keys, at the leader of the key's shard. The changes themselves and the first log are not simulated.
 `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
 

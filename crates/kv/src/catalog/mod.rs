@@ -11,6 +11,7 @@ mod inherit;
 mod order;
 mod plan;
 #[cfg(test)]
+#[allow(deprecated, reason = "programs may still plan as version 0.1.2 did")]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};

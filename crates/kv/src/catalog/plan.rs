@@ -1,4 +1,4 @@
-//! Choice of hosts for shards. It only makes orders, so later programs may choose otherwise.
+//! Choice of hosts for shards as version 0.1.2 made it, for programs that call that.
 
 use std::collections::BTreeMap;
 
@@ -75,6 +75,7 @@ impl Catalog {
     /// Places the `count` shards of a new data set, each with so many `copies`, on the `hosts` in turn, the emptiest first.
     ///
     /// Returns `None` if too few of them are not drained.
+    #[deprecated(note = "the server plans with `quorate_cluster::Forecast`")]
     pub fn place(
         &self,
         policy: Policy,
@@ -100,6 +101,7 @@ impl Catalog {
     ///
     /// # Errors
     /// A shard for which too few hosts are left.
+    #[deprecated(note = "the server plans with `quorate_cluster::Forecast`")]
     pub fn rebalance(
         &self,
         (hosts, voters): (&[NodeId], &[NodeId]),

@@ -21,6 +21,7 @@ use crate::log::parts::{
     RunIdentity, Supervision,
 };
 use crate::log::peer_inbox::Inbox;
+use crate::log::snapshot_bandwidth::Bandwidth;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
 use crate::runtime::file_check::FileChecker;
@@ -37,6 +38,8 @@ pub(super) struct Root {
     pub(super) disk: Option<AnyDisk>,
     pub(super) settings: Settings,
     has_seeds: bool,
+    /// Limit for the snapshots of all logs of the host.
+    pub(super) bandwidth: Option<Arc<Bandwidth>>,
     /// Set once the directory has named logs, or is about to.
     pub(super) has_named: Arc<AtomicBool>,
 }
@@ -56,6 +59,7 @@ impl Root {
             disk,
             settings,
             has_seeds: config.has_seeds,
+            bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
             has_named: Arc::default(),
         })
     }
@@ -75,11 +79,12 @@ impl Root {
         LogParts {
             config,
             settings,
+            bandwidth: self.bandwidth.clone(),
             records: Box::new(self),
             peers: Box::new(OwnTransport(port)),
             memory: None,
             shares: Shares::Nothing,
-            bandwidth: None,
+
             clocks: Clocks::new(),
             supervision,
         }

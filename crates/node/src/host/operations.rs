@@ -120,6 +120,7 @@ impl State {
         let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
         settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
         root.has_named.store(true, Ordering::Release);
+        let bandwidth = root.bandwidth.clone();
         let marked = match self.logs.get(Host::FIRST_LOG) {
             Some(first) => first.mark_beside_logs().await,
             None => None,
@@ -138,6 +139,7 @@ impl State {
             (&config, settings),
             &self.port,
             self.failure.clone(),
+            bandwidth,
         );
         let parts = Arc::new(starting.await?);
         let present = lock(&self.config);

@@ -60,6 +60,7 @@ impl SharedParts {
         (config, settings): (&NodeConfig, Settings),
         port: &Port,
         failure: Failure,
+        bandwidth: Option<Arc<Bandwidth>>,
     ) -> Result<Self, StartError> {
         let opening = blocking(move || {
             let (opened, cluster) =
@@ -107,7 +108,7 @@ impl SharedParts {
         Ok(Self {
             journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
             tending: (stop, tokio::spawn(tending.in_current_span())),
-            bandwidth: Bandwidth::new(config.replica.snapshot_bytes_per_second),
+            bandwidth,
             cluster,
             clocks,
             journal,

@@ -1,4 +1,4 @@
-//! Limit on the snapshots that all named logs of a host send together.
+//! Limit on the snapshots that all logs of a host send together.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use quorate_core::{NodeId, Policy};
 
 use super::{Client, Fake, Running, Server, UNLIMITED, config, run_router};
-use crate::catalog::{Catalog, Order, ShardId};
+use crate::catalog::{Catalog, Goal, Order, ShardId};
 use crate::server::shard::router::{Map, Route, Router};
+use crate::store::Slots;
 
 /// Starts a server with database 0 in the `first` log, and database 1 in the `second`.
 async fn serve(first: &Fake, second: &Fake) -> (Running, Client) {
@@ -15,7 +16,7 @@ async fn serve(first: &Fake, second: &Fake) -> (Running, Client) {
     let catalog = Catalog::of_first_log(policy);
     let create = Order::Create {
         data_set: 1,
-        shards: catalog.place(policy, (1, 1), &[own]).unwrap(),
+        shards: vec![Goal::new(Slots::ALL, policy, vec![own])],
         port_offset: 0,
         is_cluster: false,
     };
