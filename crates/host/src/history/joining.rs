@@ -48,7 +48,8 @@ impl<D: Disk> Admission<D> {
         if self.ending.is_some() || self.own.record.standing == Standing::Admitted {
             return Ok(None);
         }
-        if !members.is_empty() {
+        if let Some(first) = members.first() {
+            self.met_cluster = Some(first.record.cluster);
             return self.claim(now, &members, &running);
         }
         if let Some(holder) = holder {

@@ -77,6 +77,8 @@ pub struct Admission<D: Disk> {
     founding: founding::Progress,
     older: older::Claims,
     ending: Option<Ending>,
+    /// Number of the cluster whose members it has asked for its id.
+    met_cluster: Option<ClusterId>,
     /// Reason for which the member waits, and `true` once that is logged.
     waiting: Option<(String, bool)>,
     /// Last problem that was logged for each peer.
@@ -128,6 +130,8 @@ pub struct HistoryStatus {
     pub id: Option<HistoryId>,
     /// Number of the cluster.
     pub cluster: ClusterId,
+    /// Number of the cluster that an empty member has met, and waits to join.
+    pub met_cluster: Option<ClusterId>,
     /// Relation of the directory to the cluster.
     pub standing: Standing,
     /// Explanation of what an empty or repaired member waits for.
@@ -167,6 +171,7 @@ impl<D: Disk> Admission<D> {
             heard: BTreeMap::new(),
             dialled: BTreeMap::new(),
             older: older::Claims::default(),
+            met_cluster: None,
             waiting: None,
             reported: BTreeMap::new(),
             has_founded: false,
@@ -332,6 +337,7 @@ impl<D: Disk> Admission<D> {
         HistoryStatus {
             id: record.history.as_ref().map(|history| history.id),
             cluster: record.cluster,
+            met_cluster: self.met_cluster.filter(|_| record.history.is_none()),
             standing: record.standing,
             waits_for: self.waiting.as_ref().map(|(text, _)| text.clone()),
             ending: self.ending.clone(),

@@ -77,6 +77,8 @@ pub enum ClusterOrder {
     GiveUp(ShardId, Vec<NodeId>),
     /// Lets a host leave the cluster.
     Remove(NodeId),
+    /// Gives all shards of a data set this number of copies, also those that are being filled.
+    Copies(u16, u64),
 }
 
 impl ClusterOrder {
@@ -215,6 +217,7 @@ impl ClusterCatalog {
                 number.into()
             }
             ClusterOrder::Drop(number) => self.drop_data_set(number)?,
+            ClusterOrder::Copies(number, copies) => self.set_copies(number, copies)?,
             ClusterOrder::Policy(number, policy, first) => {
                 self.set_policy(number, policy, &first)?
             }
@@ -315,7 +318,7 @@ impl ClusterCatalog {
     }
 
     /// Returns the shards of a data set that have slots.
-    pub(crate) fn shards_of(&self, number: u16) -> Result<Vec<ShardId>, String> {
+    fn shards_of(&self, number: u16) -> Result<Vec<ShardId>, String> {
         if !self.catalog.data_sets.contains_key(&number) {
             return Err(format!("there is no database {number}"));
         }
@@ -332,6 +335,24 @@ impl ClusterCatalog {
         }
         self.parts().0.data_sets.remove(&number);
         Ok(number.into())
+    }
+
+    fn set_copies(&mut self, number: u16, copies: u64) -> Outcome {
+        if self.shards_of(number)?.contains(&ShardId::FIRST) {
+            return Err("the first log is on all hosts: first order QUORATE SHARD 0 HOSTS".into());
+        }
+        let own = self
+            .catalog
+            .shards
+            .iter()
+            .filter(|it| it.1.data_set == number);
+        let logs: Vec<_> = own
+            .filter_map(|(id, _)| self.log(*id).map(|_| *id))
+            .collect();
+        for id in logs {
+            self.order(Placing::Copies(id.into(), copies))?;
+        }
+        Ok(0)
     }
 
     fn set_policy(&mut self, number: u16, policy: Policy, first: &[NodeId]) -> Outcome {

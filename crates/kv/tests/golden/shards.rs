@@ -134,6 +134,7 @@ fn cluster_orders() -> Vec<ClusterOrder> {
         ClusterOrder::GiveUp(ShardId::new(3), hosts(&[1, 3])),
         ClusterOrder::Policy(1, "paxos".parse().expect("a policy"), Vec::new()),
         ClusterOrder::Remove(NodeId(4)),
+        ClusterOrder::Copies(1, 3),
         ClusterOrder::Place(vec![Placing::Manage(false)]),
         ClusterOrder::Drop(1),
     ]

@@ -126,6 +126,26 @@ fn a_host_without_the_name_of_the_cluster_waits_for_an_order() {
 }
 
 #[test]
+fn one_seed_that_is_no_quorum_is_enough_to_join() {
+    let mut hosts = Cluster::new();
+    (1..=3).for_each(|id| hosts.run_seeded(id, &[]));
+    hosts.increment();
+    hosts.run(
+        4,
+        &["--seeds", &hosts.peers(&[3]), "--cluster-name", "test"],
+    );
+    hosts.host(4).until("GET n\n", "$1\r\n1\r\n");
+
+    // The shard that a copy fills gets the number of copies, too.
+    hosts.order("QUORATE DATABASE 1 CREATE raft CLUSTER");
+    hosts.order("QUORATE SHARD 1 SPLIT");
+    hosts.order("QUORATE DATABASE 1 COPIES 4");
+    hosts.settles(1, |all| {
+        all.len() == 3 && (1..=4).all(|id| held_by(all, id) == 3)
+    });
+}
+
+#[test]
 fn nothing_moves_unasked_until_the_autopilot_is_on() {
     let mut hosts = Cluster::start(&["--replace-after-ms", "1000"]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");

@@ -154,11 +154,11 @@ impl State {
         Ok(parts)
     }
 
-    /// Returns the cluster of the first log once it has a history. It may have learned the number since its start.
+    /// Returns the cluster of the first log once it has a history, or has met one. It may have learned the number since its start.
     fn learned_cluster(&self) -> Option<ClusterId> {
         let run = self.logs.get(Host::FIRST_LOG)?.run();
         let history = run.verifier.status.borrow();
-        history.id.map(|_| history.cluster)
+        history.id.map(|_| history.cluster).or(history.met_cluster)
     }
 
     /// Returns the shared parts if the host has this log on disk.

@@ -416,22 +416,7 @@ impl Basis {
                 ClusterOrder::Policy(data_set, value("policy", policy)?, self.members.voters())
             }
             (b"copies", [count]) => {
-                let (count, shards) = (
-                    value("number of copies", count)?,
-                    self.known.shards_of(data_set),
-                );
-                let shards = shards.map_err(Answer::err)?;
-                if shards.contains(&ShardId::FIRST) {
-                    return Err(Answer::err(
-                        "the first log is on all hosts: first order QUORATE SHARD 0 HOSTS",
-                    ));
-                }
-                ClusterOrder::Place(
-                    shards
-                        .into_iter()
-                        .map(|id| Placing::Copies(id.into(), count))
-                        .collect(),
-                )
+                ClusterOrder::Copies(data_set, value("number of copies", count)?)
             }
             (b"drop", []) => ClusterOrder::Drop(data_set),
             _ => return Err(usage(DATABASE)),

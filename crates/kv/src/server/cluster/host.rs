@@ -154,8 +154,10 @@ impl ShardHost {
             let has_catalog = node.inspect(|store, _| store.catalog().is_some()).await == Ok(true);
             let is_invited =
                 options.manages || options.seeds.keys().any(|id| is_managed(node, *id));
-            // The first log may have to learn the number of its cluster first.
-            let has_cluster = node.history().id.is_some();
+            // The first log may have to learn the number of its cluster. It gets a history only from a
+            // quorum, whose addresses it may have to get from the keeper.
+            let history = node.history();
+            let has_cluster = history.id.is_some() || history.met_cluster.is_some();
             if is_attached && (has_catalog || ((has_run || is_invited) && has_cluster)) {
                 return;
             } else if has_run || options.manages || options.joins || !is_attached {
