@@ -29,7 +29,7 @@ const FEW_BYTES: usize = 32 << 10;
 const STALLS_MAX: u32 = 3;
 /// Size of the first chunk, and of the smallest, in bytes.
 const CHUNK_BYTES_MIN: usize = 16 << 10;
-/// Time that a chunk may take beyond the quickest one. The writes of clients wait behind it.
+/// Time that a chunk may take beyond the quickest one, if commits are quick. The writes of clients wait behind it.
 const CHUNK_DELAY_MAX: Duration = Duration::from_millis(10);
 /// Time by which the target's log time may be ahead of the source's, in milliseconds. Locks end that much earlier.
 const SKEW_MAX: u64 = 50;
@@ -261,8 +261,14 @@ impl<H: Logs> Copy<'_, H> {
 
     /// Chooses the size of the next chunk by the time that the last one took.
     fn adapt(&mut self, took: Duration) {
-        self.quickest = self.quickest.min(took);
-        let next = if took > self.quickest + CHUNK_DELAY_MAX {
+        // The smallest chunk shows what any commit takes now. Under load that rises, and varies more.
+        let is_smallest = self.chunk_bytes <= CHUNK_BYTES_MIN;
+        self.quickest = if is_smallest {
+            took
+        } else {
+            self.quickest.min(took)
+        };
+        let next = if took > self.quickest + CHUNK_DELAY_MAX.max(self.quickest / 2) {
             self.chunk_bytes / 4 * 3
         } else {
             self.chunk_bytes / 2 * 3
