@@ -8,13 +8,15 @@ use bytes::Bytes;
 use quorate_cluster::{Action, CopyId, HostRecord, Keeper, Local, Opening, Settings, Task};
 use quorate_core::{Clock, Configuration, Instant, NodeId, ReadLevel};
 use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
-use quorate_kv::reconciler::{Logs, lead, pursue};
+use quorate_kv::reconciler::{Goals, Logs, lead, pursue};
 
 use crate::host::Process;
 use crate::log::{FIRST, Log, Replica, Request, State};
 use crate::rare::Rare;
 use crate::world::{HEARTBEAT, World, ms};
 
+/// Time after which a catalog that could not be stored is stored again.
+const SAVE_AGAIN: Duration = ms(10_000);
 /// Time in which a new host fetches a large shard. It exceeds that after which a silent host is given up.
 const SLOW_FETCH: Duration = ms(7000);
 
@@ -85,6 +87,8 @@ impl Process {
                     let is_stored = known.is_some() && !this.is_unlucky();
                     if is_stored {
                         this.sim.world().host(this.id).saved = known.map(|it| (history, it));
+                    } else {
+                        this.sleep(SAVE_AGAIN).await;
                     }
                     this.end(|driver| driver.keeper.on_saved(is_stored));
                 });
@@ -206,7 +210,7 @@ impl World {
         first.applied.store.catalog().is_some() || (is_due && first.history.is_some())
     }
 
-    fn start_keeper(&mut self, settings: Settings) -> quorate_kv::reconciler::Goals {
+    fn start_keeper(&mut self, settings: Settings) -> Goals {
         let (host, mut local) = (settings.id, Local::default());
         for id in self.stored(host) {
             local.copies.entry(id).or_default().is_stored = true;

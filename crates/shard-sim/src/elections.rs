@@ -104,8 +104,8 @@ impl World {
             self.commit(id, next);
         } else if self.logs[&id].policy.protocol.is_consensus() && self.rng.one_in(20) {
             let priority = |host| head.members.member(host).map(|it| it.priority);
-            let voters = head.members.voters().into_iter();
-            if let Some(next) = voters.filter(|it| priority(*it) > priority(leader)).last() {
+            let mut voters = head.members.voters().into_iter();
+            if let Some(next) = voters.rfind(|it| priority(*it) > priority(leader)) {
                 self.submit(id, leader, &Request::Transfer(next));
             }
         }

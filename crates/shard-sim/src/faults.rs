@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::CopyId;
 use quorate_core::{ApplyContext, NodeId, StateMachine};
-use quorate_kv::catalog::{ClusterCatalog, Order, State as Progress};
+use quorate_kv::catalog::{ClusterCatalog, Order, ShardId, State as Progress};
 use quorate_kv::store::{Raw, ShardCommand};
 use quorate_kv::{Command, KvStore};
 
@@ -139,6 +139,21 @@ impl World {
             let grant = ShardCommand::Grant { generation, slots };
             self.submit_late(log, Request::Command(grant.encode()));
         }
+    }
+
+    /// Sometimes repeats the first chunk of a copy between its end and its grant.
+    pub(crate) fn repeat_chunk(&mut self, target: ShardId) -> Option<()> {
+        let id = self.log_of(target).filter(|_| self.is_stormy())?;
+        let chunk = self.log(id).first_chunk.take()?;
+        let leader = self
+            .leader(id)
+            .filter(|_| self.rng.one_in(self.plan.mishaps))?;
+        self.after(Duration::ZERO, move |world| {
+            if world.leader(id) == Some(leader) {
+                world.submit(id, leader, &Request::Command(chunk));
+            }
+        });
+        Some(())
     }
 
     /// Takes the disk from the only host of a shard, once a move from or to it has settled.

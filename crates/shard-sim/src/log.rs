@@ -127,6 +127,8 @@ pub(crate) struct Log {
     /// Last epoch before the log was founded. Messages up to it belong to a log that was lost.
     pub(crate) floor: u64,
     pub(crate) epoch: u64,
+    /// First chunk with which it was filled.
+    pub(crate) first_chunk: Option<Bytes>,
     /// `true` once it has been granted slots.
     pub(crate) has_served: bool,
     /// Last time at which the leader reached a quorum.
@@ -145,6 +147,7 @@ impl Log {
             leader: NodeId::ZERO,
             floor: 0,
             epoch: 0,
+            first_chunk: None,
             has_served: false,
             led_at: Duration::ZERO,
             last_alone: None,

@@ -15,7 +15,12 @@ mod rare;
 mod world;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::process::ExitCode;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
 use std::time::Instant;
 
 use clap::Parser;
@@ -49,6 +54,27 @@ struct Arguments {
     coverage: bool,
 }
 
+/// Runs seeds on all processors, until enough have failed.
+fn run_all(seeds: Range<u64>, arguments: &Arguments) -> BTreeMap<u64, Report> {
+    let (seeds, failures) = (Mutex::new(seeds), AtomicUsize::new(0));
+    let next = || {
+        let seed = seeds.lock().ok()?.next()?;
+        let report = world::run(seed, arguments.trace);
+        failures.fetch_add(report.violation.is_some().into(), Relaxed);
+        Some((seed, report))
+    };
+    let goes_on = || failures.load(Relaxed) < arguments.failures.max(1);
+    let work = || std::iter::from_fn(|| goes_on().then(next)?).collect::<Vec<_>>();
+    thread::scope(|scope| {
+        let count = thread::available_parallelism().map_or(1, usize::from);
+        let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
+        let reports = threads
+            .into_iter()
+            .map(|it| it.join().expect("a run catches its panic"));
+        reports.flatten().collect()
+    })
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let seeds = match arguments.replay {
@@ -56,8 +82,7 @@ fn main() -> ExitCode {
         None => arguments.from..arguments.from.saturating_add(arguments.seeds),
     };
     let (began, mut reports, mut failures) = (Instant::now(), Vec::new(), 0);
-    for seed in seeds.clone() {
-        let report = world::run(seed, arguments.trace);
+    for (seed, report) in run_all(seeds.clone(), &arguments) {
         if let Some(violation) = &report.violation {
             let seconds = report.simulated.as_secs_f64();
             println!("FAILED seed {seed} after {seconds:.3} s: {violation}");

@@ -118,9 +118,15 @@ impl World {
                 goal.slots = Slots::new(goal.slots.start() + lower, goal.slots.end());
                 ClusterOrder::Copy(id, goal)
             }
+            7 if self.is_stormy() && !is_inherited => {
+                // An attempt for an earlier goal arrives late.
+                let mut goal = shard.as_goal(&voters);
+                goal.policy = self.draw_policy();
+                ClusterOrder::Copy(id, goal)
+            }
             0..=7 => ClusterOrder::Policy(shard.data_set, self.draw_policy(), voters.clone()),
             8..=11 => ClusterOrder::Move(id, hosts),
-            12..=15 if !catalog.data_sets.contains_key(&1) => self.draw_data_set(host, hosts),
+            12..=15 if !catalog.data_sets.contains_key(&1) => self.draw_data_set(host, &hosts),
             12 => ClusterOrder::Drop(1),
             13 => ClusterOrder::Place(vec![Placing::Copies(id.into(), hosts.len() as u64)]),
             14 => ClusterOrder::Place(vec![Placing::Manage(self.rng.one_in(2))]),
@@ -146,7 +152,7 @@ impl World {
     }
 
     /// Returns the order that creates database 1, on these hosts or on as many that the planner chooses.
-    fn draw_data_set(&mut self, host: NodeId, named: Vec<NodeId>) -> ClusterOrder {
+    fn draw_data_set(&mut self, host: NodeId, named: &[NodeId]) -> ClusterOrder {
         let (count, policy) = (1 + self.rng.below(2) as u16, self.draw_policy());
         let (is_chosen, copies) = (self.rng.one_in(2), named.len());
         let driver = self.hosts[&host].driver.as_ref().filter(|_| is_chosen);
@@ -156,7 +162,7 @@ impl World {
         data_set.is_cluster = count > 1 || self.rng.one_in(2);
         let goal = |at: u16| {
             let (size, hosts) = (Slots::COUNT / count, chosen.as_ref());
-            let hosts = hosts.map_or(&named, |all| &all[usize::from(at)]).clone();
+            let hosts = hosts.map_or(named, |all| &all[usize::from(at)]).to_vec();
             Goal::new(Slots::new(at * size, (at + 1) * size), policy, hosts)
         };
         ClusterOrder::Create {
@@ -205,14 +211,14 @@ impl World {
     /// copy, ends a drain that leaves too few hosts, and adds a host that the takeover has left out.
     pub(crate) fn help(&mut self) -> Option<()> {
         let (known, leader) = (self.catalog(), self.leader(FIRST)?);
+        (!known.placement.is_inherited).then_some(())?;
         let active: Vec<_> = known.placement.active().collect();
         let first = &self.logs[&FIRST];
         let is_removed = |host| known.placement.state_of(host) == HostState::Removed;
         let is_out = |(host, copy): &(&NodeId, &Replica)| {
             !first.head.members.contains(**host) && (copy.history.is_none() || is_removed(**host))
         };
-        let out = first.replicas.iter().find(is_out).map(|it| *it.0);
-        if let Some(host) = out.filter(|_| !known.placement.is_inherited) {
+        if let Some((&host, _)) = first.replicas.iter().find(is_out) {
             let add = ClusterOrder::Place(vec![Placing::Add(host, HostRecord::default())]);
             self.submit(FIRST, leader, &Request::Command(add.encode()));
             let add = Change::Add(Member::learner(host, ""));

@@ -1,0 +1,310 @@
+//! Invariants. They are checked on the committed states of all logs, which no host sees at once.
+
+mod orders;
+mod recovery;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_cluster::{CopyId, Log as Entry};
+use quorate_core::{NodeId, Policy, Timestamp};
+use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
+use quorate_kv::store::{Ownership, ShardCommand, Slots};
+use quorate_kv::{KvStore, Reply};
+use quorate_sim::linearizability::{Verdict, check_by_key};
+
+use crate::clients::{Cell, Key, Record};
+use crate::log::{FIRST, Log, State};
+use crate::rare::Rare;
+use crate::world::World;
+
+/// Time by which a copy may end a lock early, in milliseconds.
+const SKEW_MAX: u64 = 50;
+
+#[derive(Default)]
+pub(crate) struct Checker {
+    pub(crate) history: Vec<Record>,
+    /// Last number that a client has set.
+    pub(crate) values: u64,
+    pub(crate) is_finished: bool,
+    /// Data sets in which a log has lost entries, as its policy allows.
+    lossy: BTreeSet<u16>,
+    /// Data set of each shard. Database 1 gets the next number whenever it is dropped.
+    data_sets: BTreeMap<ShardId, u16>,
+    drops: u16,
+    /// Shards that were given up. Hosts that are cut off may still serve them.
+    given_up: BTreeSet<ShardId>,
+    /// Last policy that was ordered for each database, unless a change was cancelled since.
+    policies: BTreeMap<u16, Policy>,
+    fences: BTreeMap<Key, u64>,
+    /// State of each shard when it was frozen last.
+    frozen: BTreeMap<ShardId, Rc<State>>,
+    /// Frozen state of the source of each finished copy, by its target.
+    origins: BTreeMap<ShardId, Rc<State>>,
+    /// Log time of each target at its first chunk.
+    filled_at: BTreeMap<ShardId, Timestamp>,
+}
+
+impl Checker {
+    pub(crate) fn data_set(&self, shard: ShardId) -> u16 {
+        self.data_sets.get(&shard).copied().unwrap_or(0)
+    }
+}
+
+fn served(own: &Ownership) -> impl Iterator<Item = u16> {
+    // Ranges can only begin to overlap where one of them begins.
+    let starts = [own.owned.start(), own.frozen.end()];
+    starts.into_iter().filter(|slot| own.serves_slot(*slot))
+}
+
+/// Returns the keys of some slots that live beyond `time`, with their values and expiries.
+fn contents(
+    store: &KvStore,
+    slots: Slots,
+    time: Timestamp,
+) -> BTreeMap<Vec<u8>, (Vec<u8>, Option<Timestamp>)> {
+    let view = store.view();
+    let entries = view.entries().filter(|(key, _)| slots.covers(key));
+    let all = entries.map(|(key, value)| (key.to_vec(), (value.to_vec(), store.expiry(key))));
+    all.filter(|(_, (_, end))| end.is_none_or(|end| end > time))
+        .collect()
+}
+
+fn catalog_of(state: &State) -> ClusterCatalog {
+    let known = state.store.cluster_catalog().cloned();
+    known.unwrap_or_else(|| ClusterCatalog::of_first_log(Policy::default()))
+}
+
+impl World {
+    /// Returns the last committed catalog.
+    pub(crate) fn catalog(&self) -> ClusterCatalog {
+        catalog_of(&self.logs[&FIRST].head)
+    }
+
+    /// Returns the last birth of a shard that a host has opened.
+    pub(crate) fn log_of(&self, shard: ShardId) -> Option<CopyId> {
+        let births = CopyId::new(shard.into(), 0)..=CopyId::new(shard.into(), u32::MAX);
+        self.logs.range(births).next_back().map(|it| *it.0)
+    }
+
+    /// Returns `true` if the catalog has a log, and names no other birth or history.
+    pub(crate) fn is_needed(&self, id: CopyId) -> bool {
+        let own = [
+            None,
+            Some(Entry::UNRECORDED),
+            self.logs.get(&id).map(Log::history),
+        ];
+        id == FIRST
+            || (self.catalog().placement.log_of(id)).is_some_and(|it| own.contains(&it.history))
+    }
+
+    pub(crate) fn is_frozen(&self, shard: ShardId) -> bool {
+        let log = self.log_of(shard).map(|id| &self.logs[&id]);
+        log.is_some_and(|log| !log.head.store.ownership().frozen.is_empty())
+    }
+
+    /// Notes that a log has lost acknowledged entries.
+    pub(crate) fn on_loss(&mut self, id: CopyId) {
+        self.checker.lossy.insert(self.logs[&id].data_set);
+    }
+
+    /// Checks a new committed state.
+    pub(crate) fn on_head(&mut self, id: CopyId, former: &State) {
+        let (head, data_set) = (self.logs[&id].head.clone(), self.logs[&id].data_set);
+        let (old, own) = (former.store.ownership(), head.store.ownership());
+        if old == own {
+            return;
+        }
+        let shares = |other: &Ownership| {
+            served(own).any(|it| other.serves_slot(it))
+                || served(other).any(|it| own.serves_slot(it))
+        };
+        let counts = |id: CopyId| !self.checker.given_up.contains(&id.log.into());
+        let mut others = self.logs.iter().filter(|(other, log)| {
+            **other != id && log.data_set == data_set && counts(id) && counts(**other)
+        });
+        if let Some((&other, _)) = others.find(|(_, log)| shares(log.head.store.ownership())) {
+            let invariant = "at most one shard serves a slot (K1)";
+            self.fail(invariant, format_args!("{other} and {id} with {own:?}"));
+        }
+        if !own.frozen.is_empty() && (old.frozen, old.generation) != (own.frozen, own.generation) {
+            self.checker.frozen.insert(id.log.into(), head.clone());
+        }
+        if (old.chunks, own.chunks) == (0, 1) {
+            self.checker
+                .filled_at
+                .insert(id.log.into(), head.store.time());
+        }
+        // A promotion can bring back a state with an earlier grant, and the writes since.
+        let is_granted = old.is_filling() && !own.is_filling() && former.epoch == head.epoch;
+        // A target in memory that was lost begins empty.
+        if is_granted && self.logs[&id].floor == 0 && id.birth == 0 {
+            self.check_copy(id.log.into(), &head.store);
+        }
+    }
+
+    /// Compares a target that begins to serve with the frozen slots of its source.
+    fn check_copy(&mut self, id: ShardId, target: &KvStore) {
+        let Some(origin) = self.checker.origins.get(&id).cloned() else {
+            return;
+        };
+        let (source, slots) = (&origin.store, origin.store.ownership().frozen);
+        let (has, should) = (
+            contents(target, Slots::ALL, target.time()),
+            contents(source, slots, target.time()),
+        );
+        self.mark(
+            Rare::Expired,
+            contents(source, slots, source.time()).len() > should.len(),
+        );
+        self.mark(
+            Rare::Rounds,
+            has.values().map(|it| it.0.len()).sum::<usize>() > 32 << 10,
+        );
+        let differs = |key: &&Vec<u8>| has.get(*key) != should.get(*key);
+        if let Some(key) = has.keys().chain(should.keys()).find(differs) {
+            let invariant = "the target equals the frozen slots (K2)";
+            self.fail(
+                invariant,
+                format_args!("shard {id}, {}", key.escape_ascii()),
+            );
+        }
+        let filled_at = self.checker.filled_at.get(&id).copied().unwrap_or_default();
+        if target.time() < source.time() {
+            let invariant = "a key that has expired stays gone (K2)";
+            self.fail(
+                invariant,
+                format_args!("the log time of shard {id} is behind"),
+            );
+        } else if filled_at > source.time().plus_millis(SKEW_MAX) {
+            let invariant = "a copy ends no lock early (K2)";
+            self.fail(
+                invariant,
+                format_args!("the log time of shard {id} is ahead"),
+            );
+        }
+    }
+
+    /// Follows a command of `host` that was applied to `former`.
+    pub(crate) fn on_command(
+        &mut self,
+        id: CopyId,
+        host: NodeId,
+        bytes: &Bytes,
+        former: &State,
+        reply: &Reply,
+    ) {
+        let (old, at) = (former.store.ownership(), former.position.get() + 1);
+        if let Some(order) = ClusterOrder::decode(bytes) {
+            self.trace(format_args!(
+                "log {id} at {at}: {order:?} of {host}: {reply:?}"
+            ));
+            return self.on_order(&order, host, &catalog_of(former), reply);
+        }
+        let Some(command) = ShardCommand::decode(bytes) else {
+            return;
+        };
+        if let ShardCommand::Fill { number, keys, .. } = &command {
+            let count = keys.len();
+            self.trace(format_args!(
+                "log {id} at {at}: chunk {number} of {count} keys: {reply:?}"
+            ));
+        } else {
+            self.trace(format_args!(
+                "log {id} at {at}: {command:?} of {host}: {reply:?}"
+            ));
+        }
+        match command {
+            ShardCommand::Fill { number, .. } => {
+                self.mark(Rare::LateChunk, old.is_filling() && number + 1 < old.chunks);
+                self.log(id)
+                    .first_chunk
+                    .get_or_insert_with(|| bytes.clone());
+                self.replace_leader_of_copy(id);
+                if !self.rng.one_in(4) {
+                    return;
+                }
+            }
+            ShardCommand::Grant { generation, .. } => {
+                let is_follower = host != self.logs[&id].leader && self.cut.is_some();
+                let is_old = generation <= old.generation;
+                self.mark(Rare::FollowerGrant, is_follower && !is_old);
+                self.mark(Rare::LateGrant, is_old && !old.frozen.is_empty());
+            }
+            ShardCommand::Freeze { generation, .. } => {
+                self.mark(Rare::LateFreeze, generation < old.generation);
+                let is_refused = *reply == Reply::Nil;
+                self.mark(Rare::Skewed, generation == old.generation && is_refused);
+                // The moment that matters most.
+                self.ambush(id, host);
+                self.damage(id, host);
+                self.disturb_freeze(id, host, former);
+            }
+            ShardCommand::Purge => self.mark(Rare::Purges, *reply == Reply::Nil),
+            ShardCommand::Catalog(order) => {
+                return self.on_order(
+                    &ClusterOrder::Shards(order),
+                    host,
+                    &catalog_of(former),
+                    reply,
+                );
+            }
+            _ => {}
+        }
+        self.ambush(id, host);
+    }
+
+    /// Checks the index that a client gets for a write.
+    pub(crate) fn check_fence(&mut self, shard: ShardId, key: Key, fence: u64) {
+        if self.checker.given_up.contains(&shard) {
+            return;
+        }
+        let last = self.checker.fences.insert(key, fence);
+        if last >= Some(fence) && !self.checker.lossy.contains(&key.0) {
+            let invariant = "the fence of a key never falls (K3)";
+            self.fail(invariant, format_args!("{key:?}: {fence} after {last:?}"));
+        }
+    }
+
+    pub(crate) fn check_deletion(&mut self, id: CopyId, host: NodeId) {
+        let counts = |log: &Log| log.head.members.votes(host) && log.is_admitted(host);
+        if self.is_needed(id) && self.logs.get(&id).is_some_and(counts) {
+            let invariant = "no log is deleted while it is needed (K4)";
+            self.fail(invariant, format_args!("host {host} votes in shard {id}"));
+        }
+    }
+
+    /// Checks the copies that take requests on a host.
+    pub(crate) fn check_routes(&mut self, host: NodeId) {
+        let driver = self.hosts[&host].driver.iter();
+        let mut routes = driver.flat_map(|it| it.routes.values().copied());
+        if let Some(id) = routes.find(|id| self.logs[id].replicas[&host].is_older_copy) {
+            let invariant = "an older copy does not serve alone (K4)";
+            self.fail(invariant, format_args!("host {host} in shard {id}"));
+        }
+    }
+
+    /// Checks the histories of the clients, and ends the run.
+    pub(crate) fn finish(&mut self) {
+        self.read_all_keys();
+        let mut history = std::mem::take(&mut self.checker.history);
+        let checker = &mut self.checker;
+        (checker.lossy).extend(checker.given_up.iter().map(|id| checker.data_sets[id]));
+        history.retain(|it| !self.checker.lossy.contains(&it.input.0.0));
+        let is_checked = |id: &ShardId| !self.checker.lossy.contains(&self.checker.data_set(*id));
+        let has_copy = self.checker.origins.keys().any(is_checked);
+        self.mark(Rare::Linearizable, has_copy && !self.plan.is_calm);
+        if let Err((key, verdict)) = check_by_key(&Cell, &history, |input| input.0) {
+            let stuck = match &verdict {
+                Verdict::Impossible(impossible) => history.get(impossible.stuck),
+                _ => None,
+            };
+            self.fail(
+                "each key is linearizable (K3)",
+                format_args!("{key:?} at {stuck:?}"),
+            );
+        }
+        self.checker.is_finished = true;
+    }
+}
