@@ -126,6 +126,8 @@ impl<'a, 'b> Grower<'a, 'b> {
                 .unwrap_or_else(|error| vec![error.to_string()]);
             for change in shards::changes(&self.witness()).await.unwrap_or_default() {
                 let mut known = self.growth.changes.iter();
+                // The other stages hit copies.
+                let is_spared = stage == Stage::Rebalance && change.new_shard.is_some();
                 if change.has_ended() && !known.any(|it| it.change.number == change.number) {
                     end = if change.is_undone() {
                         end
@@ -133,7 +135,7 @@ impl<'a, 'b> Grower<'a, 'b> {
                         self.run.now() + PATIENCE
                     };
                     self.record(stage, change);
-                } else if change.state == "running" {
+                } else if change.state == "running" && !is_spared {
                     self.inject(&change).await?;
                 }
             }
@@ -155,7 +157,12 @@ impl<'a, 'b> Grower<'a, 'b> {
         let witness = self.witness();
         let all = shards::shards(&witness).await?;
         let policy = last_policy(self.run.cluster.layout.policy).to_string();
-        if all.len() < HOSTS.into() {
+        let least = if stage == Stage::Split {
+            HOSTS / 2
+        } else {
+            HOSTS
+        };
+        if all.len() < least.into() {
             return Ok(vec![format!("there are {} shards", all.len())]);
         }
         let mut missing = match stage {

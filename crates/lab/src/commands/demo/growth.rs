@@ -43,8 +43,8 @@ impl Stage {
         match self {
             Self::Before => "load before",
             Self::Add => "three more hosts",
-            Self::Split => "splits",
-            Self::Rebalance => "rebalance",
+            Self::Split => "first splits",
+            Self::Rebalance => "moves and splits",
             Self::Policy => "change of policy",
             Self::After => "load after",
         }
