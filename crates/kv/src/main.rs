@@ -41,6 +41,8 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Time limit for remaining tasks at the end of the process.
 const EXIT_GRACE: Duration = Duration::from_millis(200);
+const REMOVED: &str =
+    "this host was removed from the cluster: order QUORATE ADD, or give an empty one a new id";
 
 /// Time for sending an answer, beyond the time limit of its request.
 const ANSWER_GRACE: Duration = Duration::from_millis(100);
@@ -240,8 +242,7 @@ async fn run(
     let failure = host.failure();
     host.stop().await;
     if is_removed {
-        let why = "this host was removed from the cluster: order QUORATE ADD, or give an empty one a new id";
-        return Err(End::new(ClusterEnd::REMOVED, why));
+        return Err(End::new(ClusterEnd::REMOVED, REMOVED));
     }
     let (mut serving, stopped) = (serving?, node.stopped().await);
     // Clients that wait hear that the member has stopped before the process ends.

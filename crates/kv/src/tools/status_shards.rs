@@ -25,6 +25,8 @@ const CHANGES: [&str; 8] = [
     "CHANGE", "KIND", "SHARD", "SLOTS", "POLICY", "HOSTS", "STATE", "REASON",
 ];
 
+const BELOW: &str = "see its goals below";
+const CUT_OFF: &str = "check its link to the leader";
 const GOALS: [&str; 4] = ["ABOUT", "GOAL", "LEVEL", "WHY"];
 
 /// Answers of one host about shards.
@@ -71,6 +73,16 @@ impl ShardReport {
     fn finding(&self, about: &str, goal: &str) -> Option<&Fields> {
         let mut all = self.findings.iter();
         all.find(|it| get(it, "about") == about && get(it, "goal") == goal)
+    }
+
+    /// Returns `true` if this goal of a shard is not met. The first log has those of the catalog.
+    fn misses(&self, shard: &str, goal: &str) -> bool {
+        let about = if shard == "0" {
+            "catalog".to_owned()
+        } else {
+            format!("shard {shard}")
+        };
+        self.finding(&about, goal).is_some()
     }
 
     /// Returns `true` if the cluster has replaced a silent host.
@@ -146,16 +158,8 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     let id = get(shard, "shard");
     let answer = |host: &str| all.get(host).copied()??.own.get(id);
     let running = || hosts(shard).filter_map(|host| answer(host)?.as_ref().ok());
-    let about = if id == "0" {
-        "catalog".to_owned()
-    } else {
-        format!("shard {id}")
-    };
-    let is_out = best.finding(&about, "service").is_some();
-    let (is_gone, is_missed) = (
-        |host: &&str| best.is_gone(host),
-        best.finding(&about, "copies").is_some(),
-    );
+    let (is_out, is_missed) = (best.misses(id, "service"), best.misses(id, "copies"));
+    let is_gone = |host: &&str| best.is_gone(host);
     let leads = |status: &Fields| get(status, "role") == "leader";
     let best = running().max_by_key(|it| (leads(it), number(it, "commit")));
     let leader = best.filter(|it| leads(it));
@@ -163,7 +167,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         _ if !all.contains_key(host) => Some((
             format!("host {host} down"),
             if is_out || is_missed {
-                "start it, or see its goals below".to_owned()
+                format!("start it, or {BELOW}")
             } else {
                 format!("start it, or order QUORATE DRAIN {host}")
             },
@@ -182,6 +186,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
             match health(status, lag.map(|(last, own)| last.saturating_sub(own))) {
                 ("ok", _) => None,
                 ("no leader", step) if leader.is_none() => Some(("no leader".to_owned(), step)),
+                ("no leader", _) => Some((format!("no leader on {host}"), CUT_OFF.to_owned())),
                 (health, step) => Some((format!("{health} on {host}"), step)),
             }
         }
@@ -196,14 +201,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     });
     let (health, next_step) = lost(shard, leader.is_some(), running())
         .or(worst.map(|it| it.0))
-        .or_else(|| {
-            is_out.then(|| {
-                (
-                    "does not serve".to_owned(),
-                    "see its goals below".to_owned(),
-                )
-            })
-        })
+        .or_else(|| is_out.then(|| ("does not serve".to_owned(), BELOW.to_owned())))
         .unwrap_or_else(|| ("ok".to_owned(), String::new()));
     [
         id,

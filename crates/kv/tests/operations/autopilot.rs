@@ -200,6 +200,16 @@ fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
 }
 
 #[test]
+fn a_copy_that_does_not_hear_its_leader_is_a_problem() {
+    let hosts = Cluster::start(&["--allow-faults"]);
+    hosts.order("QUORATE DATABASE 1 CREATE primary-backup HOSTS 1 2 3");
+    hosts.settles(2, |shards| shards[1]["leader"] == "1");
+    assert_eq!(hosts.ask(3, "QUORATE SHARD 1 FAULT 1 both cut"), OK);
+    hosts.shows(1, "host 3 does not hear host 1, which leads it");
+    hosts.shows(1, "no leader on 3 check its link to the leader");
+}
+
+#[test]
 fn settings_that_contradict_the_seeds_are_refused() {
     let hosts = Cluster::new();
     let seeds = hosts.peers(&[1, 2, 3]);

@@ -97,11 +97,8 @@ impl Cluster {
         let host = Host::start(config.host).await?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
-        let kinds = config
-            .machines
-            .iter()
-            .map(|(kind, it)| (kind.clone(), it.type_id))
-            .collect();
+        let kinds = config.machines.iter();
+        let kinds = kinds.map(|(kind, it)| (kind.clone(), it.type_id)).collect();
         let (view, views) = watch::channel(View::default());
         let program = Typed {
             machines: config.machines,

@@ -8,6 +8,7 @@ use quorate_cluster::{Goal, Health, HostState, LogHealth, LogId};
 use super::status::Fields;
 use crate::catalog::{ClusterCatalog, ShardId};
 use crate::reconciler::{Goals, Need, failures};
+use crate::server::shard::Shard;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
 
@@ -44,7 +45,7 @@ impl Finding {
 
 impl ClusterHealth {
     /// Asks the keeper. Returns `None` if this host has none.
-    pub(crate) async fn of<M>(router: &Router<M>) -> Option<Self> {
+    pub(crate) async fn of<M: Shard>(router: &Router<M>) -> Option<Self> {
         let (keeping, own) = (&router.keeping, router.maps.borrow().own);
         let (logs, known) = keeping
             .ask(|keeper, known| (keeper.health(), known.cloned()))
@@ -63,6 +64,31 @@ impl ClusterHealth {
             }
             Some((known, goals)) => this.add_goals(&known, goals),
             None => {}
+        }
+        // Only this host knows that. To the others, its copy is whole.
+        let map = router.map();
+        for log in this
+            .logs
+            .logs
+            .iter()
+            .filter(|it| it.serves && it.hosts.contains(&own))
+        {
+            let id = ShardId::from(log.id);
+            let is_cut_off = map
+                .routes
+                .get(&id)
+                .is_some_and(|it| it.member.is_leaderless());
+            if let Some(leader) = log.leader.filter(|_| is_cut_off) {
+                let why = format!(
+                    "host {own} does not hear host {leader}, which leads it: check their link"
+                );
+                this.more.push(Finding::new(
+                    format_args!("shard {id}"),
+                    "copies",
+                    true,
+                    why,
+                ));
+            }
         }
         for (id, slots) in keeping.frozen(FROZEN_MAX) {
             let why = format!(
