@@ -26,7 +26,7 @@ impl World {
             catalog.logs_of(*host).is_empty() && !first.head.members.votes(*host) && !has_keys
         };
         let is_placed =
-            |log: &Log| log.hosts.len() == log.copies.into() && log.wanted_hosts.is_empty();
+            |log: &Log| log.hosts.len() == usize::from(log.copies) && log.wanted_hosts.is_empty();
         let is_met = !known.placement.is_inherited
             && first.head.members.members().len() == self.hosts.len()
             && known.policies.is_empty()
