@@ -166,7 +166,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     let problem = |host: &str| match answer(host) {
         _ if !all.contains_key(host) => Some((
             format!("host {host} down"),
-            if is_out || is_missed {
+            if is_missed {
                 format!("start it, or {BELOW}")
             } else {
                 format!("start it, or order QUORATE DRAIN {host}")
@@ -200,8 +200,10 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         (!is_stopped, health != "no leader", !all.contains_key(*host))
     });
     let (health, next_step) = lost(shard, leader.is_some(), running())
-        .or(worst.map(|it| it.0))
-        .or_else(|| is_out.then(|| ("does not serve".to_owned(), BELOW.to_owned())))
+        .or(worst
+            .map(|it| it.0)
+            .filter(|it| !is_out || !it.0.ends_with(" down")))
+        .or_else(|| is_out.then(|| outage(shard, all)))
         .unwrap_or_else(|| ("ok".to_owned(), String::new()));
     [
         id,
@@ -215,6 +217,21 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         &next_step,
     ]
     .map(str::to_owned)
+}
+
+/// Returns health and next step of a shard that takes no writes.
+fn outage(shard: &Fields, all: &ShardReports) -> (String, String) {
+    let down: Vec<_> = hosts(shard).filter(|it| !all.contains_key(*it)).collect();
+    let (start, id) = (
+        format!("start hosts {}", down.join(",")),
+        get(shard, "shard"),
+    );
+    let step = match down.len() {
+        0 => BELOW.to_owned(),
+        count if count < hosts(shard).count() => start,
+        _ => format!("{start}, or lose its keys with QUORATE SHARD {id} GIVE-UP"),
+    };
+    ("does not serve".to_owned(), step)
 }
 
 /// Returns health and next step of a shard if too few hosts have its data.
