@@ -1,1 +1,162 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::sync::Arc;
+
+use super::*;
+
+fn ids(hosts: impl IntoIterator<Item = u64>) -> Vec<NodeId> {
+    hosts.into_iter().map(NodeId).collect()
+}
+
+struct Cluster(Option<Arc<Catalog>>);
+
+impl Cluster {
+    /// Returns a cluster with data set 1 on three hosts.
+    fn with_shards(count: u16) -> Self {
+        let mut this = Self(None);
+        this.order(Order::Found(Policy::default())).unwrap();
+        let shards = this.get().place(Policy::default(), (count, 3), &ids(1..=3));
+        let create = Order::Create {
+            data_set: 1,
+            shards: shards.unwrap(),
+            port_offset: 0,
+            is_cluster: true,
+        };
+        this.order(create).unwrap();
+        this
+    }
+
+    fn get(&self) -> &Catalog {
+        self.0.as_ref().unwrap()
+    }
+
+    fn order(&mut self, order: Order) -> Result<u32, String> {
+        let before = self.0.as_deref().cloned();
+        let outcome = Catalog::apply(&mut self.0, order);
+        assert!(outcome.is_ok() || self.0.as_deref() == before.as_ref());
+        outcome
+    }
+
+    fn open(&mut self, goals: Vec<(ShardId, Goal)>) -> Result<u32, String> {
+        let after = self.get().last_change;
+        self.order(Order::Change { after, goals })
+    }
+
+    fn split(&mut self, id: u32, at: u16) -> Result<u32, String> {
+        let mut goal = self.get().shards[&ShardId(id)].as_goal(&ids(1..=3));
+        goal.slots = Slots::new(at, goal.slots.end());
+        self.open(vec![(ShardId(id), goal)])
+    }
+
+    /// Carries out a plan for these hosts, and returns its number of changes.
+    fn rebalance(&mut self, hosts: &[NodeId], evens: bool) -> usize {
+        let goals = self.get().rebalance((hosts, &ids(1..=3)), evens).unwrap();
+        let count = goals.len();
+        self.open(goals).unwrap();
+        while let Some((id, _)) = { self.get().due().next() } {
+            self.order(Order::Finish(id, Position(1))).unwrap();
+        }
+        count
+    }
+
+    /// Returns the numbers of the shards of data set 1 that a host holds and leads.
+    fn share(&self, host: NodeId) -> (usize, usize) {
+        let shards = || self.get().serving().filter(|(_, it)| it.data_set == 1);
+        let leads = shards().filter(|(_, it)| it.as_goal(&[]).hosts[0] == host);
+        (
+            shards().filter(|(_, it)| it.hosts.contains(&host)).count(),
+            leads.count(),
+        )
+    }
+}
+
+#[test]
+fn the_first_end_of_a_change_counts() {
+    let undo = |id| Order::Undo(id, "no".into());
+    let mut cluster = Cluster::with_shards(1);
+    let undone = cluster.split(1, 100).unwrap();
+    assert!(cluster.split(1, 200).unwrap_err().contains("under way"));
+    cluster.order(Order::Start(undone, NodeId(1))).unwrap();
+    assert!(cluster.order(Order::Start(undone, NodeId(2))).is_err());
+    cluster.order(undo(undone)).unwrap();
+    assert!(cluster.order(Order::Finish(undone, Position(9))).is_err());
+    let done = cluster.split(1, 100).unwrap();
+    for _ in 0..2 {
+        cluster.order(Order::Finish(done, Position(9))).unwrap();
+    }
+    assert!(cluster.order(undo(done)).is_err());
+    let shards = cluster.get().shards.iter().skip(1);
+    let shards: Vec<_> = shards
+        .map(|(id, it)| (id.0, it.slots, it.generation, it.index_base))
+        .collect();
+    let (lower, upper) = (Slots::new(0, 100), Slots::new(100, Slots::COUNT));
+    assert_eq!(shards, [(1, lower, 3, 0), (3, upper, 1, 9)]);
+}
+
+#[test]
+fn limits_are_refused_in_clear_words() {
+    let mut cluster = Cluster::with_shards(1023);
+    assert_eq!(
+        cluster.split(1, 1),
+        Err("a cluster has at most 1024 shards".into())
+    );
+    assert!(
+        cluster
+            .split(0, 1)
+            .unwrap_err()
+            .contains("DATABASE 0 CLUSTER")
+    );
+    let mut goal = cluster.get().shards[&ShardId(1)].as_goal(&[]);
+    for hosts in [ids(1..=17), ids([1, 1]), ids([])] {
+        goal.hosts = hosts;
+        let refusal = cluster.open(vec![(ShardId(1), goal.clone())]);
+        assert_eq!(refusal, Err("a shard has 1 to 16 different hosts".into()));
+    }
+}
+
+#[test]
+fn a_rebalance_gives_each_host_an_equal_share_and_a_second_one_changes_nothing() {
+    for (shards, count) in [
+        (2, 6),
+        (6, 6),
+        (8, 4),
+        (16, 16),
+        (64, 32),
+        (256, 64),
+        (48, 48),
+        (7, 5),
+    ] {
+        let (mut cluster, hosts) = (Cluster::with_shards(shards), ids(1..=count));
+        assert!(cluster.rebalance(&hosts, true) > 0);
+        let (held, led): (Vec<_>, Vec<_>) = hosts.iter().map(|host| cluster.share(*host)).unzip();
+        for share in [held, led] {
+            let spread = share.iter().max().unwrap() - share.iter().min().unwrap();
+            assert!(spread <= 1, "{shards} shards on {count} hosts: {share:?}");
+        }
+        assert_eq!(cluster.rebalance(&hosts, true), 0);
+        assert_eq!(cluster.get().shards[&ShardId::FIRST].slots, Slots::ALL);
+    }
+}
+
+#[test]
+fn a_drain_also_takes_database_0_out_of_the_first_log() {
+    let mut cluster = Cluster::with_shards(2);
+    cluster.order(Order::Drain(NodeId(2), true)).unwrap();
+    let three = ids(1..=3);
+    assert_eq!(
+        cluster.get().rebalance((&three, &three), false),
+        Err(ShardId::FIRST)
+    );
+    assert_eq!(cluster.rebalance(&ids(1..=4), false), 3);
+    assert!(
+        cluster
+            .get()
+            .serving()
+            .all(|(_, it)| it.hosts == ids([1, 3, 4]))
+    );
+    assert_eq!(
+        cluster.get().logs_of(NodeId(2)).len(),
+        2,
+        "until they have settled"
+    );
+}
