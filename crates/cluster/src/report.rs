@@ -61,7 +61,8 @@ pub(crate) struct CopyReport {
     pub(crate) mebibytes: u64,
     /// Its last log index, if it is a backup that has long heard no primary.
     pub(crate) orphan: Option<Position>,
-    /// `true` if it is in memory and counts, but too many of its voters are empty for a quorum.
+    /// `true` if it is in memory and counts, but too many of its voters are empty for a quorum, or
+    /// are stranded with a later configuration.
     pub(crate) is_stranded: bool,
 }
 

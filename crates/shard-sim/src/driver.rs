@@ -204,7 +204,7 @@ impl World {
         settings
     }
 
-    fn needs_keeper(&self, host: NodeId) -> bool {
+    pub(crate) fn needs_keeper(&self, host: NodeId) -> bool {
         let first = &self.logs[&FIRST].replicas[&host];
         let is_due = self.hosts[&host].saved.is_some() || self.plan.goals.managed.is_some();
         first.applied.store.catalog().is_some() || (is_due && first.history.is_some())

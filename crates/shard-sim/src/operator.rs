@@ -8,7 +8,7 @@ use quorate_kv::reconciler::{Logs, moves};
 use quorate_kv::store::Slots;
 
 use crate::host::Process;
-use crate::log::{FIRST, Replica, Request};
+use crate::log::{FIRST, Request};
 use crate::rare::Rare;
 use crate::world::{Sim, World, ms};
 
@@ -215,10 +215,11 @@ impl World {
         let active: Vec<_> = known.placement.active().collect();
         let first = &self.logs[&FIRST];
         let is_removed = |host| known.placement.state_of(host) == HostState::Removed;
-        let is_out = |(host, copy): &(&NodeId, &Replica)| {
-            !first.head.members.contains(**host) && (copy.history.is_none() || is_removed(**host))
+        // One that knows of no catalog runs no keeper, so it is not heard.
+        let is_out = |host: &NodeId| {
+            !first.head.members.contains(*host) && (!self.needs_keeper(*host) || is_removed(*host))
         };
-        if let Some((&host, _)) = first.replicas.iter().find(is_out) {
+        if let Some(host) = self.host_ids().into_iter().find(is_out) {
             let add = ClusterOrder::Place(vec![Placing::Add(host, HostRecord::default())]);
             self.submit(FIRST, leader, &Request::Command(add.encode()));
             let add = Change::Add(Member::learner(host, ""));
