@@ -1,6 +1,6 @@
 //! Multi-Paxos as a deterministic replicated log.
 //!
-//! [`Paxos`] is one member. It is a pure state machine behind [`ReplicatedLog`](quorate_core::ReplicatedLog), without I/O,
+//! [`Paxos`] is one member. It is a pure state machine behind [`ReplicatedLog`], without I/O,
 //! clock or other sources of randomness.
 //!
 //! # The protocol
@@ -33,10 +33,10 @@
 //! This program runs three members in one thread. Queues replace disks and network.
 //!
 //! ```
-//! use quorate_core::{
-//!     Batch, Input, Instant, CommandId, PersistedState, NodeId, Outbox, Output, ReplicatedLog, RoleKind, Ticket,
+//! use quorate_paxos::{
+//!     Batch, CommandId, Input, Instant, NodeId, Outbox, Output, Paxos, PaxosConfig,
+//!     PersistedState, ReplicatedLog, RoleKind, Ticket,
 //! };
-//! use quorate_paxos::{Paxos, PaxosConfig};
 //!
 //! let ids = [1, 2, 3].map(NodeId);
 //! let mut now = Instant::ZERO;
@@ -130,3 +130,10 @@ pub use config::{ConfigError, Lease, PaxosConfig, Quorums};
 pub use message::{Accepted, Message, Offer, Promise};
 pub use paxos::Paxos;
 pub use record::Record;
+
+// The names that a driver needs, so that it can depend on this crate alone.
+#[doc(no_inline)]
+pub use quorate_core::{
+    Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
+    RestoreError, RoleKind, SnapshotMeta, Ticket, decode, encode,
+};

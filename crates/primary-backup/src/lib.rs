@@ -1,11 +1,11 @@
 //! Primary-backup replication without consensus, as a deterministic replicated log.
 //!
-//! [`PrimaryBackup`] is one member. It implements [`ReplicatedLog`](quorate_core::ReplicatedLog):
+//! [`PrimaryBackup`] is one member. It implements [`ReplicatedLog`]:
 //! [`step`](quorate_core::ReplicatedLog::step) takes an input and returns the resulting messages, records and commits. It
 //! never blocks or fails, and it has no clock, thread, socket or file.
 //!
 //! **There are no elections.** An operator appoints the primary. If the primary fails, there are no writes until the
-//! operator promotes a backup. The possible loss depends on the [`WriteAck`](quorate_core::WriteAck) level and on the chosen
+//! operator promotes a backup. The possible loss depends on the [`WriteAck`] level and on the chosen
 //! backup. [`PrimaryBackup::claim`] describes it in one sentence, and `docs/primary-backup.md` in detail.
 //!
 //! # The protocol
@@ -27,7 +27,7 @@
 //! one of the current epoch. A backup commits up to the primary's commit index, as far as it has compared its log with the
 //! primary's.
 //!
-//! **Promotions.** After [`Input::Promote`](quorate_core::Input::Promote), a member first asks the others for their last
+//! **Promotions.** After [`Input::Promote`], a member first asks the others for their last
 //! entries ([`Message::Inquire`]), while a running primary accepts no writes. Then it asks them to agree to the new epoch
 //! ([`Message::Fence`]), and starts to serve. The promotion is rejected if another member has more entries, or, with
 //! `quorum`, if no quorum answers. A promotion by force asks nobody. [`Report::Promoted`](quorate_core::Report::Promoted)
@@ -36,7 +36,7 @@
 //! **Diverged states.** A backup or an old primary may have committed entries that the new primary does not have. It removes
 //! them from its log and continues replication at once. But its state machine cannot undo them, so its state has *diverged*.
 //! It receives no entries until a snapshot from beyond its last position has replaced it. The primary requests such a
-//! snapshot ([`Output::Snapshot`](quorate_core::Output::Snapshot)), and extends its log with no-ops up to there if
+//! snapshot ([`Output::Snapshot`]), and extends its log with no-ops up to there if
 //! necessary. The loss is [reported](quorate_core::Report::Lost), with the number of entries if the log still shows where
 //! the histories part.
 //!
@@ -45,7 +45,7 @@
 //! section 6), and `quorum` and `all` then apply to both halves. Learners receive all entries and have no vote. A promotion
 //! asks the voters of the configuration in force at the promoted member.
 //!
-//! **Leadership transfers.** After [`Input::Transfer`](quorate_core::Input::Transfer), the primary accepts no proposals,
+//! **Leadership transfers.** After [`Input::Transfer`], the primary accepts no proposals,
 //! waits until another member has its whole log, and asks that one to take over ([`Message::Handover`]). The promotion then
 //! also needs the agreement of the old primary, so no write is lost at any level. A primary that is removed by a change of
 //! members transfers leadership automatically.
@@ -90,11 +90,10 @@
 //! ```
 //! use std::collections::VecDeque;
 //!
-//! use quorate_core::{
-//!     Batch, Input, Instant, CommandId, Mark, PersistedState, NodeId, Outbox, Output, ReplicatedLog, Ticket,
-//!     WriteAck,
+//! use quorate_primary_backup::{
+//!     Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
+//!     PrimaryBackup, PrimaryBackupConfig, ReplicatedLog, Ticket, WriteAck,
 //! };
-//! use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 //!
 //! let ids = [NodeId(1), NodeId(2), NodeId(3)];
 //! let mut members: Vec<PrimaryBackup> = ids
@@ -144,7 +143,7 @@
 //! let everywhere = [0, 1, 2].map(|member| (member, b"hello".to_vec()));
 //! assert_eq!(committed, everywhere);
 //! assert!(members[0].claim().contains("every member's disk"));
-//! # Ok::<(), quorate_core::RestoreError>(())
+//! # Ok::<(), quorate_primary_backup::RestoreError>(())
 //! ```
 #![no_std]
 #![forbid(unsafe_code)]
@@ -177,3 +176,10 @@ pub use epoch::{Named, Point, ROUND_MAX, STARTS, appoint, appointment};
 pub use member::PrimaryBackup;
 pub use message::{Append, Holding, Message, Missing, Run};
 pub use record::{Record, Standing};
+
+// The names that a driver needs, so that it can depend on this crate alone.
+#[doc(no_inline)]
+pub use quorate_core::{
+    Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
+    RestoreError, RoleKind, SnapshotMeta, Ticket, WriteAck, decode, encode,
+};

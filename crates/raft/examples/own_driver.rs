@@ -13,11 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate_core::{
-    Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
-    RoleKind, SnapshotMeta, Ticket, decode, encode,
+use quorate_raft::{
+    Batch, CommandId, Input, Instant, Mark, Message, NodeId, Outbox, Output, PersistedState, Raft,
+    RaftConfig, ReplicatedLog, RoleKind, SnapshotMeta, Ticket, decode, encode,
 };
-use quorate_raft::{Message, Raft, RaftConfig};
 use serde::{Deserialize, Serialize};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;

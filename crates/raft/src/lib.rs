@@ -1,6 +1,6 @@
 //! Raft as a deterministic replicated log.
 //!
-//! [`Raft`] is one member. It implements [`ReplicatedLog`](quorate_core::ReplicatedLog):
+//! [`Raft`] is one member. It implements [`ReplicatedLog`]:
 //! [`step`](quorate_core::ReplicatedLog::step) takes an input and returns the resulting messages, records and commits. It
 //! never blocks or fails, and it has no clock, thread, socket or file.
 //!
@@ -74,10 +74,10 @@
 //! ```
 //! use std::collections::VecDeque;
 //!
-//! use quorate_core::{
-//!     Batch, Input, Instant, CommandId, Mark, PersistedState, NodeId, Outbox, Output, ReplicatedLog, Ticket,
+//! use quorate_raft::{
+//!     Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, Raft,
+//!     RaftConfig, ReplicatedLog, Ticket,
 //! };
-//! use quorate_raft::{Raft, RaftConfig};
 //!
 //! let ids = [NodeId(1), NodeId(2), NodeId(3)];
 //! let mut members: Vec<Raft> = ids
@@ -126,7 +126,7 @@
 //! chosen.sort();
 //! let everywhere = [0, 1, 2].map(|member| (member, b"hello".to_vec()));
 //! assert_eq!(chosen, everywhere);
-//! # Ok::<(), quorate_core::RestoreError>(())
+//! # Ok::<(), quorate_raft::RestoreError>(())
 //! ```
 #![no_std]
 #![forbid(unsafe_code)]
@@ -161,3 +161,10 @@ pub use message::{Append, Message, Run};
 pub use raft::Raft;
 pub use record::Record;
 pub use term::{Point, Term};
+
+// The names that a driver needs, so that it can depend on this crate alone.
+#[doc(no_inline)]
+pub use quorate_core::{
+    Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
+    RestoreError, RoleKind, SnapshotMeta, Ticket, decode, encode,
+};
