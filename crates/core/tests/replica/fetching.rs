@@ -185,8 +185,14 @@ fn what_another_member_fetches_stays_with_the_log_behind_it_until_it_is_there() 
     bench.after(30_000);
     assert_eq!(next(&mut bench), (vec![snapshot(2)], 2));
     bench.order(Order::Matched(2));
-    assert_eq!(next(&mut bench), (vec![snapshot(2)], 5));
-    assert_eq!(next(&mut bench), (vec![], 6));
+    assert_eq!(
+        next(&mut bench),
+        (vec![snapshot(2)], 2),
+        "it lacks the entries behind it"
+    );
+    bench.order(Order::Matched(6));
+    assert_eq!(next(&mut bench), (vec![snapshot(2)], 6));
+    assert_eq!(next(&mut bench), (vec![], 7));
 }
 
 #[test]

@@ -118,11 +118,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Stops keeping snapshots for members that have caught up or are silent.
+    ///
+    /// A member that has only just loaded its snapshot still needs the entries that the newest one
+    /// covers. Without them it would fetch that one too, and perhaps never catch up.
     fn settle_receivers(&mut self, now: Instant) {
         let (leads, peers) = (self.leads(), self.log.peers());
+        let covered = self
+            .snapshots
+            .newest()
+            .map_or(Position::ZERO, |it| it.position);
         self.serving.settle(now, leads, |id, position| {
             let mut peers = peers.iter();
-            peers.any(|peer| peer.id == id && peer.matched >= position)
+            peers.any(|peer| peer.id == id && peer.matched >= position.max(covered))
         });
     }
 
