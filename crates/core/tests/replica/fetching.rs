@@ -360,6 +360,6 @@ fn the_log_stays_behind_an_offer_as_long_as_a_member_fetches_elsewhere_what_stan
     let snapshot = snapshot(2);
     bench.receive(3, ReplicaMessage::Hold { snapshot });
     assert_eq!([next(&mut bench), next(&mut bench)], [2, 2]);
-    bench.order(Order::Matched(2));
+    bench.order(Order::Matched(4));
     assert_eq!(next(&mut bench), 4);
 }
