@@ -27,6 +27,7 @@ const TOOLS: Names = &[
     "quorate-netsim",
     "quorate-shard-sim",
     "quorate-test-kit",
+    "quorate-tutorial",
     "xtask",
 ];
 
@@ -67,6 +68,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             ],
             &[],
         ),
+        // It uses what a reader of the tutorial has.
+        "quorate-tutorial" => (&["quorate"], &[]),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

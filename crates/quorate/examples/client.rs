@@ -1,4 +1,4 @@
-//! Calls a cluster from a process that is not a member.
+//! Calls a log on `Host`s from a process that is not a member. For a `Cluster`, use `ClusterClient`.
 //!
 //! Each member serves clients on a port of its own. The client numbers its commands, and repeats one
 //! through another member without a second effect. The example `jobs` does this with real processes.
@@ -7,9 +7,9 @@
 
 use std::error::Error;
 
-use quorate::core::{ApplyContext, ClusterId, NodeId, Position, ReadLevel, TypedStateMachine};
-use quorate::node::{Client, ClientConfig, Node, NodeConfig, PortConfig, Queryable, serve_clients};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, Client, ClientConfig, ClusterId, Host, HostConfig, LogConfig, NodeId};
+use quorate::{PortConfig, Position, Queryable, Raft, RaftConfig, ReadLevel};
+use quorate::{TypedStateMachine, serve_clients};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
@@ -41,20 +41,17 @@ impl Queryable for Sum {
 pub async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let voters = [NodeId(1), NodeId(2), NodeId(3)];
-    let (mut members, mut addresses) = (Vec::<Node<Sum>>::new(), Vec::new());
+    let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
     for id in voters {
-        let config = NodeConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
-        let raft = RaftConfig::for_voters(&voters);
-        let node = Node::start::<Raft>(config, raft, Sum::default).await?;
+        let earlier = voters.into_iter().zip(hosts.iter().map(Host::address));
+        let config = HostConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
+        let host = Host::start(config.peers(earlier).repair(true)).await?;
+        let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&voters), Sum::default);
+        let node = host.found("sum", log).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         addresses.push(listener.local_addr()?);
-        tokio::spawn(serve_clients(node.clone(), listener, PortConfig::default()));
-        members.push(node);
-    }
-    for (id, member) in voters.into_iter().zip(&members) {
-        for other in &members {
-            other.set_peer(id, member.address());
-        }
+        tokio::spawn(serve_clients(node, listener, PortConfig::default()));
+        hosts.push(host);
     }
 
     // From here on, only the addresses are used: this could be another process.
@@ -62,7 +59,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     let mut feed = client.feed(Position(1));
     for number in 1..=10 {
         if number == 6 {
-            members[0].stop().await;
+            hosts[0].stop().await;
         }
         let applied = client.execute(&number).await?;
         let change = feed.next().await?;
@@ -74,8 +71,8 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     let sum = client.read(ReadLevel::Linearizable, &()).await?.reply;
     assert_eq!(sum, 55, "each command counts once");
     println!("ten commands, of which five came after the first member had stopped");
-    for member in &members[1..] {
-        member.stop().await;
+    for host in &hosts[1..] {
+        host.stop().await;
     }
     Ok(())
 }

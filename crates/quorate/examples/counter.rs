@@ -1,68 +1,48 @@
-//! Three members in one process replicate counters, and survive a restart.
+//! Three hosts in one process replicate a counter, which outlives one of them.
 
-use std::{collections::BTreeMap, error::Error, path::Path};
+use quorate::{ApplyContext, Cluster, ClusterConfig, LogSpec, NodeId};
+use quorate::{Queryable, ReadLevel, TypedStateMachine};
 
-use quorate::{ApplyContext, ClusterId, Host, HostConfig, LogConfig, Node, NodeId};
-use quorate::{Raft, RaftConfig, ReadLevel, TypedStateMachine};
-use serde::{Deserialize, Serialize};
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Counter(u64);
 
-/// The replicated state: counters with names.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Counters(BTreeMap<String, u64>);
-
-#[derive(Serialize, Deserialize)]
-enum Command {
-    Add { name: String, amount: u64 },
-    Remove { name: String },
-}
-
-impl TypedStateMachine for Counters {
-    type Command = Command;
+impl TypedStateMachine for Counter {
+    type Command = u64;
     type Reply = u64;
 
-    fn apply(&mut self, _: ApplyContext, command: Command) -> u64 {
-        match command {
-            Command::Add { name, amount } => {
-                let counter = self.0.entry(name).or_default();
-                *counter += amount;
-                *counter
-            }
-            Command::Remove { name } => self.0.remove(&name).unwrap_or(0),
-        }
+    fn apply(&mut self, _: ApplyContext, amount: u64) -> u64 {
+        self.0 = self.0.saturating_add(amount);
+        self.0
     }
 }
 
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+impl Queryable for Counter {
+    type Query = ();
+    type Answer = u64;
 
-/// Starts three hosts, each with a directory of its own, new or not, and a log on them.
-async fn start(dir: &Path) -> Result<(Vec<Host>, Vec<Node<Counters>>), Box<dyn Error>> {
-    let (mut hosts, mut members) = (Vec::<Host>::new(), Vec::new());
-    for id in VOTERS {
-        let earlier = VOTERS.into_iter().zip(hosts.iter().map(Host::address));
-        let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-        let host = Host::start(config.peers(earlier).repair(true)).await?;
-        let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Counters::default);
-        members.push(host.found("counters", log).await?);
-        hosts.push(host);
+    fn query(&self, (): ()) -> u64 {
+        self.0
     }
-    Ok((hosts, members))
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let dir = std::env::temp_dir().join(format!("counters-{}", std::process::id()));
-    for expected in [3, 6] {
-        let (hosts, members) = start(&dir).await?;
-        // Any member takes commands. The reply comes once a majority has the command on disk.
-        let (name, amount) = ("visits".into(), 3);
-        members[0].execute(&Command::Add { name, amount }).await?;
-        // A linearizable read sees every acknowledged command, on any member, also after a restart.
-        let read = members[2].read(ReadLevel::Linearizable, |counters, _| counters.0["visits"]);
-        assert_eq!(read.await?, expected);
-        println!("{expected} visits");
-        for host in hosts {
-            host.stop().await;
-        }
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let dir = std::env::temp_dir().join(format!("counter-{}", std::process::id()));
+    let seeds = [1, 2, 3].map(|id| (NodeId(id), format!("127.0.0.1:730{id}")));
+    let mut hosts = Vec::new();
+    for (id, _) in &seeds {
+        let config = ClusterConfig::new(*id, dir.join(id.to_string()), seeds.clone());
+        hosts.push(Cluster::start(config.machine("counter", Counter::default)).await?);
+    }
+    let spec = LogSpec::new("raft".parse()?); // any policy, such as "paxos/pull"
+    let visits = hosts[0].create::<Counter>("visits", spec).await?;
+    visits.execute(&3).await?; // returns once two of the three disks have it
+
+    hosts[0].shutdown().await;
+    assert_eq!(visits.read(ReadLevel::Linearizable, &()).await?.reply, 3);
+    println!("3 visits, also without host 1");
+    for host in hosts {
+        host.shutdown().await;
     }
     Ok(std::fs::remove_dir_all(dir)?)
 }

@@ -10,10 +10,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate::core::{ApplyContext, ClusterId, MalformedSnapshot, NodeId, ReadLevel};
-use quorate::core::{SnapshotSource, StateMachine};
-use quorate::node::{Node, NodeConfig, Session, SessionConfig};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, ClusterId, Host, HostConfig, LogConfig, MalformedSnapshot, Node};
+use quorate::{NodeId, Raft, RaftConfig, ReadLevel, Session, SessionConfig};
+use quorate::{SnapshotSource, StateMachine};
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -85,21 +84,21 @@ impl SnapshotSource for Lines {
     }
 }
 
-type Members = BTreeMap<NodeId, Node<Ledger>>;
+type Hosts = BTreeMap<NodeId, Host>;
 
-/// Starts a member from its directory, new or not, and tells the others its address.
-async fn start(id: NodeId, dir: &Path, members: &mut Members) -> Result<(), Box<dyn Error>> {
-    let mut config = NodeConfig::new(ClusterId(2026), id, dir.join(format!("member-{id}")));
-    config.peers = members
-        .iter()
-        .map(|(id, node)| (*id, node.address().to_owned()))
-        .collect();
-    let node = Node::start::<Raft>(config, RaftConfig::new(id, &VOTERS), Ledger::default).await?;
-    for other in members.values() {
-        other.set_peer(id, node.address());
+/// Starts a host from its directory, new or not, and returns its member of the log.
+async fn start(id: NodeId, dir: &Path, hosts: &mut Hosts) -> Result<Node<Ledger>, Box<dyn Error>> {
+    let config = HostConfig::new(ClusterId(2026), id, dir.join(format!("host-{id}")));
+    let peers = hosts.iter().map(|(id, host)| (*id, host.address()));
+    let host = Host::start(config.peers(peers).repair(true)).await?;
+    // It has a new port after each start.
+    for other in hosts.values() {
+        other.set_peer(id, host.address());
     }
-    members.insert(id, node);
-    Ok(())
+    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Ledger::default);
+    let member = host.found("ledger", log).await?;
+    hosts.insert(id, host);
+    Ok(member)
 }
 
 /// Pays exactly once, even if members fail meanwhile: the session repeats the command under its number until the outcome is
@@ -120,9 +119,9 @@ async fn leader(member: &Node<Ledger>) -> Result<NodeId, Box<dyn Error>> {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let mut members = Members::new();
+    let (mut hosts, mut members) = (Hosts::new(), BTreeMap::new());
     for id in VOTERS {
-        start(id, dir.path(), &mut members).await?;
+        members.insert(id, start(id, dir.path(), &mut hosts).await?);
     }
     let first = leader(&members[&VOTERS[0]]).await?;
     println!("member {first} leads");
@@ -137,14 +136,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let nonsense = members[&first].propose("steal alice 90".into()).await?;
     println!("a command that makes no sense: {:?}", nonsense.reply);
 
-    let stopped = members.remove(&first).ok_or("the leader is a member")?;
+    let stopped = hosts.remove(&first).ok_or("the leader is a member")?;
     stopped.stop().await;
     let gone = Instant::now();
     let balance = pay(&session, "alice", 10).await?;
     let outage = gone.elapsed();
     println!("member {first} stopped; {outage:.0?} later alice has {balance}");
 
-    start(first, dir.path(), &mut members).await?;
+    members.insert(first, start(first, dir.path(), &mut hosts).await?);
     let back = &members[&first];
     let read = back.read(ReadLevel::Linearizable, |ledger, stamp| {
         (ledger.accounts.get("alice").copied(), stamp.applied)
@@ -175,8 +174,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         digests[0].applied, digests[0].digest
     );
 
-    for member in members.values() {
-        member.stop().await;
+    for host in hosts.values() {
+        host.stop().await;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Serves replicated counters over HTTP with axum. Any member answers any request.
+//! Serves replicated counters over HTTP with axum. Any host answers any request.
 //!
 //! `cargo run --example http`
 
@@ -9,9 +9,8 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
-use quorate::core::{ApplyContext, ClusterId, NodeId, ReadLevel, RequestError, TypedStateMachine};
-use quorate::node::{Node, NodeConfig};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, Client, ClientError, Cluster, ClusterConfig, LogSpec, NodeId};
+use quorate::{Queryable, ReadLevel, RequestError, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -31,28 +30,36 @@ impl TypedStateMachine for Counters {
     }
 }
 
+impl Queryable for Counters {
+    type Query = String;
+    type Answer = u64;
+
+    fn query(&self, name: String) -> u64 {
+        self.0.get(&name).copied().unwrap_or(0)
+    }
+}
+
 type Answer = Result<String, (StatusCode, String)>;
 
-/// Tells the client if it may repeat the request.
-fn failed(error: RequestError) -> (StatusCode, String) {
+/// Tells the caller if it may repeat the request.
+fn failed(error: &ClientError) -> (StatusCode, String) {
     let status = match error {
-        // The counter may have grown. A session would make the repetition safe.
-        RequestError::Unknown => StatusCode::GATEWAY_TIMEOUT,
+        // The counter may have grown, or has, so a repetition could count twice.
+        ClientError::Request(RequestError::Unknown) => StatusCode::GATEWAY_TIMEOUT,
+        ClientError::Answer(_) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, error.to_string())
 }
 
-async fn show(State(node): State<Node<Counters>>, Path(name): Path<String>) -> Answer {
-    let read = node.read(ReadLevel::Linearizable, move |counters, _| {
-        counters.0.get(&name).copied()
-    });
-    Ok(read.await.map_err(failed)?.unwrap_or(0).to_string())
+async fn show(State(log): State<Client<Counters>>, Path(name): Path<String>) -> Answer {
+    let read = log.read(ReadLevel::Linearizable, &name).await;
+    Ok(read.map_err(|error| failed(&error))?.reply.to_string())
 }
 
-async fn count(State(node): State<Node<Counters>>, Path(name): Path<String>) -> Answer {
-    let applied = node.execute(&name).await.map_err(failed)?;
-    Ok(applied.reply.to_string())
+async fn count(State(log): State<Client<Counters>>, Path(name): Path<String>) -> Answer {
+    let applied = log.execute(&name).await;
+    Ok(applied.map_err(|error| failed(&error))?.reply.to_string())
 }
 
 /// Sends one request, as `curl` does, and returns the body of the answer.
@@ -75,21 +82,23 @@ async fn request(address: &str, method: &str, path: &str) -> Result<String, Box<
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let id = NodeId(1);
-    let config = NodeConfig::new(ClusterId(1), id, dir.path());
-    let raft = RaftConfig::for_voters(&[id]);
-    let node = Node::start::<Raft>(config, raft, Counters::default).await?;
+    // One host, to stay short. A real cluster has three seeds, and runs this program on each.
+    let config = ClusterConfig::new(NodeId(1), dir.path(), [(NodeId(1), "127.0.0.1:0")]);
+    let cluster = Cluster::start(config.machine("counters", Counters::default)).await?;
+    let log = cluster
+        .create::<Counters>("pages", LogSpec::default())
+        .await?;
 
     let routes = Router::new().route("/counters/{name}", get(show).post(count));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    let server = axum::serve(listener, routes.with_state(node.clone()));
+    let server = axum::serve(listener, routes.with_state(log));
     let server = tokio::spawn(server.into_future());
 
     request(&address, "POST", "/counters/visits").await?;
     request(&address, "POST", "/counters/visits").await?;
     assert_eq!(request(&address, "GET", "/counters/visits").await?, "2");
     server.abort();
-    node.stop().await;
+    cluster.shutdown().await;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Adds a member to a running cluster of three, and removes another one.
+//! Adds a member to a log on three hosts, and removes another one. A `Cluster` does that by itself.
 //!
 //! `cargo run --example members`
 
@@ -6,10 +6,8 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::core::{ApplyContext, Change, ClusterId, Member, NodeId, ReadLevel};
-use quorate::core::{RoleKind, TypedStateMachine};
-use quorate::node::{Node, NodeConfig, OrderError};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, Change, ClusterId, Host, HostConfig, LogConfig, Member, Node, NodeId};
+use quorate::{OrderError, Raft, RaftConfig, ReadLevel, RoleKind, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 /// The sum of all commands.
@@ -28,29 +26,28 @@ impl TypedStateMachine for Sum {
 
 const FOUNDERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Starts a member that knows the addresses of `others`, and tells them its own.
+/// Starts a host that knows the `earlier` ones, and returns it with its member of the log.
 async fn start(
     dir: &Path,
     id: NodeId,
-    others: &[(NodeId, Node<Sum>)],
-) -> Result<Node<Sum>, Box<dyn Error>> {
-    let mut config = NodeConfig::new(ClusterId(1), id, dir.join(id.to_string()));
-    let addresses = others.iter().map(|(id, node)| (*id, node.address().into()));
-    config.peers = addresses.collect();
-    let mut raft = RaftConfig::for_voters(&FOUNDERS);
-    if !FOUNDERS.contains(&id) {
-        // A member that joins has no vote until the cluster gives it one.
-        raft.learners = vec![id];
-    }
-    let node = Node::start::<Raft>(config, raft, Sum::default).await?;
-    for (_, other) in others {
-        other.set_peer(id, node.address());
-    }
-    Ok(node)
+    earlier: &[(Host, Node<Sum>)],
+) -> Result<(Host, Node<Sum>), Box<dyn Error>> {
+    let addresses = earlier.iter().map(|(host, _)| host.address());
+    let peers = (1..).map(NodeId).zip(addresses);
+    let config = HostConfig::new(ClusterId(1), id, dir.join(id.to_string()));
+    let host = Host::start(config.peers(peers).repair(true)).await?;
+    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&FOUNDERS), Sum::default);
+    let member = if FOUNDERS.contains(&id) {
+        host.found("sum", log).await?
+    } else {
+        // A member that joins has no vote until the others give it one.
+        host.join("sum", log).await?
+    };
+    Ok((host, member))
 }
 
 /// Orders a change from the leader. A new leader refuses changes for a moment.
-async fn change(members: &[(NodeId, Node<Sum>)], change: Change) -> Result<(), Box<dyn Error>> {
+async fn change(members: &[(Host, Node<Sum>)], change: Change) -> Result<(), Box<dyn Error>> {
     for _ in 0..100 {
         for (_, member) in members {
             let leads = member.status().borrow().log.role == RoleKind::Leader;
@@ -74,29 +71,29 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let mut members = Vec::new();
     for id in FOUNDERS {
-        let node = start(dir.path(), id, &members).await?;
-        members.push((id, node));
+        members.push(start(dir.path(), id, &members).await?);
     }
     members[0].1.execute(&40).await?;
 
     // The new member gets a vote as soon as it has caught up.
     let new = NodeId(4);
-    let node = start(dir.path(), new, &members).await?;
-    members.push((new, node.clone()));
-    change(&members, Change::Add(Member::learner(new, node.address()))).await?;
+    let (host, node) = start(dir.path(), new, &members).await?;
+    let learner = Member::learner(new, host.address());
+    members.push((host, node.clone()));
+    change(&members, Change::Add(learner)).await?;
     change(&members, Change::Promote(new)).await?;
 
-    let old = members.remove(0);
-    change(&members, Change::Remove(old.0)).await?;
-    old.1.stop().await;
+    let (old, _) = members.remove(0);
+    change(&members, Change::Remove(FOUNDERS[0])).await?;
+    old.stop().await;
 
     assert_eq!(node.execute(&2).await?.reply, 42);
     let sum = node.read(ReadLevel::Linearizable, |sum, _| sum.0).await?;
     let voters = node.status().borrow().configuration.voters();
     println!("{voters:?} have the sum {sum}");
     assert_eq!(voters, [NodeId(2), NodeId(3), new]);
-    for (_, member) in &members {
-        member.stop().await;
+    for (host, _) in &members {
+        host.stop().await;
     }
     Ok(())
 }

@@ -1,4 +1,6 @@
-//! Copies the state of a running cluster to a file, and starts a new cluster from it.
+//! Copies the state of a log on a `Host` to a file, and starts a new cluster from it.
+//!
+//! A `Cluster` has the calls `backup` and `restore` for that.
 //!
 //! `cargo run --example new_cluster`
 
@@ -7,10 +9,10 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
 
-use quorate::core::{ApplyContext, ClusterId, NodeId, Position, ReadLevel, Restored};
-use quorate::core::{SnapshotMeta, TypedStateMachine};
-use quorate::node::{Node, NodeConfig, create_from_state};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::core::{Epoch, Restored, SnapshotMeta};
+use quorate::node::create_from_state;
+use quorate::{ApplyContext, ClusterId, Host, HostConfig, LogConfig, Node, NodeId, Position};
+use quorate::{Raft, RaftConfig, ReadLevel, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 /// Names in the order in which they came.
@@ -29,10 +31,16 @@ impl TypedStateMachine for Guests {
 
 const ID: NodeId = NodeId(1);
 
-async fn start(cluster: ClusterId, dir: &Path) -> Result<Node<Guests>, Box<dyn Error>> {
-    let config = NodeConfig::new(cluster, ID, dir);
-    let raft = RaftConfig::for_voters(&[ID]);
-    Ok(Node::start::<Raft>(config, raft, Guests::default).await?)
+async fn start(cluster: ClusterId, dir: &Path) -> Result<Host, Box<dyn Error>> {
+    Ok(Host::start(HostConfig::new(cluster, ID, dir).repair(true)).await?)
+}
+
+/// Opens the log. A sole founder first listens for five seconds, in case it has lost its disk.
+async fn found(host: &Host) -> Result<Node<Guests>, Box<dyn Error>> {
+    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&[ID]), Guests::default);
+    let node = host.found("guests", log).await?;
+    node.leadership().wait_for(|it| it.leader.is_some()).await?;
+    Ok(node)
 }
 
 /// Writes the present state to a file, while other commands go on. Returns the last log index in it.
@@ -52,7 +60,7 @@ fn import(from: &Path, at: Position, cluster: ClusterId, dir: &Path) -> Result<(
     File::open(from)?.read_to_end(&mut bytes)?;
     let described = SnapshotMeta {
         position: at,
-        epoch: quorate::core::Epoch::default(),
+        epoch: Epoch::default(),
         bytes: bytes.len() as u64,
         checksum: 0,
     };
@@ -67,7 +75,8 @@ fn import(from: &Path, at: Position, cluster: ClusterId, dir: &Path) -> Result<(
 pub async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("guests.backup");
-    let old = start(ClusterId(1), &dir.path().join("old")).await?;
+    let old_host = start(ClusterId(1), &dir.path().join("old")).await?;
+    let old = found(&old_host).await?;
     old.execute(&"Ada".to_owned()).await?;
     old.execute(&"Grace".to_owned()).await?;
     let at = export(&old, &file).await?;
@@ -75,15 +84,17 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     old.execute(&"too late".to_owned()).await?;
 
     // Another number keeps the members of both clusters apart.
-    let (cluster, place) = (ClusterId(2), dir.path().join("new"));
+    let (cluster, place) = (ClusterId(2), dir.path().join("founder"));
     import(&file, at, cluster, &place)?;
-    let new = start(cluster, &place).await?;
+    let new_host = start(cluster, &dir.path().join("new")).await?;
+    new_host.import("guests", place).await?;
+    let new = found(&new_host).await?;
     assert_eq!(new.execute(&"Barbara".to_owned()).await?.reply, 3);
     let read = new.read(ReadLevel::Linearizable, |guests, _| guests.0.join(", "));
     let names = read.await?;
     println!("the new cluster has {names}");
     assert_eq!(names, "Ada, Grace, Barbara");
-    old.stop().await;
-    new.stop().await;
+    old_host.stop().await;
+    new_host.stop().await;
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! Keeps the replicated state in a database on disk (redb), so that a start does not apply old commands again.
 //!
+//! It runs a bare `Node`, because a repair would have to remove the database, too. See
+//! `quorate::node::repair`, and `docs/limits.md` for what a member without repair can lose.
+//!
 //! `cargo run --example on_disk`
 #![allow(clippy::result_large_err, reason = "the errors of redb are large")]
 
@@ -9,10 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::core::{ApplyContext, ClusterId, DiskState, MalformedSnapshot, NodeId, ReadLevel};
-use quorate::core::{Restorer, SnapshotSource, StateMachine, decode_command, encode_command};
-use quorate::node::{Node, NodeConfig};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ApplyContext, ClusterId, DiskState, MalformedSnapshot, Node, NodeConfig, NodeId};
+use quorate::{Raft, RaftConfig, ReadLevel, Restorer, SnapshotSource, StateMachine};
+use quorate::{decode_command, encode_command};
 use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
 
 const BALANCES: TableDefinition<&str, u64> = TableDefinition::new("balances");

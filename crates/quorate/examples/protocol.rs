@@ -3,6 +3,8 @@
 //! It is safe, but nobody takes the place of a leader that fails, and its log only grows. The member around it does the rest:
 //! journal, connections, clients, reads and sessions.
 //!
+//! It runs on bare `Node`s, because this protocol cannot readmit a member that has lost its disk.
+//!
 //! `cargo run --example protocol`
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,7 +17,7 @@ use quorate::core::{
     Mark, Message, NodeId, Outbox, Output, PersistedState, Position, ReadLevel, Record, Rejection,
     ReplicatedLog, RestoreError, RoleKind, Status, Timestamp, TypedStateMachine, VisitBatches,
 };
-use quorate::node::{Node, NodeConfig};
+use quorate::{Node, NodeConfig};
 use serde::{Deserialize, Serialize};
 
 const HEARTBEAT: Duration = Duration::from_millis(50);

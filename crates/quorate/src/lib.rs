@@ -1,21 +1,30 @@
 //! Replicated logs with interchangeable protocols.
 //!
-//! A log replicates commands to several members, so that a program keeps running without losing acknowledged commands when
-//! some of them fail. Each protocol is a plain state machine ([`core::ReplicatedLog`]) without clock, threads or sockets.
-//! A `Host` runs any number of logs on real sockets and disks, each as a `Node`. Commands are applied at most once, reads can be linearizable, and
-//! errors say if a command may have been applied.
+//! A log replicates commands to several hosts, so that a program keeps running without losing
+//! acknowledged commands when some of them fail. Commands are applied at most once, reads can be
+//! linearizable, and errors say if a command may have been applied.
 //!
-//! # Example: replicated counters
+//! Write a [`TypedStateMachine`], and start a `Cluster` on each host. It founds, joins and repairs by
+//! itself, and places the copies of each log. `docs/tutorial.md` does that step by step.
 //!
-//! This program runs three members in one process, replicates a [`TypedStateMachine`], and restarts the members:
-#![cfg_attr(all(feature = "raft", feature = "node"), doc = "```")]
-#![cfg_attr(not(all(feature = "raft", feature = "node")), doc = "```ignore")]
+//! # Example: a replicated counter
+//!
+//! This program runs three hosts in one process, and stops one of them:
+#![cfg_attr(feature = "policy", doc = "```")]
+#![cfg_attr(not(feature = "policy"), doc = "```ignore")]
 #![doc = include_str!("../examples/counter.rs")]
 //! ```
-//! The folder `examples` answers the next questions: a cluster that places and heals its logs (`ledger`, `heal`),
-//! many logs and a new host (`hosts`), a leader that stops (`embed`), new members (`members`), clients in other
-//! processes (`client`), a feed of changes and a rolling upgrade (`jobs`), HTTP (`http`), a state in a database (`on_disk`), a copy of a cluster (`new_cluster`), and a protocol of your
-//! own (`protocol`).
+//!
+//! # Ways to start
+//!
+//! | start with | if | examples |
+//! |---|---|---|
+//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `heal` |
+//! | `Host`, with `HostConfig::repair` | you place logs and change their members, or write a [`StateMachine`] on bytes | `hosts`, `shards`, `members`, `embed`, `client`, `jobs`, `new_cluster` |
+//! | `Node::start` | you write a protocol, or keep the state in a database | `protocol`, `on_disk` |
+//!
+//! `Node::start` repairs nothing, and **a majority of empty directories founds a second cluster**.
+//! `docs/limits.md` lists what can lose data.
 //!
 //! # Crates
 //!
@@ -35,7 +44,8 @@
 //! | use a key-value state machine | `kv` | `kv-store` | `quorate-kv` |
 //! | serve it to Redis clients | `kv::server` | `kv-server` | `quorate-kv` |
 //!
-//! `node` and `policy`, and with it all protocols, are enabled by default. The main names stand at the root. This crate only re-exports the others, which can also be used directly.
+//! `node` and `policy`, and with it all protocols, are enabled by default. The names that a program
+//! needs stand at the root. This crate only re-exports the others, which can also be used directly.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "policy")]
@@ -59,18 +69,25 @@ pub use quorate_replication as replication;
 pub use quorate_transport as transport;
 
 pub use quorate_core::{
-    ApplyContext, Change, ClusterId, Member, NodeId, Policy, ReadLevel, RequestError, StateMachine,
-    TypedStateMachine,
+    ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, MalformedSnapshot, Member,
+    NodeId, Policy, Position, ReadLevel, ReadOptions, RequestError, Restorer, RoleKind,
+    SnapshotSource, StateMachine, Timestamp, TypedStateMachine, decode_command, encode_command,
 };
 #[cfg(feature = "node")]
-pub use quorate_node::{Client, ClusterClient, Queryable};
+pub use quorate_node::{
+    Applied, Client, ClientConfig, ClientError, ClusterClient, Feed, FeedCursor, FeedEntry,
+    FeedError, Host, HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig,
+    Queryable, Session, SessionConfig, StopReason, serve_clients,
+};
 #[cfg(feature = "policy")]
-pub use quorate_node::{Cluster, ClusterConfig, ClusterEnd, ClusterError, Health, LogSpec};
-#[cfg(feature = "node")]
-pub use quorate_node::{Host, HostConfig, HostError, LogConfig, Node, NodeConfig};
+pub use quorate_node::{
+    Cluster, ClusterConfig, ClusterEnd, ClusterError, Health, HostHealth, LogHealth, LogSpec,
+};
 #[cfg(feature = "paxos")]
 pub use quorate_paxos::{Paxos, PaxosConfig};
 #[cfg(feature = "primary-backup")]
 pub use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 #[cfg(feature = "raft")]
 pub use quorate_raft::{Raft, RaftConfig};
+#[cfg(feature = "tls")]
+pub use quorate_transport::{ClientTls, TlsFiles};

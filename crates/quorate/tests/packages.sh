@@ -1,6 +1,6 @@
 #!/bin/bash
-# Packages the workspace, except the crates that need an unpublished one, and checks a program that uses them and nothing
-# else of the checkout: the example of the facade's page. Beside it, the server with the features that `cargo xtask demo` builds,
+# Packages the workspace, except the tutorial and the crates that need an unpublished one, and checks a program that uses them and
+# nothing else of the checkout: the example of the facade's page. Beside it, the server with the features that `cargo xtask demo` builds,
 # which must cause no warning either.
 #
 #     crates/quorate/tests/packages.sh [DIRECTORY FOR THE PACKAGES]
@@ -11,7 +11,7 @@ rm -rf "$work"
 mkdir -p "$work/program/src"
 # Whoever builds the workspace first has fetched everything.
 export CARGO_NET_OFFLINE=true
-cargo package --quiet --workspace --exclude quorate-lab --exclude quorate-benches --no-verify --allow-dirty --target-dir "$work/made"
+cargo package --quiet --workspace --exclude quorate-lab --exclude quorate-benches --exclude quorate-tutorial --no-verify --allow-dirty --target-dir "$work/made"
 for package in "$work"/made/package/*.crate; do
     # With the present time, or cargo would take a changed file for the former one.
     tar xmzf "$package" -C "$work"

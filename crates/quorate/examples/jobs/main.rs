@@ -8,9 +8,8 @@ mod queue_v1;
 
 use std::time::Duration;
 
-use quorate::core::{ClusterId, NodeId, RoleKind};
-use quorate::node::{Node, NodeConfig, PortConfig, Queryable, serve_clients};
-use quorate::raft::{Raft, RaftConfig};
+use quorate::{ClusterId, Host, HostConfig, LogConfig, NodeId, PortConfig, Queryable};
+use quorate::{Raft, RaftConfig, RoleKind, serve_clients};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -31,12 +30,12 @@ pub async fn main() -> Result {
 
 async fn run<Q: Queryable + Default>(id: &str, port: &str, dir: &str, sweep: Q::Command) -> Result {
     let (id, port) = (NodeId(id.parse()?), port.parse::<u64>()?);
-    let mut config = NodeConfig::new(ClusterId(1), id, dir);
-    config.peers = VOTERS
-        .map(|id| (id, format!("127.0.0.1:{}", port + id.0)))
-        .into();
-    config.listen = config.peers[&id].clone();
-    let node = Node::start::<Raft>(config, RaftConfig::for_voters(&VOTERS), Q::default).await?;
+    let address = |id: NodeId| format!("127.0.0.1:{}", port + id.0);
+    let config = HostConfig::new(ClusterId(1), id, dir).listen(address(id));
+    let peers = VOTERS.map(|id| (id, address(id)));
+    let host = Host::start(config.peers(peers).repair(true)).await?;
+    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Q::default);
+    let node = host.found("jobs", log).await?;
     let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{}", port + 3 + id.0)).await?;
     tokio::spawn(serve_clients(node.clone(), listener, PortConfig::default()));
     let mut orders = BufReader::new(stdin()).lines();
@@ -57,6 +56,6 @@ async fn run<Q: Queryable + Default>(id: &str, port: &str, dir: &str, sweep: Q::
             },
         }
     }
-    node.stop().await;
+    host.stop().await;
     Ok(())
 }

@@ -5,8 +5,8 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::process::{self, Child, Stdio};
 
-use quorate::core::{ClusterId, Position, ReadLevel, RequestError, TypedStateMachine};
-use quorate::node::{Client, ClientConfig, ClientError};
+use quorate::{Client, ClientConfig, ClientError, ClusterId, Position, ReadLevel};
+use quorate::{RequestError, TypedStateMachine};
 use tokio::sync::mpsc;
 
 use super::Result;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::core::{ApplyContext, Encoding, Timestamp, TypedStateMachine};
+use quorate::{ApplyContext, Encoding, Queryable, Timestamp, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ impl TypedStateMachine for Queue {
     }
 }
 
-impl quorate::node::Queryable for Queue {
+impl Queryable for Queue {
     type Query = ();
     /// Number of jobs that are not done.
     type Answer = usize;

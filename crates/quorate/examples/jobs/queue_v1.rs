@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::core::{ApplyContext, Encoding, Timestamp, TypedStateMachine};
+use quorate::{ApplyContext, Encoding, Queryable, Timestamp, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl TypedStateMachine for Queue {
     }
 }
 
-impl quorate::node::Queryable for Queue {
+impl Queryable for Queue {
     type Query = ();
     type Answer = usize;
 
