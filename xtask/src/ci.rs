@@ -112,6 +112,7 @@ fn checks(seed: u32) -> Vec<Step> {
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     const GROWTH: &str = "test --workspace --test all forty_five -- --ignored";
+    const SCENES: &str = "test --workspace --bins play::tests -- --ignored";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
@@ -132,6 +133,7 @@ fn checks(seed: u32) -> Vec<Step> {
         step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
         step("processes as on macOS", PS).needs(&[needs::PS]),
         step("a simulated cluster grows", GROWTH).slow(),
+        step("scenes of the page", SCENES).slow(),
         step("doctests", "test --workspace --doc"),
         script("packages", "crates/quorate/tests/packages.sh")
             .needs(&[needs::PACKAGING])
@@ -228,6 +230,20 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
+/// The page of `cargo xtask play`, in a browser.
+fn page() -> Result<[Step; 2]> {
+    const NEEDS: &[Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
+    // With an example, the dependencies have the features of the tests, so they are built already.
+    const BUILD: &str = "build --workspace --example embed --bin quorate-netsim";
+    let program = target()?.join("debug/quorate-netsim");
+    let mut test = script(
+        "the page in a browser",
+        "crates/netsim/tests/browser/run.sh",
+    );
+    test.arguments.push(program.to_string_lossy().into_owned());
+    Ok([step("program of the page", BUILD), test].map(|step| step.needs(NEEDS).slow()))
+}
+
 type Table = Vec<(String, f64)>;
 
 /// Runs the steps, and with `all` also the slow ones.
@@ -247,6 +263,7 @@ fn run_steps(all: bool) -> Result<()> {
         .and_then(|hash| seed_of(&hash))
         .unwrap_or(0);
     let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters(all)?).collect();
+    steps.extend(page()?);
     let mut simulations = simulations(seed);
     // One job, so that it takes little from the simulator, which ends last.
     let mut cross = vec![

@@ -24,6 +24,7 @@ Commands of the Quorate workspace
 Usage: cargo xtask <COMMAND>
 
 Commands:
+  play      Opens a local page on which Raft, Multi-Paxos and primary-backup run side by side, with faults by a click
   demo      Starts a cluster of real processes, puts it under load, strikes it with faults, and checks that it kept its promises
   compare   Puts servers under the same seeded load, one after the other and again, strikes them with the same faults, and writes one page about it
   soak      Keeps a cluster of real processes under load while members are wiped, added, removed and made leaders
@@ -94,7 +95,9 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" => run::sim(arguments)?,
         "explore" => run::example(&verb, arguments)?,
-        "networks" | "advise" => run::netsim(words)?,
+        "networks" | "advise" => run::netsim(&["--release", "--quiet"], words)?,
+        // This profile optimises the protocols enough to watch them, and builds sooner.
+        "play" => run::netsim(&["--profile", "dev"], words)?,
         "mutants" => run::mutants(arguments)?,
         "wine"
             if arguments

@@ -32,6 +32,7 @@ pub(crate) const PS: Need = Need::new("ps", "ps -A");
 pub(crate) const VENV: Need = Need::new("python3 with venv", "python3 -m ensurepip --version");
 pub(crate) const NODE: Need = Need::new("node", "node --version");
 pub(crate) const NPM: Need = Need::new("npm", "npm --version");
+pub(crate) const CHROMIUM: Need = Need::new("chromium", "chromium --version");
 pub(crate) const REDIS_CLI: Need = Need::new("redis-cli", "redis-cli --version");
 pub(crate) const SYSTEMD: Need = Need::new("systemd-analyze", "systemd-analyze --version");
 pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --version");

@@ -31,18 +31,13 @@ pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
     succeeds(command)
 }
 
-/// Runs a command of `quorate-netsim`, optimised. Returns `true` if it succeeded.
-pub(crate) fn netsim(words: &[OsString]) -> Result<bool> {
+/// Runs a command of `quorate-netsim`, with these flags for cargo. Returns `true` if it succeeded.
+pub(crate) fn netsim(flags: &[&str], words: &[OsString]) -> Result<bool> {
     let mut command = cargo();
     command
-        .args([
-            "run",
-            "--release",
-            "--quiet",
-            "--package",
-            "quorate-netsim",
-            "--",
-        ])
+        .args(["run", "--package", "quorate-netsim"])
+        .args(flags)
+        .arg("--")
         .args(words);
     succeeds(command)
 }

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::{
-    Clock, Instant, Mark, NodeId, Replica, ReplicaMessage, ReplicatedLog, RequestError, Rng,
-    SenderInfo, Ticket, Timestamp,
+    Clock, Instant, Mark, NodeId, ReplicaMessage, ReplicatedLog, RequestError, Rng, SenderInfo,
+    Ticket, Timestamp,
 };
 use quorate_host::engine::Request;
 
 use crate::condition::Condition;
 use crate::link::Link;
-use crate::machine::Writes;
 use crate::member::{Member, Output};
 
 /// Header that the transport puts before each message, in bytes.
@@ -22,17 +21,20 @@ const REPLY: u64 = 5;
 /// entries and one for everything else.
 const TO_CLIENTS: usize = usize::MAX;
 
-pub(crate) struct Cluster<'a, L: ReplicatedLog> {
-    condition: &'a Condition,
+pub(crate) struct Cluster<L: ReplicatedLog> {
+    /// The network. Its round trips may change at any time.
+    pub(crate) condition: Condition,
     pub(crate) now: Instant,
     pub(crate) hosts: Vec<Host<L>>,
     /// Members of all logs. With one log, a member has the index of its host.
     pub(crate) members: Vec<Member<L>>,
     /// Log, host and timer of each member.
     places: Vec<Place>,
-    /// Pairs of hosts between which all messages are lost.
-    pub(crate) cut: Vec<(usize, usize)>,
+    /// Pairs of hosts between which all messages are lost, the lower index first.
+    cut: Vec<(usize, usize)>,
     pub(crate) work: Work,
+    /// Messages by sender and receiver.
+    pub(crate) traffic: Vec<Vec<Traffic>>,
     /// Future events by time and, within one time, in the order in which they were added.
     agenda: BTreeMap<(Instant, u64), Task<L::Message>>,
     added: u64,
@@ -48,10 +50,22 @@ pub(crate) struct Work {
     pub(crate) syncs: u64,
 }
 
+/// Numbers of messages that have left one host for another.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Traffic {
+    /// Those with entries or parts of snapshots.
+    pub(crate) entries: u64,
+    /// All others: heartbeats, votes and acknowledgements.
+    pub(crate) control: u64,
+    /// Those of both kinds that the network has lost.
+    pub(crate) lost: u64,
+}
+
 pub(crate) struct Host<L: ReplicatedLog> {
     pub(crate) is_dead: bool,
     pub(crate) outbound: Link<Payload<L::Message>>,
-    inbound: Option<Link<Payload<L::Message>>>,
+    /// Limits of what it receives: from one sender, or with `None` from all others together.
+    inbound: BTreeMap<Option<usize>, Link<Payload<L::Message>>>,
     /// Indexes of its members, by the numbers of their logs.
     pub(crate) members: BTreeMap<usize, usize>,
     /// Last record of each member that waits for the next sync of the shared journal.
@@ -94,11 +108,19 @@ pub(crate) enum ClientEvent {
     Ready(usize),
 }
 
+/// One of the links of a host.
+#[derive(Clone, Copy)]
+enum Side {
+    Outbound,
+    /// The key is that of [`Host::inbound`].
+    Inbound(Option<usize>),
+}
+
 enum Task<M> {
     /// The queue of a link has room again.
     Pump {
         host: usize,
-        is_inbound: bool,
+        side: Side,
     },
     /// A message reaches the inbound link of its receiver.
     Arrive(Box<Envelope<M>>),
@@ -121,26 +143,32 @@ pub(crate) const fn index(host: NodeId) -> usize {
     host.0 as usize - 1
 }
 
-impl<'a, L: ReplicatedLog> Cluster<'a, L> {
+impl<L: ReplicatedLog> Cluster<L> {
     /// Returns the hosts of the condition, without logs.
-    pub(crate) fn new(condition: &'a Condition) -> Self {
+    pub(crate) fn new(condition: &Condition) -> Self {
         let link = |mbit| Link::new(mbit, condition.seed);
+        let count = condition.members();
+        let slow = |index| condition.slow_mbit.filter(|_| index + 1 == count);
         let host = |index| Host {
             is_dead: false,
             outbound: link(condition.mbit),
-            inbound: (condition.slow_mbit.map(link)).filter(|_| index + 1 == condition.members()),
+            inbound: slow(index)
+                .into_iter()
+                .map(|mbit| (None, link(mbit)))
+                .collect(),
             members: BTreeMap::new(),
             unsynced: BTreeMap::new(),
             is_syncing: false,
         };
         Self {
-            condition,
+            condition: condition.clone(),
             now: Instant::ZERO,
-            hosts: (0..condition.members()).map(host).collect(),
+            hosts: (0..count).map(host).collect(),
             members: Vec::new(),
             places: Vec::new(),
             cut: Vec::new(),
             work: Work::default(),
+            traffic: vec![vec![Traffic::default(); count]; count],
             agenda: BTreeMap::new(),
             added: 0,
             rng: Rng::new(2 * condition.seed + 1),
@@ -148,14 +176,65 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     }
 
     /// Starts a member of the log with this number on the host with this id, and returns its index.
-    pub(crate) fn start(&mut self, log: usize, id: NodeId, replica: Replica<L, Writes>) -> usize {
+    pub(crate) fn start(&mut self, log: usize, id: NodeId, started: Member<L>) -> usize {
         let (host, member) = (index(id), self.members.len());
         self.hosts[host].members.insert(log, member);
-        self.members.push(Member::new(replica));
+        self.members.push(started);
         let wake = None;
         self.places.push(Place { log, host, wake });
         self.run(member);
         member
+    }
+
+    /// Ends all members of a host. Messages that have not left it are lost.
+    pub(crate) fn kill(&mut self, host: usize) {
+        let host = &mut self.hosts[host];
+        host.is_dead = true;
+        for link in host.inbound.values_mut().chain([&mut host.outbound]) {
+            link.close(|_| true);
+        }
+    }
+
+    /// Replaces a member that is alone on a dead host by its next start.
+    pub(crate) fn restart(&mut self, member: usize, started: Member<L>) {
+        self.hosts[self.places[member].host].is_dead = false;
+        self.members[member] = started;
+        self.run(member);
+    }
+
+    pub(crate) fn is_cut(&self, a: usize, b: usize) -> bool {
+        self.cut.contains(&(a.min(b), a.max(b)))
+    }
+
+    /// Cuts or mends the link between two hosts. A cut also loses the messages that wait for it.
+    pub(crate) fn set_cut(&mut self, a: usize, b: usize, is_cut: bool) {
+        let pair = (a.min(b), a.max(b));
+        self.cut.retain(|other| *other != pair);
+        if !is_cut {
+            return;
+        }
+        self.cut.push(pair);
+        for (host, peer) in [(a, b), (b, a)] {
+            let host = &mut self.hosts[host];
+            for link in host.inbound.values_mut().chain([&mut host.outbound]) {
+                link.close(|connection| connection / 2 == peer);
+            }
+        }
+    }
+
+    /// Limits each direction between two hosts to a rate in Mbit/s, or lifts that limit.
+    pub(crate) fn set_rate(&mut self, a: usize, b: usize, mbit: Option<u64>) {
+        for (host, peer) in [(a, b), (b, a)] {
+            let inbound = &mut self.hosts[host].inbound;
+            match (inbound.get_mut(&Some(peer)), mbit) {
+                // The link stays, because messages may wait in it.
+                (Some(link), _) => link.set_rate(mbit.unwrap_or(self.condition.mbit)),
+                (None, Some(mbit)) => {
+                    inbound.insert(Some(peer), Link::new(mbit, self.condition.seed));
+                }
+                (None, None) => {}
+            }
+        }
     }
 
     pub(crate) fn wake_client(&mut self, at: Instant, client: usize) {
@@ -168,7 +247,7 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
             self.now = entry.key().0;
             match entry.remove() {
                 Task::Client(event) => return Some(event),
-                Task::Pump { host, is_inbound } => self.pump(host, is_inbound),
+                Task::Pump { host, side } => self.pump(host, side),
                 Task::Arrive(envelope) => self.on_arrival(envelope),
                 Task::Deliver(envelope) => self.deliver(*envelope),
                 Task::Synced { host, marks } => {
@@ -237,7 +316,7 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
             .outbound
             .write(TO_CLIENTS, bytes, Payload::Answer(answer))
         {
-            self.pump(host, false);
+            self.pump(host, Side::Outbound);
         }
     }
 
@@ -255,7 +334,7 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     fn send(&mut self, envelope: Envelope<L::Message>) {
         let (from, to, bytes) = (envelope.from, envelope.to, envelope.bytes);
         // A connection to a host that does not answer soon stops sending.
-        if self.hosts[to].is_dead || self.cut.contains(&(from.min(to), from.max(to))) {
+        if self.hosts[to].is_dead || self.is_cut(from, to) {
             return;
         }
         self.work.messages += 1;
@@ -263,18 +342,21 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
         let connection = 2 * to + usize::from(envelope.content.0.is_bulk());
         let payload = Payload::Message(Box::new(envelope));
         if self.hosts[from].outbound.write(connection, bytes, payload) {
-            self.pump(from, false);
+            self.pump(from, Side::Outbound);
         }
     }
 
-    fn pump(&mut self, host: usize, is_inbound: bool) {
+    fn pump(&mut self, host: usize, side: Side) {
         let (owner, mut left) = (&mut self.hosts[host], Vec::new());
-        let inbound = owner.inbound.as_mut().filter(|_| is_inbound);
-        let link = inbound.unwrap_or(&mut owner.outbound);
+        let link = match side {
+            Side::Outbound => &mut owner.outbound,
+            Side::Inbound(key) => owner.inbound.get_mut(&key).expect("no link is removed"),
+        };
+        let is_inbound = matches!(side, Side::Inbound(_));
         if !owner.is_dead
             && let Some(at) = link.pump(self.now, &mut left)
         {
-            self.add(at, Task::Pump { host, is_inbound });
+            self.add(at, Task::Pump { host, side });
         }
         for (at, payload) in left {
             match payload {
@@ -283,6 +365,12 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
                 }
                 Payload::Message(envelope) if is_inbound => self.add(at, Task::Deliver(envelope)),
                 Payload::Message(envelope) => {
+                    let traffic = &mut self.traffic[host][envelope.to];
+                    if envelope.content.0.is_bulk() {
+                        traffic.entries += 1;
+                    } else {
+                        traffic.control += 1;
+                    }
                     let delay: Duration = self.condition.round_trips[host][envelope.to] / 2;
                     self.add(at + delay, Task::Arrive(envelope));
                 }
@@ -293,14 +381,20 @@ impl<'a, L: ReplicatedLog> Cluster<'a, L> {
     fn on_arrival(&mut self, envelope: Box<Envelope<L::Message>>) {
         let (from, to, bytes) = (envelope.from, envelope.to, envelope.bytes);
         if self.rng.one_in(self.condition.loss) {
+            self.traffic[from][to].lost += 1;
             return;
         }
-        let Some(link) = &mut self.hosts[to].inbound else {
+        if self.hosts[to].is_dead {
+            return;
+        }
+        let inbound = &mut self.hosts[to].inbound;
+        let key = inbound.contains_key(&Some(from)).then_some(from);
+        let Some(link) = inbound.get_mut(&key) else {
             return self.deliver(*envelope);
         };
         let connection = 2 * from + usize::from(envelope.content.0.is_bulk());
         if link.write(connection, bytes, Payload::Message(envelope)) {
-            self.pump(to, true);
+            self.pump(to, Side::Inbound(key));
         }
     }
 

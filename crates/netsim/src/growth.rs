@@ -14,7 +14,9 @@ use quorate_replication::Linked;
 use crate::cluster::{ClientEvent, Cluster, id, index};
 use crate::condition::{Condition, ROOM};
 use crate::machine::Writes;
-use crate::run::{RETRY, WARM_UP, replica};
+use crate::measure::WARM_UP;
+use crate::member::Storage;
+use crate::run::{RETRY, start};
 
 /// Numbers of hosts that the page shows.
 pub const HOSTS: [usize; 5] = [3, 6, 12, 24, 48];
@@ -136,7 +138,7 @@ fn run(catalog: &Catalog, hosts: usize) -> Size {
 /// Logs of the data set, and their clients.
 struct Shards<'a> {
     condition: &'a Condition,
-    cluster: Cluster<'a, Linked<Raft>>,
+    cluster: Cluster<Linked<Raft>>,
     /// Slots and hosts of each log, with its leader first.
     goals: Vec<Goal>,
     last_ticket: Ticket,
@@ -150,8 +152,9 @@ impl Shards<'_> {
         let mut planned = Vec::new();
         for (log, Goal { policy, hosts, .. }) in self.goals.iter().enumerate() {
             for id in hosts {
-                let replica = replica::<Raft>(*policy, RaftConfig::new(*id, hosts), *id, hosts);
-                planned.push((self.cluster.start(log, *id, replica), hosts[0]));
+                let (config, now) = (RaftConfig::new(*id, hosts), self.cluster.now);
+                let member = start::<Raft>(*policy, config, *id, hosts, Storage::empty(), now);
+                planned.push((self.cluster.start(log, *id, member), hosts[0]));
             }
         }
         self.idle();

@@ -12,9 +12,15 @@
 //! |---|---|
 //! | `condition.rs`, `policies.rs` | networks and loads, and the policies that are compared |
 //! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
-//! | `run.rs` | one measurement, and many at once |
+//! | `run.rs` | one log with its clients and faults |
+//! | `measure.rs` | one measurement of such a log, and many at once |
+//! | `live.rs` | such a log step by step, for somebody who watches it |
 //! | `growth.rs` | one data set on more and more hosts |
 #![forbid(unsafe_code)]
+#![cfg_attr(
+    not(feature = "program"),
+    allow(dead_code, reason = "only `live` restarts members and changes links")
+)]
 
 #[cfg(feature = "model")]
 mod cluster;
@@ -23,8 +29,12 @@ mod condition;
 pub mod growth;
 #[cfg(feature = "model")]
 mod link;
+#[cfg(feature = "program")]
+pub mod live;
 #[cfg(feature = "model")]
 mod machine;
+#[cfg(feature = "model")]
+mod measure;
 #[cfg(feature = "model")]
 mod member;
 mod policies;
@@ -32,6 +42,6 @@ mod policies;
 mod run;
 
 pub use self::condition::{Condition, Failure, PAYLOAD, QUEUE, ROOM, with_headers};
-pub use self::policies::{safe_policies, short_name};
 #[cfg(feature = "model")]
-pub use self::run::{Figures, OUTAGE_MAX, Row, measure, measure_all};
+pub use self::measure::{Figures, OUTAGE_MAX, Row, measure, measure_all};
+pub use self::policies::{safe_policies, short_name};

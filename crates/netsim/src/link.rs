@@ -48,6 +48,16 @@ impl<T> Link<T> {
         }
     }
 
+    /// Changes the rate for everything that is not in the queue yet.
+    pub(crate) const fn set_rate(&mut self, mbit: u64) {
+        self.rate = mbit * 125_000;
+    }
+
+    /// Drops the messages that wait in the connections whose ids `is_closed` accepts.
+    pub(crate) fn close(&mut self, is_closed: impl Fn(usize) -> bool) {
+        self.connections.retain(|one| !is_closed(one.id));
+    }
+
     /// Writes a message to a connection. Returns `true` if the caller must call [`Self::pump`], because no call is due.
     pub(crate) fn write(&mut self, id: usize, bytes: u64, message: T) -> bool {
         let was_idle = self.connections.is_empty();

@@ -22,6 +22,12 @@ impl Writes {
         let byte = self.bits.get(number as usize / 8);
         byte.is_some_and(|byte| byte >> (number % 8) & 1 == 1)
     }
+
+    /// Returns the highest number of an applied write, or zero.
+    pub(crate) fn highest(&self) -> u64 {
+        let last = self.bits.last().map(|byte| u64::from(byte.leading_zeros()));
+        last.map_or(0, |unused| self.bits.len() as u64 * 8 - 1 - unused)
+    }
 }
 
 impl StateMachine for Writes {

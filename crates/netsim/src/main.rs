@@ -5,11 +5,13 @@
 //! | `ranking.rs` | the best policies, and the columns of both tables |
 //! | `page.rs`, `chart.rs` | `cargo xtask networks` |
 //! | `advice.rs` | `cargo xtask advise` |
+//! | `play/` | `cargo xtask play` |
 #![forbid(unsafe_code)]
 
 mod advice;
 mod chart;
 mod page;
+mod play;
 mod ranking;
 #[cfg(test)]
 mod tests;
@@ -35,6 +37,8 @@ enum Command {
     },
     /// Simulates your network and load, and names the best policy and the place of the leader
     Advise(advice::Arguments),
+    /// Opens a local page on which Raft, Multi-Paxos and primary-backup run side by side
+    Play(play::Arguments),
 }
 
 /// Returns the whole page, and writes its chart if there is a path for it.
@@ -59,6 +63,7 @@ fn main() -> ExitCode {
         }
         Command::Networks { conditions, .. } => Ok(page::page(&conditions, &[], page::SEEDS)),
         Command::Advise(arguments) => advice::advise(&arguments),
+        Command::Play(arguments) => Err(play::serve(&arguments)),
     };
     let text = match outcome {
         Ok(text) => text,

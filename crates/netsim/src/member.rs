@@ -1,13 +1,15 @@
 //! One log on one host: the production engine, and the driver that collects its outputs.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use quorate_core::{
-    ByteBudget, Clock, ClusterId, Effect, Instant, MalformedSnapshot, Mark, NodeId, Replica,
+    ByteBudget, Clock, ClusterId, Effect, Instant, Life, MalformedSnapshot, Mark, NodeId, Replica,
     ReplicaMessage, ReplicatedLog, RequestError, Restored, SenderInfo, SnapshotMeta, Ticket,
 };
 use quorate_host::engine::{
-    Answer, Driver, Engine, EngineConfig, Inputs, Io, Outgoing, Request, SnapshotIo, SnapshotTask,
-    SnapshotWorker, load_snapshot,
+    Answer, Driver, Engine, EngineConfig, Inputs, Io, Notice, Outgoing, Request, SnapshotIo,
+    SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use quorate_journal::{
     CHUNK_BYTES, JournalConfig, JournalRecord, MemDisk, SnapshotError, SnapshotStore,
@@ -15,11 +17,53 @@ use quorate_journal::{
 
 use crate::machine::Writes;
 
-/// Engine of a log, with its snapshots in memory.
+/// Number of the first start. Servers derive it from the time, and every message carries it.
+const FIRST_LIFE: Life = Life(1_800_000_000_000_000);
+
+/// Engine of a log, with its journal and its snapshots in memory.
 pub(crate) struct Member<L: ReplicatedLog> {
     engine: Engine<L, Writes>,
     pub(crate) inputs: Inputs<L::Message, Writes>,
     snapshots: SnapshotWorker<MemDisk, Writes>,
+    storage: Storage<L::Record>,
+}
+
+/// Everything that a member keeps when its process is killed.
+#[derive(Clone)]
+pub(crate) struct Storage<R> {
+    /// Start number of the process that uses it.
+    pub(crate) life: Life,
+    /// Records of the journal. They are not encoded, so they share their commands with the log.
+    pub(crate) records: VecDeque<(Mark, R)>,
+    /// Last record that was written.
+    pub(crate) written: Mark,
+    snapshots: MemDisk,
+}
+
+impl<R> Storage<R> {
+    pub(crate) fn empty() -> Self {
+        Self {
+            life: FIRST_LIFE,
+            records: VecDeque::new(),
+            written: Mark::ZERO,
+            snapshots: MemDisk::new(),
+        }
+    }
+
+    fn open_snapshots(&self) -> SnapshotStore<MemDisk> {
+        let opened = SnapshotStore::open(self.snapshots.clone(), ClusterId(1), CHUNK_BYTES);
+        opened.expect("no disk fails").0
+    }
+
+    /// Returns the state of the newest snapshot, or an empty one.
+    pub(crate) fn state(&self) -> Restored<Writes> {
+        let store = self.open_snapshots();
+        let Some(newest) = store.newest() else {
+            return Restored::empty(Writes::default());
+        };
+        let loaded = Loader.load(&store, newest).expect("no disk fails");
+        loaded.expect("the machine reads its own snapshots")
+    }
 }
 
 /// Work of a member for the links and the disk of its host.
@@ -40,13 +84,22 @@ pub(crate) enum Output<M> {
 }
 
 impl<L: ReplicatedLog> Member<L> {
-    /// Starts a replica that has the default budget, on an empty disk.
-    pub(crate) fn new(replica: Replica<L, Writes>) -> Self {
-        let opened = SnapshotStore::open(MemDisk::new(), ClusterId(1), CHUNK_BYTES);
+    /// Starts a replica that has the default budget, and was restored from `storage`.
+    pub(crate) fn new(replica: Replica<L, Writes>, storage: Storage<L::Record>) -> Self {
+        let config = EngineConfig::new(ByteBudget::DEFAULT);
         Self {
-            engine: Engine::new(replica, Mark::ZERO, EngineConfig::new(ByteBudget::DEFAULT)),
+            engine: Engine::new(replica, storage.written, config),
             inputs: Inputs::default(),
-            snapshots: SnapshotWorker::new(opened.expect("the disk is empty").0),
+            snapshots: SnapshotWorker::new(storage.open_snapshots()),
+            storage,
+        }
+    }
+
+    /// Returns the storage as the next start of this member finds it.
+    pub(crate) fn storage_for_restart(&self) -> Storage<L::Record> {
+        Storage {
+            life: Life(self.storage.life.0 + 1),
+            ..self.storage.clone()
         }
     }
 
@@ -65,45 +118,52 @@ impl<L: ReplicatedLog> Member<L> {
             outputs: Vec::new(),
             sending: None,
             snapshot_tasks: Vec::new(),
+            storage: &mut self.storage,
         };
         loop {
             let accepting = self.engine.accepting(&driver);
             let turn = self.engine.turn(accepting, &mut self.inputs, &mut driver);
             turn.expect("no member stops or loses data");
             // The engine would go on after a panic, and the figures would hide it.
-            assert_eq!(self.replica().failed_command(), None);
+            assert_eq!(self.engine.replica().failed_command(), None);
             for task in driver.snapshot_tasks.drain(..) {
-                self.execute(task);
+                execute(&mut self.snapshots, task, &mut self.inputs.notices);
             }
             if !self.engine.is_busy() && !self.inputs.has(self.engine.accepting(&driver)) {
                 return driver.outputs;
             }
         }
     }
+}
 
-    fn execute(&mut self, task: SnapshotTask<Option<Bytes>>) {
-        let mut step = self.snapshots.execute(task, &mut Loader);
-        loop {
-            self.inputs.notices.extend(step.expect("no disk fails"));
-            if !self.snapshots.is_writing() {
-                return;
-            }
-            step = self.snapshots.write_on(CHUNK_BYTES as usize, &mut Loader);
+/// Does a task to its end, and adds its results to `notices`.
+fn execute(
+    worker: &mut SnapshotWorker<MemDisk, Writes>,
+    task: SnapshotTask<Option<Bytes>>,
+    notices: &mut Vec<Notice<Writes>>,
+) {
+    let mut step = worker.execute(task, &mut Loader);
+    loop {
+        notices.extend(step.expect("no disk fails"));
+        if !worker.is_writing() {
+            return;
         }
+        step = worker.write_on(CHUNK_BYTES as usize, &mut Loader);
     }
 }
 
 /// Driver for one moment of virtual time.
-struct Collector<M> {
+struct Collector<'a, M, R> {
     clock: Clock,
     outputs: Vec<Output<M>>,
     /// Message that the engine is about to send. It travels as a value and is never decoded, so
     /// that all members share the bytes of a command.
     sending: Option<ReplicaMessage<M>>,
     snapshot_tasks: Vec<SnapshotTask<Option<Bytes>>>,
+    storage: &'a mut Storage<R>,
 }
 
-impl<M> Io for Collector<M> {
+impl<M, R> Io for Collector<'_, M, R> {
     fn clock(&self) -> Clock {
         self.clock
     }
@@ -114,7 +174,10 @@ impl<M> Io for Collector<M> {
             .extend(last.map(|last| Output::Written(last.mark)));
     }
 
-    fn reclaim(&mut self, _: Mark) {}
+    fn reclaim(&mut self, below: Mark) {
+        let records = &mut self.storage.records;
+        records.drain(..records.partition_point(|(mark, _)| *mark < below));
+    }
 
     fn spare_bytes(&self) -> Option<u64> {
         // The size of a segment determines the disk reserve, which limits the commands under way.
@@ -131,7 +194,7 @@ impl<M> Io for Collector<M> {
     }
 }
 
-impl<L: ReplicatedLog> Driver<L, Writes> for Collector<L::Message> {
+impl<L: ReplicatedLog> Driver<L, Writes> for Collector<'_, L::Message, L::Record> {
     type Request = Request;
 
     fn io(&mut self) -> &mut dyn Io {
@@ -161,8 +224,13 @@ impl<L: ReplicatedLog> Driver<L, Writes> for Collector<L::Message> {
     }
 
     fn observe_effect(&mut self, effect: &Effect<L, Writes>, _: &Replica<L, Writes>) {
-        if let Effect::Send { parcel, .. } = effect {
-            self.sending = Some(parcel.clone());
+        match effect {
+            Effect::Send { parcel, .. } => self.sending = Some(parcel.clone()),
+            Effect::Persist { mark, record } => {
+                self.storage.records.push_back((*mark, record.clone()));
+                self.storage.written = *mark;
+            }
+            _ => {}
         }
     }
 }

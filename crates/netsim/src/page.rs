@@ -180,7 +180,7 @@ fn list(names: &[Option<&str>]) -> String {
 }
 
 /// Returns the figures of all policies under one condition.
-fn table(rows: &[Row]) -> Table {
+pub(crate) fn table(rows: &[Row]) -> Table {
     type Count = fn(&Figures) -> u64;
     let middle = |count: Count| {
         move |row: &&Row| format!("{:.0}", median(&row.each(|run| count(run) as f64)))

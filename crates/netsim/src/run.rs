@@ -1,14 +1,11 @@
-//! One measurement: a leader is found, clients warm up and are measured, and then something fails.
+//! One log under load: its members, its clients, and the faults and orders that can reach them.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use quorate_core::{
-    ByteBudget, Instant, Life, Mark, NodeId, PersistedState, Policy, Protocol, Replica,
-    ReplicaConfig, ReplicatedLog, RequestError, Restored, Rng, RoleKind, Ticket, WriteAck,
+    ByteBudget, Instant, NodeId, PersistedState, Policy, Replica, ReplicaConfig, ReplicatedLog,
+    RequestError, Rng, RoleKind, Ticket, WriteAck,
 };
 use quorate_host::engine::{Request, WriteKind};
 use quorate_paxos::{Paxos, PaxosConfig};
@@ -16,204 +13,124 @@ use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
-use crate::cluster::{Answer, ClientEvent, Cluster, Work, id};
-use crate::condition::{Condition, Failure};
+use crate::cluster::{Answer, ClientEvent, Cluster, id};
+use crate::condition::Condition;
 use crate::machine::Writes;
+use crate::member::{Member, Storage};
 
 /// Default of the server, which is shorter than that of the library. A test compares the two, because a dependency on the
 /// server would take long to build.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
-pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
-/// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
-const STEPS: u32 = 24;
-const STEP: Duration = Duration::from_millis(250);
-const ENOUGH: usize = 12_000;
-/// Time after which a failure counts as lasting.
-pub const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// Time after a failure at which an operator promotes a backup.
-const OPERATOR: Duration = Duration::from_secs(2);
+pub(crate) const OPERATOR: Duration = Duration::from_secs(2);
 /// Time between two requests of all clients together. It keeps clients from acting in step.
 const PACE: Duration = Duration::from_micros(25);
 /// Time for which a client waits after an error.
 pub(crate) const RETRY: Duration = Duration::from_millis(20);
-/// Start number of all members. Servers derive it from the time, and every message carries it.
-const LIFE: Life = Life(1_800_000_000_000_000);
 
-/// Result of a measurement.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Figures {
-    /// Answered requests per second.
-    pub rate: f64,
-    /// Median time of a request.
-    pub p50: Duration,
-    /// Time within which 99 % of the requests are answered.
-    pub p99: Duration,
-    /// Bytes that the leader has sent for each answered request, packet headers included.
-    pub leader_bytes: u64,
-    /// Messages between members for each answered request.
-    pub messages: f64,
-    /// Bytes of these messages, without packet headers.
-    pub bytes: f64,
-    /// Syncs of all hosts for each answered request.
-    pub syncs: f64,
-    /// Entries that the last follower lacks at the end of the measurement.
-    pub lag: u64,
-    /// Requests that failed without an effect.
-    pub rejected: u64,
-    /// Writes with an unknown outcome.
-    pub unknown: u64,
-    /// `true` if leadership has moved before the failure.
-    pub deposed: bool,
-    /// Longest time without an answer after the failure. `None` if service has not returned within [`OUTAGE_MAX`].
-    pub outage: Option<Duration>,
-    /// Acknowledged writes that the leader after the failure does not have.
-    pub lost: usize,
+/// Protocol that the model can run.
+pub(crate) trait Simulated: ReplicatedLog {
+    /// Returns the default settings of a member.
+    fn config(founding: Founding<'_>, policy: Policy) -> Self::Config;
 }
 
-/// A policy with its figures for each seed. A seed is a round in which all policies take part.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Row {
-    /// The policy.
-    pub policy: Policy,
-    /// Its figures, by seed.
-    pub runs: Vec<Figures>,
+/// Settings that all protocols take.
+#[derive(Clone, Copy)]
+pub(crate) struct Founding<'a> {
+    id: NodeId,
+    voters: &'a [NodeId],
+    learners: &'a [NodeId],
+    seed: u64,
 }
 
-impl Row {
-    /// Returns one figure for each seed.
-    pub fn each(&self, figure: impl Fn(&Figures) -> f64) -> Vec<f64> {
-        self.runs.iter().map(figure).collect()
-    }
-
-    /// Returns the outage for each seed in milliseconds, up to [`OUTAGE_MAX`].
-    pub fn outages(&self) -> Vec<f64> {
-        self.each(|run| run.outage.unwrap_or(OUTAGE_MAX).as_secs_f64() * 1e3)
-    }
-}
-
-/// Measures the policies with the first `seeds` seeds, on all processors. Leaves out those that
-/// find no leader.
-pub fn measure_all(policies: &[Policy], condition: &Condition, seeds: usize) -> Vec<Row> {
-    let results = vec![OnceLock::new(); policies.len() * seeds];
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let jobs = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        for job in jobs.take_while(|job| *job < results.len()) {
-            let mut condition = condition.clone();
-            condition.seed = (job % seeds) as u64;
-            results[job].get_or_init(|| measure(policies[job / seeds], &condition));
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(work);
-        }
-    });
-    let row = |(&policy, runs): (&Policy, &[OnceLock<Option<Figures>>])| {
-        let runs = runs.iter().map(|run| run.get()?.clone());
-        let runs = runs.collect::<Option<_>>()?;
-        Some(Row { policy, runs })
-    };
-    let rows = policies.iter().zip(results.chunks(seeds));
-    rows.filter_map(row).collect()
-}
-
-/// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.
-pub fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
-    let members: Vec<_> = (0..condition.members()).map(id).collect();
-    let (voters, learners) = members.split_at(members.len() - condition.learners);
-    // A protocol adds the id of the member, so neighbouring seeds would share timeouts.
-    let seed = condition.seed << 16;
-    match policy.protocol {
-        Protocol::Raft => run::<Raft>(policy, condition, |id| RaftConfig {
-            learners: learners.to_vec(),
-            seed,
-            ..RaftConfig::new(id, voters)
-        }),
-        Protocol::Paxos => run::<Paxos>(policy, condition, |id| PaxosConfig {
-            learners: learners.to_vec(),
-            seed,
-            ..PaxosConfig::new(id, voters)
-        }),
-        Protocol::PrimaryBackup => {
-            run::<PrimaryBackup>(policy, condition, |id| PrimaryBackupConfig {
-                learners: learners.to_vec(),
-                write_ack: policy.write_ack,
-                ..PrimaryBackupConfig::new(id, voters)
-            })
+impl Simulated for Raft {
+    fn config(founding: Founding<'_>, _: Policy) -> RaftConfig {
+        RaftConfig {
+            learners: founding.learners.to_vec(),
+            seed: founding.seed,
+            ..RaftConfig::new(founding.id, founding.voters)
         }
     }
 }
 
-/// Returns an empty member with the default settings of the server.
-pub(crate) fn replica<L: ReplicatedLog>(
+impl Simulated for Paxos {
+    fn config(founding: Founding<'_>, _: Policy) -> PaxosConfig {
+        PaxosConfig {
+            learners: founding.learners.to_vec(),
+            seed: founding.seed,
+            ..PaxosConfig::new(founding.id, founding.voters)
+        }
+    }
+}
+
+impl Simulated for PrimaryBackup {
+    fn config(founding: Founding<'_>, policy: Policy) -> PrimaryBackupConfig {
+        PrimaryBackupConfig {
+            learners: founding.learners.to_vec(),
+            write_ack: policy.write_ack,
+            ..PrimaryBackupConfig::new(founding.id, founding.voters)
+        }
+    }
+}
+
+/// Starts a member from its storage, with the default settings of the server.
+pub(crate) fn start<L: ReplicatedLog>(
     policy: Policy,
     config: L::Config,
     id: NodeId,
     members: &[NodeId],
-) -> Replica<Linked<L>, Writes> {
-    let config = LinkedConfig::new(config, id, LIFE, members, policy.strategy);
+    storage: Storage<<Linked<L> as ReplicatedLog>::Record>,
+    now: Instant,
+) -> Member<Linked<L>> {
+    let config = LinkedConfig::new(config, id, storage.life, members, policy.strategy);
     let config = Linked::<L>::within(config, &ByteBudget::DEFAULT);
-    let empty = PersistedState {
-        records: &mut [].into_iter(),
-        durable: Mark::ZERO,
-        snapshot: None,
-        configuration: None,
+    let state = storage.state();
+    let persisted = PersistedState {
+        records: &mut storage.records.iter().cloned(),
+        durable: storage.written,
+        snapshot: state.snapshot(),
+        configuration: state.configuration().cloned(),
     };
-    let log = Linked::<L>::restore(config, Instant::ZERO, empty).expect("the defaults are valid");
-    let state = Restored::empty(Writes::default());
+    let log = Linked::<L>::restore(config, now, persisted).expect("a log reads its own records");
     let config = ReplicaConfig {
         request_timeout: REQUEST_TIMEOUT,
-        ..ReplicaConfig::new(id, LIFE)
+        ..ReplicaConfig::new(id, storage.life)
     };
     let mut replica = Replica::new(config, log, state);
     replica.split_batches();
     replica.catch_up_at_start();
-    replica
+    Member::new(replica, storage)
 }
 
-fn run<L: ReplicatedLog>(
-    policy: Policy,
-    condition: &Condition,
-    config: impl Fn(NodeId) -> L::Config,
-) -> Option<Figures> {
-    let members: Vec<_> = (0..condition.members()).map(id).collect();
-    let mut cluster = Cluster::new(condition);
-    for id in &members {
-        cluster.start(0, *id, replica::<L>(policy, config(*id), *id, &members));
-    }
-    let mut run = Run {
-        condition,
-        policy,
-        cluster,
-        open: BTreeMap::new(),
-        last_ticket: Ticket::ZERO,
-        next_request: Instant::ZERO,
-        rng: Rng::new(2 * condition.seed + 2),
-        acknowledged: Vec::new(),
-        answers: Vec::new(),
-        figures: Figures::default(),
-    };
-    run.elect()?;
-    run.load();
-    run.fail();
-    Some(run.figures)
+/// Returns the time within which `percent` of the sorted `times` lie.
+pub(crate) fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
+    times.get(times.len() * percent / 100).copied()
 }
 
-struct Run<'a, L: ReplicatedLog> {
-    condition: &'a Condition,
-    policy: Policy,
-    cluster: Cluster<'a, L>,
+/// Members of one log, one on each host, and their clients.
+pub(crate) struct Run<L: Simulated> {
+    /// Policy with which members start.
+    pub(crate) policy: Policy,
+    pub(crate) cluster: Cluster<Linked<L>>,
     open: BTreeMap<Ticket, Pending>,
     last_ticket: Ticket,
     /// Earliest time of the next request.
     next_request: Instant,
     rng: Rng,
-    acknowledged: Vec<Ticket>,
-    /// Times at which the answered requests of this phase were sent and answered.
-    answers: Vec<(Instant, Instant)>,
-    figures: Figures,
+    /// Acknowledged writes, in the order of their answers.
+    pub(crate) acknowledged: Vec<Acknowledged>,
+    /// Times at which the answered requests were sent and answered. The reader clears it.
+    pub(crate) answers: Vec<(Instant, Instant)>,
+    /// Requests that failed without an effect.
+    pub(crate) rejected: u64,
+    /// Writes with an unknown outcome.
+    pub(crate) unknown: u64,
+}
+
+pub(crate) struct Acknowledged {
+    pub(crate) write: Ticket,
+    /// Last request that was sent before the answer. All later writes must follow this one.
+    pub(crate) last_sent: Ticket,
 }
 
 struct Pending {
@@ -223,7 +140,52 @@ struct Pending {
     is_write: bool,
 }
 
-impl<L: ReplicatedLog> Run<'_, L> {
+impl<L: Simulated> Run<L> {
+    /// Starts the members, makes member 0 the leader, and starts the clients. Returns `None` if
+    /// that member cannot become the leader.
+    pub(crate) fn new(policy: Policy, condition: &Condition) -> Option<Self> {
+        let mut run = Self {
+            policy,
+            cluster: Cluster::new(condition),
+            open: BTreeMap::new(),
+            last_ticket: Ticket::ZERO,
+            next_request: Instant::ZERO,
+            rng: Rng::new(2 * condition.seed + 2),
+            acknowledged: Vec::new(),
+            answers: Vec::new(),
+            rejected: 0,
+            unknown: 0,
+        };
+        for host in 0..condition.members() {
+            let member = run.member(host, Storage::empty());
+            run.cluster.start(0, id(host), member);
+        }
+        run.elect()?;
+        for client in 0..condition.clients {
+            run.schedule(client, Duration::ZERO);
+        }
+        Some(run)
+    }
+
+    fn member(
+        &self,
+        host: usize,
+        storage: Storage<<Linked<L> as ReplicatedLog>::Record>,
+    ) -> Member<Linked<L>> {
+        let Cluster { condition, now, .. } = &self.cluster;
+        let members: Vec<_> = (0..condition.members()).map(id).collect();
+        let (voters, learners) = members.split_at(members.len() - condition.learners);
+        let founding = Founding {
+            id: id(host),
+            voters,
+            learners,
+            // A protocol adds the id of the member, so neighbouring seeds would share timeouts.
+            seed: condition.seed << 16,
+        };
+        let config = L::config(founding, self.policy);
+        start::<L>(self.policy, config, id(host), &members, storage, *now)
+    }
+
     /// Makes member 0 the leader.
     fn elect(&mut self) -> Option<()> {
         for _ in 0..10 {
@@ -240,102 +202,8 @@ impl<L: ReplicatedLog> Run<'_, L> {
         None
     }
 
-    fn load(&mut self) {
-        let epoch = self.cluster.members[0].replica().status().epoch;
-        for client in 0..self.condition.clients {
-            self.schedule(client, Duration::ZERO);
-        }
-        self.run_for(WARM_UP);
-        self.answers.clear();
-        self.cluster.work = Work::default();
-        let (start, sent) = (self.cluster.now, self.cluster.hosts[0].outbound.sent);
-        for _ in 0..STEPS {
-            if self.answers.len() < ENOUGH {
-                self.run_for(STEP);
-            }
-        }
-        let times = self.answers.iter().map(|(sent, at)| at.since(*sent));
-        let mut times: Vec<_> = times.collect();
-        times.sort_unstable();
-        let percentile = |percent| times.get(times.len() * percent / 100).copied();
-        let (Cluster { hosts, members, .. }, figures) = (&self.cluster, &mut self.figures);
-        figures.rate = times.len() as f64 / self.cluster.now.since(start).as_secs_f64();
-        figures.p50 = percentile(50).unwrap_or_default();
-        figures.p99 = percentile(99).unwrap_or_default();
-        figures.leader_bytes = (hosts[0].outbound.sent - sent) / times.len().max(1) as u64;
-        let (work, each) = (self.cluster.work, |all| {
-            all as f64 / times.len().max(1) as f64
-        });
-        [figures.messages, figures.bytes, figures.syncs] =
-            [work.messages, work.bytes, work.syncs].map(each);
-        let status = members[0].replica().status();
-        let applied = members
-            .iter()
-            .map(|one| one.replica().applied().get())
-            .min();
-        figures.lag = status.committed.get().saturating_sub(applied.unwrap_or(0));
-        figures.deposed = status.epoch != epoch || status.role != RoleKind::Leader;
-    }
-
-    fn fail(&mut self) {
-        // Errors that the failure causes do not count.
-        let figures = self.figures.clone();
-        self.strike();
-        let start = self.cluster.now;
-        self.answers.clear();
-        // A follower's death may show only when the next entries wait for it.
-        let settled = match self.condition.failure {
-            Failure::Follower => start + Duration::from_secs(2),
-            Failure::Leader | Failure::Partition => start,
-        };
-        let mut promoted = L::ELECTS || self.condition.failure == Failure::Follower;
-        while self.answers.last().is_none_or(|(sent, _)| *sent < settled) {
-            let elapsed = self.cluster.now.since(start);
-            if elapsed >= OUTAGE_MAX {
-                self.figures = figures;
-                return;
-            }
-            if elapsed >= OPERATOR && !std::mem::replace(&mut promoted, true) {
-                // Only force replaces a primary that may be alone with acknowledged writes.
-                let force = self.policy.write_ack != WriteAck::Quorum;
-                let promotion = Request::Promote {
-                    ticket: Ticket::ZERO,
-                    round: None,
-                    force,
-                };
-                self.cluster.request(self.successor(), promotion);
-            }
-            self.run_for(RETRY);
-        }
-        let times = || self.answers.iter().map(|(_, at)| *at);
-        let gaps = times().zip([start].into_iter().chain(times()));
-        let outage = gaps.map(|(at, before)| at.since(before)).max();
-        let acknowledged = std::mem::take(&mut self.acknowledged);
-        // A follower may answer before the leader has applied the entry.
-        self.run_for(Duration::from_millis(500));
-        let leader = self.leader().unwrap_or(1);
-        let machine = self.cluster.members[leader].replica().machine();
-        let lost = acknowledged.iter().filter(|one| !machine.contains(one.0));
-        self.figures = Figures {
-            outage,
-            lost: lost.count(),
-            ..figures
-        };
-    }
-
-    fn strike(&mut self) {
-        let members = self.condition.members();
-        let victim = match self.condition.failure {
-            Failure::Leader => 0,
-            Failure::Follower => members - 1,
-            Failure::Partition => {
-                self.cluster.cut.push((0, 1));
-                self.run_for(Duration::from_millis(100));
-                let pairs = (0..members).flat_map(|a| (a + 1..members).map(move |b| (a, b)));
-                return self.cluster.cut.extend(pairs.filter(|(a, _)| *a != 1));
-            }
-        };
-        self.cluster.hosts[victim].is_dead = true;
+    pub(crate) fn kill(&mut self, victim: usize) {
+        self.cluster.kill(victim);
         // Its clients notice that their connections are closed.
         let clients = self.open.values().filter(|request| request.host == victim);
         let clients: Vec<_> = clients.map(|request| request.client).collect();
@@ -345,17 +213,44 @@ impl<L: ReplicatedLog> Run<'_, L> {
         }
     }
 
-    /// Returns the backup that an operator promotes: the first with the longest log, or the only one that reaches a quorum.
-    fn successor(&self) -> usize {
-        if self.condition.failure == Failure::Partition {
-            return 1;
-        }
-        let backups = (1..self.condition.members() - self.condition.learners).rev();
-        let last = |host: &usize| self.cluster.members[*host].replica().status().last;
-        backups.max_by_key(last).unwrap_or(1)
+    /// Starts a dead member again, with its journal and its snapshots.
+    pub(crate) fn restart(&mut self, host: usize) {
+        let member = self.member(host, self.cluster.members[host].storage_for_restart());
+        self.cluster.restart(host, member);
     }
 
-    fn leader(&self) -> Option<usize> {
+    /// Makes a backup the primary, as an operator does.
+    pub(crate) fn promote(&mut self, host: usize) {
+        // Only force replaces a primary that may be alone with acknowledged writes.
+        let force = self.policy.write_ack != WriteAck::Quorum;
+        let promotion = Request::Promote {
+            ticket: Ticket::ZERO,
+            round: None,
+            force,
+        };
+        self.cluster.request(host, promotion);
+    }
+
+    /// Returns the first voter with the longest log, among the hosts that `is_candidate` accepts.
+    pub(crate) fn longest_log(&self, is_candidate: impl Fn(usize) -> bool) -> Option<usize> {
+        let Cluster {
+            condition, members, ..
+        } = &self.cluster;
+        let voters = (0..condition.members() - condition.learners).rev();
+        let candidates = voters.filter(|host| is_candidate(*host));
+        candidates.max_by_key(|host| members[*host].replica().status().last)
+    }
+
+    /// Returns the times that the requests in [`Self::answers`] took, the shortest first.
+    pub(crate) fn latencies(&self) -> Vec<Duration> {
+        let times = self.answers.iter().map(|(sent, at)| at.since(*sent));
+        let mut times: Vec<_> = times.collect();
+        times.sort_unstable();
+        times
+    }
+
+    /// Returns the living leader with the highest epoch.
+    pub(crate) fn leader(&self) -> Option<usize> {
         let members = self.cluster.members.iter().enumerate();
         let alive = members.filter(|(index, _)| !self.cluster.hosts[*index].is_dead);
         let statuses = alive.map(|(index, member)| (index, member.replica().status()));
@@ -363,7 +258,7 @@ impl<L: ReplicatedLog> Run<'_, L> {
         Some(leaders.max_by_key(|(_, status)| status.epoch)?.0)
     }
 
-    fn run_for(&mut self, time: Duration) {
+    pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.cluster.now + time;
         while let Some(event) = self.cluster.next(end) {
             match event {
@@ -379,11 +274,12 @@ impl<L: ReplicatedLog> Run<'_, L> {
     }
 
     fn request(&mut self, client: usize) {
-        let (condition, level) = (self.condition, self.policy.read_level);
-        let mut host = condition.clients_at[client % condition.clients_at.len()];
-        if self.cluster.hosts[host].is_dead {
-            host = usize::from(host == 0);
-        }
+        let (condition, level) = (&self.cluster.condition, self.policy.read_level);
+        let own = condition.clients_at[client % condition.clients_at.len()];
+        let mut hosts = [own].into_iter().chain(0..condition.members());
+        let Some(host) = hosts.find(|host| !self.cluster.hosts[*host].is_dead) else {
+            return self.schedule(client, RETRY);
+        };
         self.last_ticket = self.last_ticket.next();
         let (ticket, is_write) = (self.last_ticket, self.rng.below(100) >= condition.reads);
         let request = Pending {
@@ -410,11 +306,14 @@ impl<L: ReplicatedLog> Run<'_, L> {
             None => {
                 self.answers.push((request.sent, self.cluster.now));
                 if request.is_write {
-                    self.acknowledged.push(answer.ticket);
+                    self.acknowledged.push(Acknowledged {
+                        write: answer.ticket,
+                        last_sent: self.last_ticket,
+                    });
                 }
             }
-            Some(RequestError::Unknown) => self.figures.unknown += 1,
-            Some(_) => self.figures.rejected += 1,
+            Some(RequestError::Unknown) => self.unknown += 1,
+            Some(_) => self.rejected += 1,
         }
         self.schedule(
             request.client,

@@ -244,7 +244,7 @@ fn advise(line: &str) -> Result<String, String> {
     let words = ["xtask", "advise"].into_iter().chain(line.split(' '));
     match Command::try_parse_from(words).map_err(|error| error.to_string())? {
         Command::Advise(arguments) => advice::advise(&arguments),
-        Command::Networks { .. } => unreachable!("the line says advise"),
+        Command::Networks { .. } | Command::Play(_) => unreachable!("the line says advise"),
     }
 }
 

@@ -1,0 +1,222 @@
+//! One measurement: a leader is found, clients warm up and are measured, and then something fails.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use quorate_core::{Policy, Protocol, RoleKind};
+use quorate_paxos::Paxos;
+use quorate_primary_backup::PrimaryBackup;
+use quorate_raft::Raft;
+
+use crate::cluster::{Cluster, Work};
+use crate::condition::{Condition, Failure};
+use crate::run::{OPERATOR, RETRY, Run, Simulated, percentile};
+
+pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
+/// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
+const STEPS: u32 = 24;
+const STEP: Duration = Duration::from_millis(250);
+const ENOUGH: usize = 12_000;
+/// Time after which a failure counts as lasting.
+pub const OUTAGE_MAX: Duration = Duration::from_secs(10);
+
+/// Result of a measurement.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Figures {
+    /// Answered requests per second.
+    pub rate: f64,
+    /// Median time of a request.
+    pub p50: Duration,
+    /// Time within which 99 % of the requests are answered.
+    pub p99: Duration,
+    /// Bytes that the leader has sent for each answered request, packet headers included.
+    pub leader_bytes: u64,
+    /// Messages between members for each answered request.
+    pub messages: f64,
+    /// Bytes of these messages, without packet headers.
+    pub bytes: f64,
+    /// Syncs of all hosts for each answered request.
+    pub syncs: f64,
+    /// Entries that the last follower lacks at the end of the measurement.
+    pub lag: u64,
+    /// Requests that failed without an effect.
+    pub rejected: u64,
+    /// Writes with an unknown outcome.
+    pub unknown: u64,
+    /// `true` if leadership has moved before the failure.
+    pub deposed: bool,
+    /// Longest time without an answer after the failure. `None` if service has not returned within [`OUTAGE_MAX`].
+    pub outage: Option<Duration>,
+    /// Acknowledged writes that the leader after the failure does not have.
+    pub lost: usize,
+}
+
+/// A policy with its figures for each seed. A seed is a round in which all policies take part.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Row {
+    /// The policy.
+    pub policy: Policy,
+    /// Its figures, by seed.
+    pub runs: Vec<Figures>,
+}
+
+impl Row {
+    /// Returns one figure for each seed.
+    pub fn each(&self, figure: impl Fn(&Figures) -> f64) -> Vec<f64> {
+        self.runs.iter().map(figure).collect()
+    }
+
+    /// Returns the outage for each seed in milliseconds, up to [`OUTAGE_MAX`].
+    pub fn outages(&self) -> Vec<f64> {
+        self.each(|run| run.outage.unwrap_or(OUTAGE_MAX).as_secs_f64() * 1e3)
+    }
+}
+
+/// Measures the policies with the first `seeds` seeds, on all processors. Leaves out those that
+/// find no leader.
+pub fn measure_all(policies: &[Policy], condition: &Condition, seeds: usize) -> Vec<Row> {
+    let results = vec![OnceLock::new(); policies.len() * seeds];
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let jobs = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        for job in jobs.take_while(|job| *job < results.len()) {
+            let mut condition = condition.clone();
+            condition.seed = (job % seeds) as u64;
+            results[job].get_or_init(|| measure(policies[job / seeds], &condition));
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    let row = |(&policy, runs): (&Policy, &[OnceLock<Option<Figures>>])| {
+        let runs = runs.iter().map(|run| run.get()?.clone());
+        let runs = runs.collect::<Option<_>>()?;
+        Some(Row { policy, runs })
+    };
+    let rows = policies.iter().zip(results.chunks(seeds));
+    rows.filter_map(row).collect()
+}
+
+/// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.
+pub fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
+    match policy.protocol {
+        Protocol::Raft => Run::<Raft>::measure(policy, condition),
+        Protocol::Paxos => Run::<Paxos>::measure(policy, condition),
+        Protocol::PrimaryBackup => Run::<PrimaryBackup>::measure(policy, condition),
+    }
+}
+
+impl<L: Simulated> Run<L> {
+    fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
+        let mut run = Self::new(policy, condition)?;
+        let figures = run.load();
+        Some(run.fail(figures))
+    }
+
+    /// Returns the figures of the time before the failure.
+    fn load(&mut self) -> Figures {
+        let epoch = self.cluster.members[0].replica().status().epoch;
+        self.run_for(WARM_UP);
+        self.answers.clear();
+        self.cluster.work = Work::default();
+        let (start, sent) = (self.cluster.now, self.cluster.hosts[0].outbound.sent);
+        for _ in 0..STEPS {
+            if self.answers.len() < ENOUGH {
+                self.run_for(STEP);
+            }
+        }
+        let (times, Cluster { hosts, members, .. }) = (self.latencies(), &self.cluster);
+        let mut figures = Figures {
+            rate: times.len() as f64 / self.cluster.now.since(start).as_secs_f64(),
+            p50: percentile(&times, 50).unwrap_or_default(),
+            p99: percentile(&times, 99).unwrap_or_default(),
+            leader_bytes: (hosts[0].outbound.sent - sent) / times.len().max(1) as u64,
+            rejected: self.rejected,
+            unknown: self.unknown,
+            ..Figures::default()
+        };
+        let (work, each) = (self.cluster.work, |all| {
+            all as f64 / times.len().max(1) as f64
+        });
+        [figures.messages, figures.bytes, figures.syncs] =
+            [work.messages, work.bytes, work.syncs].map(each);
+        let status = members[0].replica().status();
+        let applied = members
+            .iter()
+            .map(|one| one.replica().applied().get())
+            .min();
+        figures.lag = status.committed.get().saturating_sub(applied.unwrap_or(0));
+        figures.deposed = status.epoch != epoch || status.role != RoleKind::Leader;
+        figures
+    }
+
+    /// Adds the outage and the lost writes to `figures`. Errors that the failure causes do not count.
+    fn fail(&mut self, figures: Figures) -> Figures {
+        self.strike();
+        let start = self.cluster.now;
+        self.answers.clear();
+        // A follower's death may show only when the next entries wait for it.
+        let settled = match self.cluster.condition.failure {
+            Failure::Follower => start + Duration::from_secs(2),
+            Failure::Leader | Failure::Partition => start,
+        };
+        let mut promoted = L::ELECTS || self.cluster.condition.failure == Failure::Follower;
+        while self.answers.last().is_none_or(|(sent, _)| *sent < settled) {
+            let elapsed = self.cluster.now.since(start);
+            if elapsed >= OUTAGE_MAX {
+                return figures;
+            }
+            if elapsed >= OPERATOR && !std::mem::replace(&mut promoted, true) {
+                self.promote(self.successor());
+            }
+            self.run_for(RETRY);
+        }
+        let times = || self.answers.iter().map(|(_, at)| *at);
+        let gaps = times().zip([start].into_iter().chain(times()));
+        let outage = gaps.map(|(at, before)| at.since(before)).max();
+        let acknowledged = std::mem::take(&mut self.acknowledged);
+        // A follower may answer before the leader has applied the entry.
+        self.run_for(Duration::from_millis(500));
+        let leader = self.leader().unwrap_or(1);
+        let machine = self.cluster.members[leader].replica().machine();
+        let lost = acknowledged
+            .iter()
+            .filter(|one| !machine.contains(one.write.0));
+        Figures {
+            outage,
+            lost: lost.count(),
+            ..figures
+        }
+    }
+
+    fn strike(&mut self) {
+        let members = self.cluster.condition.members();
+        let victim = match self.cluster.condition.failure {
+            Failure::Leader => 0,
+            Failure::Follower => members - 1,
+            Failure::Partition => {
+                self.cluster.set_cut(0, 1, true);
+                self.run_for(Duration::from_millis(100));
+                let pairs = (0..members).flat_map(|a| (a + 1..members).map(move |b| (a, b)));
+                for (a, b) in pairs.filter(|(a, _)| *a != 1) {
+                    self.cluster.set_cut(a, b, true);
+                }
+                return;
+            }
+        };
+        self.kill(victim);
+    }
+
+    /// Returns the backup that an operator promotes: the first with the longest log, or the only one that reaches a quorum.
+    fn successor(&self) -> usize {
+        if self.cluster.condition.failure == Failure::Partition {
+            return 1;
+        }
+        self.longest_log(|host| host != 0).unwrap_or(1)
+    }
+}

@@ -1,0 +1,148 @@
+// Plays the page of `cargo xtask play` as a viewer does: node play.js CHROMIUM PROGRAM [DIRECTORY]
+// It waits for what the page shows, or for the page's own clock, so a slow host only takes longer.
+
+const assert = require("node:assert/strict");
+const { execFileSync, spawn } = require("node:child_process");
+const { once } = require("node:events");
+const http = require("node:http");
+const { chromium } = require("playwright-core");
+
+const [executablePath, program, screenshots] = process.argv.slice(2);
+const WIDE = { width: 1280, height: 900 }, NARROW = { width: 390, height: 800 };
+let page;
+
+const button = (name) => page.getByRole("button", { name, exact: true });
+const clock = async () => parseFloat(await page.textContent("#clock"));
+const until = (seconds) => page.waitForFunction((at) => parseFloat(document.querySelector("#clock").textContent) >= at, seconds);
+const count = (selector, wanted) =>
+  page.waitForFunction(([selector, wanted]) => document.querySelectorAll(selector).length === wanted, [selector, wanted]);
+
+/** Returns one figure of Raft, of Multi-Paxos and of primary-backup. */
+const figures = async (name) => (await page.locator(`dd.${name}`).allTextContents()).map((text) => parseInt(text.replaceAll(",", "")));
+
+/** Waits until all three protocols write, by a rate that has no write from before this call. */
+async function writesGoOn() {
+  await until((await clock()) + 1.5);
+  await page.waitForFunction(() => [...document.querySelectorAll("dd.rate")].every((rate) => rate.textContent !== "0"));
+}
+
+async function start(title) {
+  console.log(title);
+  await button(title).click();
+  await page.waitForSelector("#lanes[aria-busy=false]");
+}
+
+/** Pauses, and checks that the page fits into a wide and a narrow window. */
+async function look(name) {
+  await button("Pause").click();
+  await count("#figures tr", 4);
+  for (const size of [NARROW, WIDE]) {
+    await page.setViewportSize(size);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${size.width}`);
+    if (screenshots) await page.screenshot({ path: `${screenshots}/${name}-${size.width}.png`, fullPage: true });
+  }
+  await button("Play").click();
+}
+
+async function leaderDies() {
+  await start("A leader dies");
+  await until(9.5);
+  await writesGoOn();
+  await count(".member.dead", 3);
+  const [raft, paxos, primaryBackup] = await figures("pause");
+  assert.ok(raft < 1500 && paxos < 1500 && primaryBackup >= 2000, `pauses: ${[raft, paxos, primaryBackup]}`);
+  await look("leader");
+}
+
+async function linkIsFull() {
+  await start("A link is full");
+  await until(10);
+  assert.equal(await page.inputValue("#mode"), "auto");
+  // With `push`, the link carries 30 writes a second.
+  for (const rate of await figures("rate")) assert.ok(rate > 90, `${rate} writes a second`);
+  await look("full");
+}
+
+async function messagesAreLost() {
+  await start("Messages are lost");
+  for (const kind of ["entries", "control", "lost"]) await page.waitForSelector(`path.${kind}[d^=M]`, { state: "attached" });
+  await until(8);
+  await look("lossy");
+  const printed = execFileSync(program, ["networks", "far-lossy"], { encoding: "utf8" }).split("## far-lossy")[1];
+  const [head, , ...rows] = printed.match(/^\|.*/gm).map((line) => line.split("|").map((cell) => cell.trim().replaceAll("`", "")));
+  const [names, ...shown] = await page.$$eval("#figures tr", (all) => all.map((row) => [...row.cells].map((cell) => cell.textContent)));
+  const expected = rows.filter((row) => row[1].endsWith("/push")).map((row) => names.map((name) => row[head.indexOf(name)]));
+  assert.deepEqual(shown, expected);
+}
+
+async function writeIsLost() {
+  await start("An acknowledged write is lost");
+  await until(5.5);
+  const [raft, paxos, primaryBackup] = await figures("lost-writes");
+  assert.ok(raft === 0 && paxos === 0 && primaryBackup > 1000, `lost: ${[raft, paxos, primaryBackup]}`);
+  await look("lost");
+  await page.selectOption("#ack", "quorum");
+  await start("Replay");
+  await until(5);
+  await writesGoOn();
+  assert.deepEqual(await figures("lost-writes"), [0, 0, 0]);
+}
+
+async function faultsByClicks() {
+  await start("Messages are lost");
+  await page.click(".c0 .member.leader .number");
+  await count(".member.dead", 3);
+  await writesGoOn();
+  await count(".member.leader", 3);
+  await page.click(".c0 .member.dead .number");
+  await count(".member.dead", 0);
+  // Without this link, all writes need the member that has restarted.
+  const box = await page.locator(".c0 .link .wire").nth(2).boundingBox();
+  await page.mouse.click(box.x + box.width / 3, box.y + box.height / 2);
+  await count(".link.cut", 3);
+  await writesGoOn();
+  await page.uncheck("#cut");
+  await page.selectOption("#delay", "50");
+  await count(".link.slow", 3);
+  await page.selectOption("#mbit", "5");
+  await page.selectOption("#mode", "pull");
+  await page.getByText("+50 ms, 5 Mbit/s").first().waitFor();
+  await writesGoOn();
+  assert.deepEqual(await figures("lost-writes"), [0, 0, 0]);
+  await look("clicks");
+}
+
+async function otherSitesAreRefused(address) {
+  for (const [headers, status] of [[{}, 200], [{ host: "site.test" }, 403], [{ origin: "http://site.test" }, 403]]) {
+    const [response] = await once(http.get(address, { headers }), "response");
+    assert.equal(response.resume().statusCode, status, JSON.stringify(headers));
+  }
+}
+
+async function main() {
+  const server = spawn(program, ["play", "--no-open"], { stdio: ["ignore", "pipe", "inherit"] });
+  process.on("exit", () => server.kill());
+  const [address] = String(await once(server.stdout, "data")).match(/http:\S+/);
+  await otherSitesAreRefused(address);
+  const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
+  const browser = await chromium.launch({ executablePath, args });
+  page = await browser.newPage({ viewport: WIDE });
+  page.setDefaultTimeout(180_000);
+  page.on("pageerror", fail);
+  page.on("console", (message) => message.type() === "error" && fail(message.text()));
+  await page.goto(address);
+  await page.selectOption("#slowdown", "1");
+  for (const scene of [leaderDies, linkIsFull, messagesAreLost, writeIsLost, faultsByClicks]) await scene();
+  assert.ok(await page.isHidden("#problem"), await page.textContent("#problem"));
+  await browser.close();
+  console.log("ok");
+  process.exit(0);
+}
+
+function fail(error) {
+  console.error(error);
+  process.exit(1);
+}
+
+process.exitCode = 1;
+main().catch(fail);
