@@ -37,6 +37,14 @@ pub struct CopyState {
     pub failure: Option<String>,
 }
 
+impl CopyState {
+    /// Returns the reason for which it is of no use to its log.
+    pub(crate) fn problem(&self) -> Option<&str> {
+        let is_exhausted = self.is_open && self.log.as_ref().is_some_and(|it| it.is_exhausted);
+        (self.failure.as_deref()).or(is_exhausted.then_some("its disk has no room for entries"))
+    }
+}
+
 /// State of an open copy.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -55,6 +63,8 @@ pub struct LogState {
     pub fetch: Option<SnapshotFetch>,
     /// `true` if the disk or the memory of this host is full.
     pub is_full: bool,
+    /// `true` if its disk is so full that it takes no entries, not even deletes.
+    pub is_exhausted: bool,
     /// Progress of the other members. Needed only if [`Keeper::watches`](crate::Keeper::watches)
     /// the copy.
     pub peers: Vec<Peer>,
@@ -71,6 +81,7 @@ impl LogState {
             snapshot_bytes: 0,
             fetch: None,
             is_full: false,
+            is_exhausted: false,
             peers: Vec::new(),
         }
     }

@@ -37,7 +37,7 @@ pub struct LogHealth {
     pub leader: Option<NodeId>,
     /// Its hosts.
     pub hosts: Vec<NodeId>,
-    /// Number of the copies that run and have the data.
+    /// Number of the copies that run, have the data, and are not cut off from the leader.
     pub live_copies: usize,
     /// Wanted number of copies.
     pub wanted_copies: usize,
@@ -243,7 +243,7 @@ impl LogHealth {
             serves: outage.is_none(),
             leader: survey.leader(copy, log),
             hosts: log.hosts.clone(),
-            live_copies: survey.live(copy, log),
+            live_copies: following(survey, copy, log),
             wanted_copies: log.copies.into(),
             zones: zones.len(),
             mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),
@@ -265,9 +265,15 @@ impl LogHealth {
     }
 }
 
+/// Returns the number of the copies that count, without those that miss what their leader sends.
+fn following(survey: &Survey<'_>, copy: CopyId, log: &Log) -> usize {
+    let cut_off = survey.cut_off(copy, log).len();
+    survey.live(copy, log).saturating_sub(cut_off)
+}
+
 /// Returns the reason for which a log takes no writes.
 fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Option<String> {
-    let (live, all, policy) = (survey.live(copy, log), log.hosts.len(), log.policy);
+    let (live, all, policy) = (following(survey, copy, log), log.hosts.len(), log.policy);
     let needed = match policy.write_ack {
         WriteAck::None | WriteAck::One => 1,
         WriteAck::Quorum => all / 2 + 1,

@@ -59,7 +59,7 @@ pub(crate) struct CopyReport {
     pub(crate) votes_at: Position,
     /// Size of its last snapshot, in MiB.
     pub(crate) mebibytes: u64,
-    /// Its last log index, if it is a backup that has long heard no primary.
+    /// Its last log index, if it has long heard no leader.
     pub(crate) orphan: Option<Position>,
     /// `true` if it is in memory and counts, but too many of its voters are empty for a quorum, or
     /// are stranded with a later configuration.

@@ -1,6 +1,7 @@
 //! Runtime of replicated logs, on tokio.
 //!
-//! A `Cluster` (feature `policy`) places logs on its hosts, and replaces the copies that it loses.
+//! Programs start with a `Cluster` (feature `policy`). It places logs on its hosts, and replaces
+//! the copies that it loses. This page describes the layers below it.
 //!
 //! A [`Host`] runs many logs with one directory, one port and one memory budget, and repairs them. Each is a [`Node`], which can
 //! also run alone.
@@ -16,8 +17,9 @@
 //! ```
 //! The [engine](quorate_host::engine) decides the order. In each iteration, the event loop takes all inputs, reads the clock and passes both to the replica. It writes
 //! records, sends messages, applies a limited amount of committed commands, answers clients, and sleeps until the next
-//! input or deadline. It never blocks. The journal has a thread, a snapshot gets one, and messages are decoded by the tasks
-//! that read the sockets.
+//! input or deadline. It blocks only to sync a small write itself, while syncs are quick
+//! ([`RuntimeLimits::sync_here_max`]). The journal has a thread, a snapshot gets one, and messages
+//! are decoded by the tasks that read the sockets.
 //!
 //! # Guarantees
 //! - **Order.** [`Node::propose`] queues the command when it is called, so commands are proposed in call order.

@@ -38,7 +38,7 @@ pub(super) struct Kept {
     pub(super) is_watched: bool,
     pub(super) failed_since: Option<Instant>,
     unwanted_since: Option<Instant>,
-    /// Time since which it is a backup without a primary.
+    /// Time since which it follows no leader.
     pub(super) orphan_since: Option<Instant>,
     pub(super) duty: Option<Duty>,
 }
@@ -80,7 +80,7 @@ impl Keeper {
             let kept = self.copies.entry(*id).or_default();
             let state = copy.log.as_ref().filter(|_| copy.is_open);
             // A copy that fails at each opening is open for a moment each time.
-            if copy.failure.is_some() {
+            if copy.problem().is_some() {
                 kept.failed_since.get_or_insert(now);
             } else if kept.is_whole
                 && kept
@@ -144,7 +144,7 @@ impl Keeper {
         };
         let has_data = !log.is_in_memory() || known > Position::ZERO;
         kept.is_whole =
-            kept.is_of_history && has_data && !state.is_returning && copy.failure.is_none();
+            kept.is_of_history && has_data && !state.is_returning && copy.problem().is_none();
         let records = is_unrecorded && kept.is_whole && state.leads() && !self.catalog.is_inherited;
         if log.history.is_none() || records {
             self.give_birth(id, log, state);
@@ -155,6 +155,8 @@ impl Keeper {
             self.give(id, Task::Remove);
         } else if kept.is_whole && state.leads() {
             self.lead(id, log, state);
+        } else if state.leads() && copy.problem().is_some() {
+            self.resign(id, state);
         } else {
             self.follow(id, log, state);
         }

@@ -10,13 +10,13 @@ use super::copies::Kept;
 use crate::catalog::{CopyId, Log};
 use crate::driver::{LogState, Task};
 
-/// Time without a primary after which a backup says so.
+/// Time without a leader after which a copy says so.
 const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 /// Time for which one backup tries to become the primary before the next does.
 const PROMOTION_TURN: Duration = Duration::from_secs(2);
 
 impl Kept {
-    /// Returns `true` if the copy is a backup that has long heard no primary.
+    /// Returns `true` if the copy has long heard no leader.
     pub(super) fn is_orphan(&self, now: Instant) -> bool {
         let since = self.orphan_since.filter(|_| self.is_whole);
         since.is_some_and(|since| now.since(since) >= ORPHAN_AFTER)
@@ -28,14 +28,15 @@ impl Keeper {
     pub(super) fn follow(&mut self, id: CopyId, log: &Log, state: &LogState) {
         let (now, votes) = (self.now(), state.configuration.votes(self.id()));
         let kept = self.copies.entry(id).or_default();
-        let is_orphan = state.status.leader.is_none() && !log.policy.protocol.is_consensus();
+        let is_orphan = state.status.leader.is_none();
         kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
         kept.duty = None;
         self.is_busy |= !kept.is_whole;
         if !kept.is_whole || !votes {
             return;
         }
-        if let Some(since) = kept.orphan_since.filter(|_| kept.is_orphan(now)) {
+        let may_promote = kept.is_orphan(now) && !log.policy.protocol.is_consensus();
+        if let Some(since) = kept.orphan_since.filter(|_| may_promote) {
             self.promote(id, log, state, now.since(since + ORPHAN_AFTER));
         } else if log.change.is_some() || !log.leaving.is_empty() {
             self.relieve(id, state);

@@ -129,7 +129,9 @@ impl Keeper {
         } else if let Some(seed) = missing.first() {
             format!("this host is empty, and waits for seed {seed} to start with the same seeds")
         } else {
-            "this host is empty, and waits for a call from its cluster".to_owned()
+            "this host is empty, and waits for a call from its cluster. Hosts with another cluster \
+             name ignore it"
+                .to_owned()
         })
     }
 

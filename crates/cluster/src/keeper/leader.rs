@@ -79,6 +79,15 @@ impl Keeper {
         self.copies.entry(id).or_default().duty = Some(duty);
     }
 
+    /// Passes on the lead of a copy that is of no use. A primary would keep it for good.
+    pub(super) fn resign(&mut self, id: CopyId, state: &LogState) {
+        let is_fit = |it: &NodeId| *it != self.id() && self.heard.is_live(*it, id);
+        let next = state.configuration.voters().into_iter().find(is_fit);
+        if let Some(next) = next.filter(|_| self.catalog.is_managed) {
+            self.give(id, Task::Transfer(next));
+        }
+    }
+
     fn members<'a>(&self, id: CopyId, state: &'a LogState) -> Members<'a> {
         let (own, all) = (self.id(), state.configuration.members().iter());
         let behind = all

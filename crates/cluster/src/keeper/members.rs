@@ -84,7 +84,9 @@ impl Members<'_> {
         }
         let (voters, configured) = (configuration.voters(), self.state.status.configured);
         let mut lacking = goal.iter().copied().filter(|id| !voters.contains(id));
-        let new = (lacking.clone()).find(|id| self.is_live(*id) && self.matched(*id) >= configured);
+        // A host that lacks entries which this log has dropped needs another snapshot first.
+        let needed = configured.max(self.state.status.compacted);
+        let new = (lacking.clone()).find(|id| self.is_live(*id) && self.matched(*id) >= needed);
         if let Some(host) = lacking.next().filter(|_| new.is_none()) {
             return Step::WaitFor(host);
         }

@@ -96,6 +96,8 @@ impl Keeper {
 
     /// Passes a report on to the hosts that do not hear its sender. So a host is silent only if no
     /// voter of the catalog hears it.
+    ///
+    /// All hosts do that for a sole voter, or one cut link would hide a host from the planner.
     fn relay(&mut self, number: u64, theirs: Arc<Report>) {
         let (own, sender) = (self.id(), theirs.id);
         let is_deaf = |it: &&Report| ![own, sender].contains(&it.id) && !it.hears.contains(&sender);
@@ -104,8 +106,10 @@ impl Keeper {
             .reports()
             .filter(|it| it.cluster.is_some())
             .filter(is_deaf);
-        let mut deaf = deaf.map(|it| it.id).peekable();
-        if self.configuration.votes(own) && deaf.peek().is_some() {
+        let voters = self.configuration.voters();
+        let is_due = |to: &NodeId| voters.contains(&own) || voters == [sender] || voters == [*to];
+        let mut deaf = deaf.map(|it| it.id).filter(is_due).peekable();
+        if deaf.peek().is_some() {
             let message = Message::Relay(number, theirs).encode();
             let sends = deaf.map(|to| Action::Send(to, message.clone()));
             self.actions.extend(sends);
@@ -235,10 +239,10 @@ impl Keeper {
     }
 
     fn copy_report(&self, id: CopyId, kept: &Kept, copy: &CopyState) -> CopyReport {
-        let short = |why: &String| why.chars().take(REASON_MAX).collect();
+        let short = |why: &str| why.chars().take(REASON_MAX).collect();
         let state = copy.log.as_ref().filter(|_| copy.is_open);
         let failed_for = kept.failed_since.map(|since| self.now().since(since));
-        let condition = match (&copy.failure, &kept.held, state) {
+        let condition = match (copy.problem(), &kept.held, state) {
             (Some(why), ..) => Condition::Failed {
                 why: short(why),
                 is_lasting: failed_for >= Some(self.settings.replace_after),

@@ -266,7 +266,7 @@ impl Case<'_> {
     fn wait_for_copies(&self) -> Need {
         let survey = self.survey;
         let Some(host) = self.log.hosts.iter().copied().find(|it| !self.is_live(*it)) else {
-            return Need::Nothing;
+            return self.wait_for_link();
         };
         let copy = |what: &str| format!("the copy on host {host} {what}");
         let condition = survey.heard.copy(host, self.copy).map(|it| &it.condition);
@@ -292,6 +292,18 @@ impl Case<'_> {
             Some(_) => copy("catches up"),
         };
         Need::Wait(Goal::Copies.unmet(why))
+    }
+
+    /// Explains a copy that gets no entries. It stays, because a cut link moves nothing.
+    fn wait_for_link(&self) -> Need {
+        let host = self.survey.cut_off(self.copy, self.log).first().copied();
+        let ends = host.zip(self.survey.leader(self.copy, self.log));
+        ends.map_or(Need::Nothing, |(host, leader)| {
+            let why = format!(
+                "host {host} does not hear host {leader}, which leads it: check their link"
+            );
+            Need::Wait(Goal::Copies.unmet(why))
+        })
     }
 
     /// Moves a copy to a zone that has fewer, or to the one in which the log should be led.

@@ -154,6 +154,18 @@ impl<'a> Survey<'a> {
             .copied()
     }
 
+    /// Returns the hosts whose copies hear no leader, although the log has one.
+    pub(crate) fn cut_off(&self, copy: CopyId, log: &Log) -> Vec<NodeId> {
+        let is_orphan = |it: &NodeId| {
+            self.heard
+                .copy(*it, copy)
+                .is_some_and(|it| it.orphan.is_some())
+        };
+        let mut hosts: Vec<_> = log.hosts.iter().copied().filter(is_orphan).collect();
+        hosts.retain(|_| self.leader(copy, log).is_some());
+        hosts
+    }
+
     /// Returns the size of a log in MiB: that of its last snapshot, and at least one.
     pub(crate) fn size(&self, copy: CopyId, log: &Log) -> u64 {
         let copies = log.hosts.iter().filter_map(|it| self.heard.copy(*it, copy));

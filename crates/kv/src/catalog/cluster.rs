@@ -78,6 +78,7 @@ pub enum ClusterOrder {
     /// Lets a host leave the cluster.
     Remove(NodeId),
     /// Gives all shards of a data set this number of copies, also those that are being filled.
+    /// The planner chooses their hosts from then on.
     Copies(u16, u64),
 }
 
@@ -350,6 +351,7 @@ impl ClusterCatalog {
             .filter_map(|(id, _)| self.log(*id).map(|_| *id))
             .collect();
         for id in logs {
+            Arc::make_mut(&mut self.named).remove(&id);
             self.order(Placing::Copies(id.into(), copies))?;
         }
         Ok(0)

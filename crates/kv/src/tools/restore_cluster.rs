@@ -173,7 +173,8 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
         copies: saved.copies.map(|copies| copies.min(hosts)),
         ..saved.clone()
     };
-    let (mut step, mut begun, mut has_split) = (None, Instant::now(), false);
+    let (mut step, mut begun) = (None, Instant::now());
+    let (mut has_split, mut has_named) = (false, false);
     cluster.on_progress();
     loop {
         let order = next_order(cluster, database, &wanted);
@@ -190,6 +191,7 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
         let mut outcome = Ok(());
         if let Some(order) = step.as_ref().filter(|_| !is_busy) {
             has_split |= order.contains("SPLIT");
+            has_named |= order.contains("HOSTS");
             let ordered = cluster.ask(&order.split(' ').collect::<Vec<_>>());
             outcome = ordered.map_err(|error| format!("{order}: {error}"));
         }
@@ -200,6 +202,16 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
             outcome?;
         }
     }
+    if let Some(copies) = wanted.copies.filter(|_| has_named) {
+        // The cluster may move it again. If this is refused, it only stays where it is.
+        let _ = cluster.ask(&[
+            "QUORATE",
+            "DATABASE",
+            &database.to_string(),
+            "COPIES",
+            &copies.to_string(),
+        ]);
+    }
     if has_split && wanted.copies.is_some_and(|copies| copies < hosts) {
         // A split stays on its hosts. If this is refused, the data set is only less spread.
         let _ = cluster.ask(&["QUORATE", "REBALANCE"]);
@@ -209,6 +221,9 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
     let copies = wanted.copies != saved.copies;
     if copies || (made.is_cluster, made.port_offset) != (saved.is_cluster, saved.port_offset) {
         say!("this cluster cannot give database {database} all its former settings: {saved}");
+    }
+    if let Some(copies) = saved.copies.filter(|_| copies) {
+        say!("once it has enough hosts, order QUORATE DATABASE {database} COPIES {copies}");
     }
     Ok(())
 }
@@ -233,6 +248,10 @@ fn next_order(cluster: &Cluster, database: u16, wanted: &DataSet) -> Option<Stri
     if let Some(copies) = wanted.copies
         && let Some(shard) = (shards.clone()).find(|it| cluster.voters(it).len() != copies)
     {
+        if shard.id != ShardId::FIRST {
+            return Some(format!("{head} COPIES {copies}"));
+        }
+        // Only named hosts take the keys out of the first log.
         let (mut hosts, mut others) = (cluster.voters(shard), cluster.hosts());
         others.retain(|id| !hosts.contains(id));
         hosts.extend(others);

@@ -206,6 +206,12 @@ fn a_copy_that_does_not_hear_its_leader_is_a_problem() {
     hosts.settles(2, |shards| shards[1]["leader"] == "1");
     assert_eq!(hosts.ask(3, "QUORATE SHARD 1 FAULT 1 both cut"), OK);
     hosts.shows(1, "host 3 does not hear host 1, which leads it");
+    // Not only the host that is cut off knows it.
+    until(|| {
+        hosts
+            .ask(2, "QUORATE HEALTH")
+            .contains("host 3 does not hear host 1")
+    });
     hosts.shows(1, "no leader on 3 check its link to the leader");
 }
 

@@ -37,6 +37,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.snapshot_bytes = status.snapshot.map_or(0, |it| it.bytes);
         state.fetch = self.snapshot_fetch();
         state.is_full = space.is_full || space.is_memory_full;
+        state.is_exhausted = space.is_full && space.is_exhausted;
         state
     }
 

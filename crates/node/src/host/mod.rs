@@ -48,7 +48,8 @@ pub(crate) const LOGS: &str = "logs";
 /// Process with many replicated logs, which share one directory, one port and one memory budget.
 ///
 /// Each log is a [`Node`] with its own state machine, members and protocol. The id of the host is its id in each
-/// log. `docs/hosts.md` describes what is shared, and the limits.
+/// log. `docs/hosts.md` describes what is shared, and the limits. A first log has a journal and a
+/// budget of its own.
 ///
 /// Clones are cheap. A log runs until it is stopped, or until the host and all its own handles are dropped.
 ///
@@ -73,7 +74,7 @@ pub(crate) const LOGS: &str = "logs";
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let dir = tempfile::tempdir()?;
 /// let id = NodeId(1);
-/// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path())).await?;
+/// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path()).repair(true)).await?;
 /// let log = || LogConfig::new::<Raft>(RaftConfig::for_voters(&[id]), Sum::default);
 /// let (orders, visits) = (host.found("orders", log()).await?, host.found("visits", log()).await?);
 /// assert_eq!(orders.execute(&3).await?.reply, 3);

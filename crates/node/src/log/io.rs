@@ -377,7 +377,8 @@ fn log_report(report: &Report) {
         Report::Transferred { to, epoch, .. } => {
             tracing::info!(%to, %epoch, "leadership transferred");
         }
-        Report::Declined { why, .. } => tracing::warn!(reason = %why, "order declined"),
+        // Whoever has given it gets the reason, and keepers repeat theirs until they succeed.
+        Report::Declined { why, .. } => tracing::debug!(reason = %why, "order declined"),
         Report::Undecided { .. } => tracing::warn!(
             "the leader did not report the outcome of an order: check the configuration, then repeat the order"
         ),

@@ -38,7 +38,7 @@ pub enum Scene {
     Restarts,
     /// A third of the hosts is cut off for long. Nothing may move.
     Outage,
-    /// A host dies, and another one may be started.
+    /// A host dies, and another one may be started. Or its disk is full for long.
     Death,
     /// An operator gives orders while a host is down.
     HostDown,

@@ -41,6 +41,7 @@ const RARE: &[&str] = &[
     "a copy has failed",
     "a copy was deleted",
     "a copy was set aside",
+    "a copy took no entries for lack of room",
     "a former directory was put back",
     "a host got another address",
     "a keeper promoted a backup",

@@ -338,6 +338,8 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         let replica = self.engine.replica();
         state.snapshot_bytes = replica.snapshot().map_or(0, |it| it.bytes);
         state.fetch = replica.snapshot_fetch();
+        let space = replica.disk_space(Instant::ZERO);
+        state.is_exhausted = space.is_full && space.is_exhausted;
         if let Some(now) = now {
             let peers = replica.peers().into_iter();
             state.peers = peers

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Order as Placing;
+use quorate_cluster::{Log, Order as Placing};
 use quorate_core::{Configuration, NodeId, Policy, ReadLevel, Timestamp};
 use tokio::time::timeout_at;
 
@@ -254,8 +254,13 @@ impl Basis {
                     .iter()
                     .any(|it| it.id == log && it.live_copies > 0)
                 {
+                    let or = if self.known.log(*id).is_some_and(Log::is_in_memory) {
+                        "restart the host of that copy, and it begins empty"
+                    } else {
+                        "save it with quorate-kv recover"
+                    };
                     return Err(Answer::err(format_args!(
-                        "shard {id} has a live copy: start its other hosts, or save it with quorate-kv recover"
+                        "shard {id} has a live copy: start its other hosts, or {or}"
                     )));
                 }
                 (vec![hosts], copies)

@@ -65,31 +65,6 @@ impl ClusterHealth {
             Some((known, goals)) => this.add_goals(&known, goals),
             None => {}
         }
-        // Only this host knows that. To the others, its copy is whole.
-        let map = router.map();
-        for log in this
-            .logs
-            .logs
-            .iter()
-            .filter(|it| it.serves && it.hosts.contains(&own))
-        {
-            let id = ShardId::from(log.id);
-            let is_cut_off = map
-                .routes
-                .get(&id)
-                .is_some_and(|it| it.member.is_leaderless());
-            if let Some(leader) = log.leader.filter(|_| is_cut_off) {
-                let why = format!(
-                    "host {own} does not hear host {leader}, which leads it: check their link"
-                );
-                this.more.push(Finding::new(
-                    format_args!("shard {id}"),
-                    "copies",
-                    true,
-                    why,
-                ));
-            }
-        }
         for (id, slots) in keeping.frozen(FROZEN_MAX) {
             let why = format!(
                 "the slots {slots} are frozen on host {own}, until the catalog ends their copy"

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_core::{Protocol, RoleKind, SnapshotFetch};
+use quorate_core::{Protocol, RoleKind, SnapshotFetch, WriteAck};
 use quorate_node::Node;
 use tokio::time::sleep;
 
@@ -100,6 +100,10 @@ fn for_shard(step: &str, shard: ShardId) -> String {
 fn without_leader(status: &Status) -> &'static str {
     if status.node.log.role == RoleKind::Learner {
         "check its links, and that QUORATE ADD has added it"
+    } else if status.policy.protocol == Protocol::PrimaryBackup
+        && status.policy.write_ack == WriteAck::All
+    {
+        "start all voters, and check their links: at the level `all`, no write ends without one"
     } else if status.policy.protocol == Protocol::PrimaryBackup {
         "start the primary, or order QUORATE PROMOTE on the most complete member"
     } else {

@@ -204,7 +204,8 @@ fn one_line(text: String) -> String {
 }
 
 /// Answer to a request whose keys no shard has served in time.
-pub(crate) const MOVING: &str = "TRYAGAIN the keys are moving to another shard: nothing was done";
+pub(crate) const MOVING: &str =
+    "TRYAGAIN the keys are moving, or their shard does not serve here: nothing was done";
 pub(crate) const NO_DATABASE: &str = "DB index is out of range";
 
 /// Conversion of a write's reply to an answer.

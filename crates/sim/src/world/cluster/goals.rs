@@ -47,8 +47,13 @@ impl World<'_> {
                     self[at].facts.is_whole()
                 }
         };
-        let configurations = places.iter().filter_map(|at| self.configuration_of(*at));
-        let mut quorums = configurations.map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));
+        let running = places.iter().filter_map(|at| self.configuration_of(*at));
+        // A host that has left the log may still have files, which no quorum counts.
+        let committed = self.cluster().logs[log].committed.as_ref().map(|it| &it.1);
+        let committed = committed.filter(|_| running.clone().next().is_none());
+        let mut quorums = running
+            .chain(committed)
+            .map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));
         let has_copy = places.iter().any(|at| is_whole(self.id_of(*at)));
         let has_died = self.cluster().places.iter().any(|it| it.is_dead);
         (self.cluster().logs[log].is_hit || has_died) && !(has_copy && quorums.all(|has| has))

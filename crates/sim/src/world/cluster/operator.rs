@@ -11,7 +11,7 @@ use super::driver::{Awaited, KIND};
 use crate::checker::Verdict;
 use crate::world::directory::Task;
 use crate::world::{At, Event, World, id, index};
-use crate::{ClusterFault, HOSTS_MAX};
+use crate::{ClusterFault, HOSTS_MAX, Moment};
 
 fn one_of<T: Clone>(rng: &mut Rng, all: &[T]) -> Option<T> {
     all.get(rng.below(all.len().max(1) as u64) as usize)
@@ -67,6 +67,12 @@ impl World<'_> {
         self.note_loss(member);
         self.switch_off(member);
         self.cluster_mut().places[member].is_dead = true;
+    }
+
+    pub(super) fn fill_disk(&mut self, member: usize, is_full: bool) {
+        let host = &mut self.hosts[self.places[member]];
+        host.disk.limit(is_full.then_some(0));
+        host.full_until = if is_full { Moment(u64::MAX) } else { self.now };
     }
 
     /// Gives a member an empty disk, with which it starts after `wait`.

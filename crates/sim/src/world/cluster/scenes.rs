@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{HostState, LogId, Order};
+use quorate_cluster::{CopyId, HostState, LogId, Order};
 use quorate_core::{Epoch, NodeId, Rng};
 
 use super::driver::Awaited;
@@ -38,6 +38,8 @@ enum Cue {
     Start(NodeId),
     Die(NodeId),
     Lose(NodeId),
+    /// Takes all room from the disk of a host, or with `false` gives it back.
+    Fill(NodeId, bool),
     CopyDisk(NodeId),
     /// Gives the logs that have a single copy more, or moves them from this host.
     Spread(NodeId),
@@ -62,6 +64,10 @@ enum Cue {
     StopAfterMove(LogId, Vec<NodeId>),
     /// A host has no copy of a log that has three.
     Drained(NodeId),
+    /// A host has used up the reserve of its journal, unless clients write too little for that.
+    Exhausted(NodeId),
+    /// No copy that takes no entries stays on a host, if another one could have it.
+    Relieved(NodeId),
     /// No host calls the cluster healthy.
     Unhealthy,
     /// The moves since hosts had these numbers of copies were needed.
@@ -91,6 +97,16 @@ pub(super) struct Script {
 impl Script {
     pub(super) fn is_calm_since(&self, now: Moment, time: Duration) -> bool {
         self.calm_since.is_some_and(|it| it.after(time) <= now)
+    }
+
+    /// Notes that a cue has disturbed the cluster.
+    fn note_calm(&mut self, cue: &Cue, now: Moment) {
+        match cue {
+            Cue::Cut(cut) => self.calm_since = cut.is_none().then_some(now),
+            Cue::Fill(_, is_full) => self.calm_since = (!is_full).then_some(now),
+            Cue::Order(_) | Cue::Unhealthy => {}
+            _ => self.calm_since = self.calm_since.map(|it| it.max(now)),
+        }
     }
 
     /// Skips to the last cue.
@@ -180,6 +196,7 @@ impl World<'_> {
             Cue::Start(host) => self.switch_on(index(*host)),
             Cue::Die(host) => self.let_die(index(*host)),
             Cue::Lose(host) => self.lose_disk(index(*host), Duration::ZERO),
+            Cue::Fill(host, is_full) => self.fill_disk(index(*host), *is_full),
             Cue::CopyDisk(host) => self.copy_disk(index(*host)),
             Cue::Spread(host) => self.spread_from(*host),
             Cue::PutBack => self.put_back_image(),
@@ -210,17 +227,19 @@ impl World<'_> {
             }
             Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
             Cue::Drained(host) => return Ok(self.check_drained(*host)),
+            Cue::Exhausted(host) if self.exhausted(*host).next().is_some() => {
+                self.trace.mark("a copy took no entries for lack of room");
+            }
+            Cue::Exhausted(_) if self.script().began.after(HEALING / 2) > now => {
+                return Ok(Err(String::new()));
+            }
+            Cue::Relieved(host) => return Ok(self.check_relieved(*host)),
             Cue::Unhealthy => self.check_healths(false)?,
             Cue::FewMoves(before) => self.check_moves(before)?,
             Cue::Serve => return Ok(self.serve_logs()),
-            Cue::Rescue(_) => {}
+            Cue::Rescue(_) | Cue::Exhausted(_) => {}
         }
-        let calm_since = &mut self.script().calm_since;
-        match cue {
-            Cue::Cut(cut) => *calm_since = cut.is_none().then_some(now),
-            Cue::Order(_) | Cue::Unhealthy => {}
-            _ => *calm_since = calm_since.map(|it| it.max(now)),
-        }
+        self.script().note_calm(cue, now);
         Ok(Ok(()))
     }
 
@@ -277,6 +296,29 @@ impl World<'_> {
             .filter(|(_, it)| it.copies == 3 && it.hosts.contains(&host));
         logs.next()
             .map_or(Ok(()), |it| Err(format!("host {host} keeps {it:?}")))
+    }
+
+    /// Returns the copies of a host that take no entries for lack of room.
+    fn exhausted(&self, host: NodeId) -> impl Iterator<Item = CopyId> {
+        let driver = &self.hosts[self.places[index(host)]].driver;
+        let open = driver
+            .iter()
+            .flat_map(|it| &it.local.copies)
+            .filter(|it| it.1.is_open);
+        open.filter(|it| it.1.log.as_ref().is_some_and(|it| it.is_exhausted))
+            .map(|it| *it.0)
+    }
+
+    fn check_relieved(&self, host: NodeId) -> Result<(), String> {
+        let logs = self
+            .exhausted(host)
+            .filter_map(|it| self.cluster().truth.log_of(it));
+        let mut held = logs.filter(|it| it.hosts.contains(&host));
+        // It needs a quorum without that host, and another host.
+        held.find(|it| (3..self.usable().len()).contains(&it.hosts.len()))
+            .map_or(Ok(()), |it| {
+                Err(format!("the full host {host} keeps {it:?}"))
+            })
     }
 
     fn check_moves(&mut self, before: &[usize]) -> Verdict {
@@ -444,6 +486,12 @@ impl World<'_> {
                     .collect()
             }
             Scene::Outage => self.outage(&mut rng, &running),
+            Scene::Death if rng.one_in(3) => vec![
+                Cue::Fill(host, true),
+                Cue::Exhausted(host),
+                Cue::Relieved(host),
+                Cue::Fill(host, false),
+            ],
             Scene::Death => [Cue::Die(host)].into_iter().chain(joins.take(1)).collect(),
             Scene::HostDown => self.host_down(&mut rng, host),
             Scene::NoCatalog => {
@@ -463,21 +511,7 @@ impl World<'_> {
             Scene::LostSeeds => self.lost_seeds(&mut rng, &usable),
             Scene::CutLink => self.cut_link(&mut rng, host, usable),
             Scene::SlowMove | Scene::StopAfterMove => self.one_move(&mut rng, scene, usable),
-            Scene::OlderCopy => {
-                let host = self
-                    .cluster()
-                    .images
-                    .first()
-                    .map_or(host, |it| id(self.hosts[*it].member));
-                let grown = [Cue::Settle, Cue::Spread(host), Cue::Settle];
-                let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
-                [Cue::CopyDisk(host)]
-                    .into_iter()
-                    .chain(joins)
-                    .chain(grown)
-                    .chain(back)
-                    .collect()
-            }
+            Scene::OlderCopy => self.older_copy(host, joins),
             Scene::OlderSeeds => {
                 let copies =
                     (0..self.cluster().seeds).flat_map(|it| [Cue::CopyDisk(id(it)), wait(3)]);
@@ -488,6 +522,23 @@ impl World<'_> {
         };
         cues.extend(cues.first().map(|_| Cue::Settle));
         cues
+    }
+
+    /// Starts a host on an older copy of its disk, if possible one on which it was a sole voter.
+    fn older_copy(&self, any: NodeId, joins: impl Iterator<Item = Cue>) -> Vec<Cue> {
+        let cluster = self.cluster();
+        let copied = cluster.images.first().map(|it| id(self.hosts[*it].member));
+        let mut logs = cluster.truth.all_logs().map(|it| it.1);
+        let alone = logs.find(|it| it.hosts.len() == 1 && !it.is_in_memory());
+        let host = copied.or(alone.map(|it| it.hosts[0])).unwrap_or(any);
+        let grown = [Cue::Settle, Cue::Spread(host), Cue::Settle];
+        let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
+        [Cue::CopyDisk(host)]
+            .into_iter()
+            .chain(joins)
+            .chain(grown)
+            .chain(back)
+            .collect()
     }
 
     /// Cuts a third of the hosts off for long.
