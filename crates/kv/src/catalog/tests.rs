@@ -160,3 +160,29 @@ fn a_drain_also_takes_database_0_out_of_the_first_log() {
         "until they have settled"
     );
 }
+
+#[test]
+fn a_number_of_copies_gives_named_shards_back_to_the_planner() {
+    let (mut known, policy) = (None, Policy::default());
+    let mut is_pinned_after = |order| {
+        ClusterCatalog::apply(&mut known, quorate_core::Timestamp::ZERO, order).unwrap();
+        let log = known.as_ref().unwrap().log(ShardId(1));
+        log.is_some_and(|it| it.is_pinned)
+    };
+    is_pinned_after(ClusterOrder::TakeOver {
+        policy,
+        hosts: (1..=3).map(|id| (NodeId(id), String::new())).collect(),
+        voters: 3,
+        managed: None,
+    });
+    assert!(is_pinned_after(ClusterOrder::Create {
+        number: 1,
+        data_set: DataSet {
+            is_cluster: true,
+            ..DataSet::default()
+        },
+        shards: vec![Goal::new(Slots::new(0, Slots::COUNT), policy, ids([1]))],
+        copies: None,
+    }));
+    assert!(!is_pinned_after(ClusterOrder::Copies(1, 2)));
+}

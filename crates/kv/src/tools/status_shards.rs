@@ -97,10 +97,12 @@ impl ShardReport {
         let mut goals: Vec<_> = self.findings.iter().map(row).collect();
         let mut known: BTreeSet<_> = self.findings.iter().map(subject).collect();
         for (host, report) in all.iter().filter_map(|(id, it)| Some((id, (*it)?))) {
-            let problems = report
-                .findings
-                .iter()
-                .filter(|it| get(it, "level") == "problem");
+            // A host with an older catalog would advise what is done already.
+            let counts = |it: &&Fields| {
+                report.shards == self.shards || ["port", "service"].contains(&get(it, "goal"))
+            };
+            let problems = report.findings.iter().filter(counts);
+            let problems = problems.filter(|it| get(it, "level") == "problem");
             for finding in problems.filter(|it| known.insert(subject(it))) {
                 let [about, goal, level, why] = row(finding);
                 goals.push([about, goal, level, format!("seen from host {host}: {why}")]);

@@ -127,7 +127,10 @@ impl<'a, 'b> Grower<'a, 'b> {
             for change in shards::changes(&self.witness()).await.unwrap_or_default() {
                 let mut known = self.growth.changes.iter();
                 // The other stages hit copies.
-                let is_spared = stage == Stage::Rebalance && change.new_shard.is_some();
+                let is_move = change.new_shard.is_none();
+                let is_spared = stage == Stage::Rebalance && !is_move;
+                // A small move ends soon after it has told the catalog that it runs.
+                let has_begun = change.state == "running" || (is_move && !change.has_ended());
                 if change.has_ended() && !known.any(|it| it.change.number == change.number) {
                     end = if change.is_undone() {
                         end
@@ -135,7 +138,7 @@ impl<'a, 'b> Grower<'a, 'b> {
                         self.run.now() + PATIENCE
                     };
                     self.record(stage, change);
-                } else if change.state == "running" && !is_spared {
+                } else if has_begun && !is_spared {
                     self.inject(&change).await?;
                 }
             }

@@ -72,9 +72,14 @@ impl World<'_> {
         (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;
         let is_live = state.history.is_some() && has_data && !state.is_returning;
+        let is_new = is_live && slot.copy.live_since.is_none();
         slot.copy.live_since = slot.copy.live_since.or(Some(now)).filter(|_| is_live);
         slot.copy.live_at = is_live.then_some(now).or(slot.copy.live_at);
         shown.log = Some(state);
+        if is_new {
+            // The planner may hear of it before the next regular look.
+            self.note_quorums();
+        }
     }
 
     pub(super) fn begin_task(&mut self, host: usize, copy: CopyId, task: Task) -> Verdict {

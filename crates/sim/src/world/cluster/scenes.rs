@@ -587,8 +587,15 @@ impl World<'_> {
         let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
         let drain = Cue::Order(Order::Host(host, HostState::Draining));
         let drop = self.cluster().truth.logs.keys().next().copied();
-        [link, wait(rng.below(5)), drain, Cue::Drained(host)]
+        let rest = [link, wait(rng.below(5)), drain, Cue::Drained(host)];
+        // A sole voter has no other that could pass reports on.
+        let alone = rng
+            .one_in(3)
+            .then_some([Cue::Order(Order::Voters(1)), Cue::Settle]);
+        alone
             .into_iter()
+            .flatten()
+            .chain(rest)
             .chain(drop.map(Cue::Drop))
             .chain([wait(5), Cue::Cut(None)])
             .collect()
