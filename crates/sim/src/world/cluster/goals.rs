@@ -48,9 +48,10 @@ impl World<'_> {
                 }
         };
         let running = places.iter().filter_map(|at| self.configuration_of(*at));
-        // A host that has left the log may still have files, which no quorum counts.
+        // A host that has left the log may still have files, and an empty copy knows only the
+        // founders. Neither replaces a quorum of the committed voters.
         let committed = self.cluster().logs[log].committed.as_ref().map(|it| &it.1);
-        let committed = committed.filter(|_| running.clone().next().is_none());
+        let committed = committed.filter(|it| !it.is_joint());
         let mut quorums = running
             .chain(committed)
             .map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));

@@ -486,12 +486,15 @@ impl World<'_> {
                     .collect()
             }
             Scene::Outage => self.outage(&mut rng, &running),
-            Scene::Death if rng.one_in(3) => vec![
-                Cue::Fill(host, true),
-                Cue::Exhausted(host),
-                Cue::Relieved(host),
-                Cue::Fill(host, false),
-            ],
+            Scene::Death if rng.one_in(3) => {
+                // The journal may find some room once more.
+                let full = [Cue::Exhausted(host), wait(2), Cue::Exhausted(host), wait(2)];
+                [Cue::Fill(host, true)]
+                    .into_iter()
+                    .chain(full)
+                    .chain([Cue::Relieved(host), Cue::Fill(host, false)])
+                    .collect()
+            }
             Scene::Death => [Cue::Die(host)].into_iter().chain(joins.take(1)).collect(),
             Scene::HostDown => self.host_down(&mut rng, host),
             Scene::NoCatalog => {
