@@ -255,11 +255,9 @@ impl Keeper {
     pub fn health(&self) -> Health {
         let mut health = Health::of(&self.survey());
         if self.cluster.is_none() {
-            // An empty host knows nothing about the goals.
-            health
-                .catalog
-                .unmet
-                .retain(|it| it.goal == crate::Goal::Service);
+            // An empty host knows nothing about the goals, nor whether any data is lost.
+            health.catalog.unmet =
+                vec![crate::Goal::Service.unmet("this host does not have it yet")];
         }
         health.problems.extend(self.joining.waits_for.clone());
         health
