@@ -116,6 +116,19 @@ impl World<'_> {
         })
     }
 
+    /// Returns `true` for a new host whose seeds have all left the cluster or their addresses.
+    pub(super) fn has_outdated_seeds(&self, member: usize) -> bool {
+        let (cluster, driver) = (self.cluster(), &self.hosts[self.places[member]].driver);
+        let is_new = member >= cluster.seeds && !cluster.truth.hosts.contains_key(&id(member));
+        let mut present = cluster.truth.members().peekable();
+        driver.as_ref().is_some_and(|driver| {
+            let has_dialled = !driver.links.is_empty() && present.peek().is_some();
+            is_new
+                && has_dialled
+                && !present.any(|(id, it)| driver.links.get(&id) == Some(&it.record.address))
+        })
+    }
+
     /// Schedules a turn after `wait`, unless one comes sooner.
     pub(super) fn wake_keeper(&mut self, host: usize, wait: Duration) {
         let due = self.soon(2).after(wait);

@@ -107,7 +107,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets the operator give the orders that wait, and start the hosts that were added again.
+    /// Lets the operator give the orders that wait, and start the hosts that were added again
+    /// or can reach no seed.
     pub(in crate::world) fn look_at_cluster(&mut self) -> Verdict {
         self.note_quorums();
         let members: Vec<_> = self
@@ -123,6 +124,12 @@ impl World<'_> {
         {
             if !self.hosts[host].is_mounted {
                 self.mount(host);
+            }
+        }
+        for member in 0..self.places.len() {
+            if self.has_outdated_seeds(member) {
+                // It starts again with present hosts as its seeds.
+                self.crash(self.places[member], None);
             }
         }
         self.give_orders()

@@ -84,6 +84,8 @@ pub(super) struct Script {
     began: Moment,
     /// Serial number and epoch of the catalog while all goals are met, and since when they are.
     met: Option<((u64, Epoch), Moment)>,
+    /// `true` if no goal needed an operator at the last look.
+    was_able: bool,
     /// Time of the last fault, once they are over and no link is cut.
     calm_since: Option<Moment>,
     pub(super) is_frozen: bool,
@@ -255,7 +257,9 @@ impl World<'_> {
             .map(|at| self.running(at).state.status.epoch);
         let state = (self.cluster().truth.serial, epoch.unwrap_or_default());
         let (goals, now, is_able) = (self.check_goals(), self.now, self.is_able());
-        let met = self.script().met.take();
+        // Time in which goals were excused is no time of rest: a lost log in memory is founded again.
+        let was_able = std::mem::replace(&mut self.script().was_able, is_able);
+        let met = self.script().met.take().filter(|_| was_able || !is_able);
         let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
