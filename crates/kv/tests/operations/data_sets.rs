@@ -278,9 +278,17 @@ fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
     hosts.shows(0, "101 ok");
 
     hosts.kill(1);
+    // A promotion would not help at this level.
+    hosts.shows(1, "no leader start all voters");
+    hosts.run_founder(1, &[]);
+    hosts
+        .host(2)
+        .until("QUORATE DATABASE 2 CREATE primary-backup HOSTS 1 2 3\n", OK);
+    hosts.host(2).until("SELECT 2\nSET a 1\n", &OK.repeat(2));
+    hosts.kill(1);
     hosts.shows(
         1,
-        "no leader start the primary, or order QUORATE SHARD 1 PROMOTE",
+        "no leader start the primary, or order QUORATE SHARD 3 PROMOTE",
     );
 }
 
