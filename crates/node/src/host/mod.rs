@@ -77,6 +77,9 @@ pub(crate) const LOGS: &str = "logs";
 /// let host = Host::start(HostConfig::new(ClusterId(1), id, dir.path()).repair(true)).await?;
 /// let log = || LogConfig::new::<Raft>(RaftConfig::for_voters(&[id]), Sum::default);
 /// let (orders, visits) = (host.found("orders", log()).await?, host.found("visits", log()).await?);
+/// // A sole founder first listens for 5 s, in case it has only lost its disk.
+/// orders.leadership().wait_for(|it| it.leader.is_some()).await?;
+/// visits.leadership().wait_for(|it| it.leader.is_some()).await?;
 /// assert_eq!(orders.execute(&3).await?.reply, 3);
 /// assert_eq!(visits.execute(&4).await?.reply, 4);
 /// host.remove("visits").await?;
