@@ -61,9 +61,9 @@ pub(crate) struct CopyReport {
     pub(crate) mebibytes: u64,
     /// Its last log index, if it has long heard no leader.
     pub(crate) orphan: Option<Position>,
-    /// `true` if it is in memory and counts, but too many of its voters are empty for a quorum, or
-    /// are stranded with a later configuration.
-    pub(crate) is_stranded: bool,
+    /// Log index of its configuration, if it is in memory and counts, but too many of its voters are
+    /// empty for a quorum, or are stranded with a later configuration.
+    pub(crate) stranded_at: Option<Position>,
 }
 
 /// Use that a copy is to its log.

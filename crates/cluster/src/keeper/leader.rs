@@ -69,7 +69,15 @@ impl Keeper {
                 // Only a host of the log fills another from it, and a move may have left the lead here.
                 Some((_, change)) if change.source.is_some() && !log.hosts.contains(&self.id()) => {
                     self.watch(id);
-                    self.take_step(id, log, members.step(&log.hosts));
+                    // With a priority, it would take the lead back in the middle of that.
+                    let unranked = members.edit(|member| {
+                        if !log.hosts.contains(&member.id) {
+                            member.priority = 0;
+                        }
+                        true
+                    });
+                    let step = unranked.filter(|_| state.is_steady()).map(Step::Do);
+                    self.take_step(id, log, step.unwrap_or_else(|| members.step(&log.hosts)));
                 }
                 Some((_, change)) if change.source.is_some() || changes.0.is_none() => {}
                 Some(change) => self.run_change(id, log, change, &members, &mut duty),

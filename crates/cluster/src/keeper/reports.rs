@@ -275,12 +275,13 @@ impl Keeper {
             .and_then(|it| it.configuration.quorum().ok());
         // A stranded copy cannot lead, and gives no vote to one that lacks its configuration.
         let last = state.map_or(Position::ZERO, |it| it.status.last);
-        let refuses = |it: &CopyReport| it.is_stranded && it.votes_at > last;
+        let refuses = |it: &CopyReport| it.stranded_at > Some(last);
         let helps = |host| {
             !self.heard.is_empty(host, id) && !self.heard.copy(host, id).is_some_and(refuses)
         };
+        let is_stranded = quorum.is_some_and(|it| !it.reached(helps));
         CopyReport {
-            is_stranded: quorum.is_some_and(|it| !it.reached(helps)),
+            stranded_at: state.filter(|_| is_stranded).map(|it| it.status.configured),
             condition,
             leads: kept.is_whole && state.is_some_and(crate::driver::LogState::leads),
             votes_at: votes_at.map_or(Position::ZERO, |it| it.status.configured),

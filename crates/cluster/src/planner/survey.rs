@@ -265,7 +265,7 @@ impl<'a> Survey<'a> {
                 .copy(host, copy)
                 .filter(|it| it.condition == Condition::Whole);
             // The voters of an outdated configuration do not help.
-            whole.is_some_and(|it| it.is_stranded || it.votes_at < log.settled)
+            whole.is_some_and(|it| it.stranded_at.is_some() || it.votes_at < log.settled)
         };
         // Around a move, only the copies know who votes.
         let is_steady = log.change.is_none() && log.leaving.is_empty();

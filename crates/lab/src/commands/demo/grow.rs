@@ -45,6 +45,8 @@ pub(super) struct Grower<'a, 'b> {
     growth: Growth,
     /// The fault that waits for a change to run, and its earliest time.
     due: Option<(Fault, Duration)>,
+    /// The fault of the rebalance. It waits for the first move, which may come between the splits.
+    for_move: Option<Fault>,
     /// The fault that lasts.
     present: Option<Event>,
 }
@@ -57,21 +59,28 @@ impl<'a, 'b> Grower<'a, 'b> {
             rng: fastrand::Rng::with_seed(args.seed),
             growth: Growth::default(),
             due: None,
+            for_move: None,
             present: None,
         }
     }
 
     /// Goes through all stages, and returns when the load has run its time.
     pub(super) async fn run(mut self, plan: &[PlannedFault]) -> Result<Growth> {
+        let planned = |stage| Some(FAULTY.iter().zip(plan).find(|it| *it.0 == stage)?.1.kind);
+        self.for_move = planned(Stage::Rebalance);
         for stage in Stage::ALL {
             let from = self.run.now();
-            let mut planned = FAULTY.iter().zip(plan);
-            if let Some((_, fault)) = planned.find(|(faulty, _)| **faulty == stage) {
+            if let Some(fault) = planned(stage).filter(|_| stage != Stage::Rebalance) {
                 let delay = Duration::from_millis(self.rng.u64(..DELAY_MAX));
-                self.due = Some((fault.kind, from + delay));
+                self.due = Some((fault, from + delay));
             }
             self.carry_out(stage).await?;
-            if self.due.take().is_some() {
+            if self.due.take().is_some()
+                || self
+                    .for_move
+                    .take_if(|_| stage == Stage::Rebalance)
+                    .is_some()
+            {
                 self.run
                     .tell("no fault: the changes were too quick to hit", Tone::Faint);
             }
@@ -126,9 +135,7 @@ impl<'a, 'b> Grower<'a, 'b> {
                 .unwrap_or_else(|error| vec![error.to_string()]);
             for change in shards::changes(&self.witness()).await.unwrap_or_default() {
                 let mut known = self.growth.changes.iter();
-                // The other stages hit copies.
                 let is_move = change.new_shard.is_none();
-                let is_spared = stage == Stage::Rebalance && !is_move;
                 // A small move ends soon after it has told the catalog that it runs.
                 let has_begun = change.state == "running" || (is_move && !change.has_ended());
                 if change.has_ended() && !known.any(|it| it.change.number == change.number) {
@@ -138,7 +145,7 @@ impl<'a, 'b> Grower<'a, 'b> {
                         self.run.now() + PATIENCE
                     };
                     self.record(stage, change);
-                } else if has_begun && !is_spared {
+                } else if has_begun && self.present.is_none() {
                     self.inject(&change).await?;
                 }
             }
@@ -199,7 +206,11 @@ impl<'a, 'b> Grower<'a, 'b> {
     /// Injects the fault that is due into the host on which a change depends most: that which copies, or is to lead after a move.
     async fn inject(&mut self, change: &Change) -> Result<()> {
         let (from, member) = (self.run.now(), change.hosts[0]);
-        let Some((kind, _)) = self.due.take_if(|(_, earliest)| *earliest <= from) else {
+        let due = match change.new_shard {
+            Some(_) => self.due.take_if(|it| it.1 <= from).map(|it| it.0),
+            None => self.for_move.take(),
+        };
+        let Some(kind) = due else {
             return Ok(());
         };
         let who = format!("host {member} in change {}", change.number);
