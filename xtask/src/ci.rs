@@ -84,11 +84,8 @@ const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-
 const HOSTS: &str = "xtask sim --log hosts --seeds 350 --coverage";
 /// New seeds of hosts.
 const FRESH_HOSTS: u64 = 120;
-/// Clusters, on the first seeds, and on some that reach every rare state.
-const CLUSTERS: [&str; 2] = [
-    "xtask sim --log cluster --seeds 150",
-    "xtask sim --log cluster --from 400 --seeds 150 --coverage",
-];
+/// Clusters, on seeds that reach every rare state.
+const CLUSTERS: &str = "xtask sim --log cluster --seeds 300 --coverage";
 /// New seeds of clusters.
 const FRESH_CLUSTERS: u64 = 50;
 /// First of the seeds that all lose directories, and the number of new ones for each log.
@@ -158,8 +155,7 @@ fn simulations(seed: u32) -> Vec<Step> {
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
         ("simulation of hosts", HOSTS),
-        ("simulation of clusters", CLUSTERS[0]),
-        ("simulation of clusters, rare states", CLUSTERS[1]),
+        ("simulation of clusters", CLUSTERS),
         ("logs and a model", "xtask sim --differential --seeds 40"),
     ];
     let (first, count) = LOST_DIRECTORIES;

@@ -141,7 +141,7 @@ mod tests {
             votes_at: Position(5),
             mebibytes: 6,
             orphan: Some(Position(7)),
-            is_stranded: false,
+            stranded_at: None,
         };
         let report = Report {
             id: NodeId(1),
