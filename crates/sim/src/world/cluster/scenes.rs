@@ -77,6 +77,7 @@ enum Cue {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Script {
     pub(super) scene: Option<Scene>,
     cues: VecDeque<Cue>,
