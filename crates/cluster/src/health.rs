@@ -39,6 +39,8 @@ pub struct LogHealth {
     pub hosts: Vec<NodeId>,
     /// Number of the copies that run, have the data, and are not cut off from the leader.
     pub live_copies: usize,
+    /// Number of the copies that have failed on a full host. They may still have the data.
+    pub full_copies: usize,
     /// Wanted number of copies.
     pub wanted_copies: usize,
     /// Number of the zones with a live copy.
@@ -237,6 +239,11 @@ impl LogHealth {
             .hosts
             .iter()
             .filter_map(|it| survey.heard.copy(*it, copy));
+        let is_full = |host: &&NodeId| {
+            let report = survey.heard.report(**host).filter(|it| it.is_full);
+            let state = report.and_then(|it| it.copies.get(&copy));
+            state.is_some_and(|it| matches!(it.condition, Condition::Failed { .. }))
+        };
         let mut this = Self {
             id: copy.log,
             name: log.name.clone(),
@@ -244,6 +251,7 @@ impl LogHealth {
             leader: survey.leader(copy, log),
             hosts: log.hosts.clone(),
             live_copies: following(survey, copy, log),
+            full_copies: log.hosts.iter().filter(is_full).count(),
             wanted_copies: log.copies.into(),
             zones: zones.len(),
             mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),

@@ -153,6 +153,25 @@ fn a_full_host_gets_no_copy() {
 }
 
 #[test]
+fn the_health_tells_a_copy_that_lacks_space_from_one_that_is_damaged() {
+    let mut bench = Bench::new(&[1]);
+    let settings = Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new());
+    for (number, is_full, has_failed) in [(1, true, false), (2, false, true), (3, true, true)] {
+        let mut report = bench.report(NodeId(1));
+        report.is_full = is_full;
+        for copy in report.copies.values_mut().filter(|_| has_failed) {
+            let (why, is_lasting) = (String::new(), false);
+            copy.condition = Condition::Failed { why, is_lasting };
+        }
+        let (now, voters) = (Instant::ZERO, vec![NodeId(1)]);
+        bench.heard.note(now, number, Arc::new(report), true);
+        let survey = Survey::new(&bench.catalog, voters, &bench.heard, &settings, now);
+        let full_copies = crate::Health::of(&survey).logs[0].full_copies;
+        assert_eq!(full_copies, usize::from(is_full && has_failed));
+    }
+}
+
+#[test]
 fn nothing_is_evened_out_while_a_voter_is_silent() {
     let mut bench = Bench::new(&[1; 6]);
     bench.silent.push(NodeId(2));

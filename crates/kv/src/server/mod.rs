@@ -88,7 +88,7 @@ use cluster::host::{ShardHost, observe_each_start};
 use cluster::ports::{Arrival, on_accept_error};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
-use connection::all_keys::MapReaders;
+
 use connection::budget::Budget;
 use connection::clients::Clients;
 pub use connection::descriptors::raise_descriptor_limit;
@@ -307,7 +307,7 @@ impl Server {
             admission: AdmissionQueue::new(),
             slow_reads: Arc::new(Semaphore::new(SLOW_READS_MAX)),
             clients: Clients::default(),
-            map_readers: MapReaders::default(),
+
             unread_max: self.unread_max,
             answer_max: self.answer_max,
             users: self.users,

@@ -203,14 +203,11 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
         }
     }
     if let Some(copies) = wanted.copies.filter(|_| has_named) {
-        // The cluster may move it again. If this is refused, it only stays where it is.
-        let _ = cluster.ask(&[
-            "QUORATE",
-            "DATABASE",
-            &database.to_string(),
-            "COPIES",
-            &copies.to_string(),
-        ]);
+        // This lets the cluster move it again. The keys do not depend on that.
+        let order = format!("QUORATE DATABASE {database} COPIES {copies}");
+        if let Err(error) = cluster.ask(&order.split(' ').collect::<Vec<_>>()) {
+            say!("database {database} stays on its hosts until you order {order}: {error}");
+        }
     }
     if has_split && wanted.copies.is_some_and(|copies| copies < hosts) {
         // A split stays on its hosts. If this is refused, the data set is only less spread.

@@ -107,7 +107,7 @@ async function tests(r, tags) {
   // A former leader still serves its keys, so no MOVED has told the client who the primaries are now.
   await r.refresh();
   await r.flush();
-  // A host that has handed a shard to a replica may say so once on each connection.
+  // A connection that has fetched an old map itself is refused once.
   assert.equal(await r.dbsize().catch((error) => (/other hosts have keys/.test(error.message) ? r.dbsize() : Promise.reject(error))), 0);
   await Promise.all(keys.map((key) => r.call("SET", key, key)));
   assert.deepEqual(await Promise.all(keys.map((key) => r.call("GET", key))), keys);

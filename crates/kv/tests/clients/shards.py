@@ -143,7 +143,7 @@ def check_keys(r: RedisCluster) -> None:
         try:
             return bool(r.flushdb()) and r.dbsize(target_nodes=r.PRIMARIES) == 0
         except redis.exceptions.ClusterDownError:
-            # A host that has handed a shard to a replica may say so once on each connection.
+            # A connection that has fetched an old map itself is refused once.
             return False
 
     until(flush)

@@ -200,6 +200,32 @@ fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
 }
 
 #[test]
+fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
+    let hosts = Cluster::start(&[]);
+    hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 2");
+    let lead = |shard: usize, host: u64| {
+        let leads = |id| rows(hosts.host(id), "SHARDS")[shard]["leader"] == host.to_string();
+        until(|| {
+            hosts.ask(host, &format!("QUORATE SHARD {shard} TRANSFER {host}"));
+            (1..=3).all(leads)
+        });
+    };
+    let ask = |id, request| hosts.ask(id, &format!("SELECT 1\n{request}"));
+    lead(1, 1);
+    lead(2, 1);
+    until(|| ask(1, "SET a 1\nSET b 1") == OK.repeat(3));
+    // Host 3 sends news only to keepers that it hears.
+    hosts.settles(3, |_| true);
+    for (leader, count) in [(1, ":2"), (2, ":1")] {
+        lead(2, leader);
+        let said = ask(1, "DBSIZE");
+        assert_eq!(said.contains("-CLUSTERDOWN "), leader == 2, "{said}");
+        ask(3, "CLUSTER SLOTS");
+        assert_eq!(ask(1, "DBSIZE"), format!("{OK}{count}\r\n"));
+    }
+}
+
+#[test]
 fn a_copy_that_does_not_hear_its_leader_is_a_problem() {
     let hosts = Cluster::start(&["--allow-faults"]);
     hosts.order("QUORATE DATABASE 1 CREATE primary-backup HOSTS 1 2 3");

@@ -5,8 +5,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_cluster::{Action, CopyId, CopyState, Keeper, Local, Opening, Order, Settings, Task};
-use quorate_core::{Durability, Position, ReadLevel};
+use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -28,6 +29,8 @@ const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
 const TURN_GAP: Duration = Duration::from_millis(10);
 /// Number of questions that wait for the driver. Further callers wait for them.
 const QUESTIONS_MAX: usize = 64;
+/// First byte of a message between programs. No message between keepers begins with it.
+const FOR_PROGRAM: u8 = 127;
 /// Folder for the copies that must not serve.
 const SET_ASIDE: &str = "set-aside";
 
@@ -38,6 +41,7 @@ type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 pub struct Driver<P: Program> {
     /// The program.
     pub program: P,
+    id: NodeId,
     keeper: Keeper,
     pub(super) local: Local,
     pub(super) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
@@ -99,6 +103,7 @@ impl<P: Program> Driver<P> {
         let (asker, questions) = mpsc::channel(QUESTIONS_MAX);
         Ok(Self {
             program,
+            id: settings.id,
             keeper: Keeper::new(settings, mailbox.clocks.now(), run, placement),
             local,
             open: BTreeMap::new(),
@@ -157,6 +162,15 @@ impl<P: Program> Driver<P> {
         self.open.iter().map(|(id, copy)| (*id, &copy.own))
     }
 
+    /// Sends a message to the program of each other host that the keeper hears. It may get lost.
+    pub fn broadcast(&self, message: &[u8]) {
+        let message = Bytes::from([&[FOR_PROGRAM], message].concat());
+        let hosts = self.keeper.catalog().members().map(|it| it.0);
+        for to in hosts.filter(|it| *it != self.id && self.keeper.hears(*it)) {
+            self.mailbox.send(to, message.clone());
+        }
+    }
+
     pub(super) fn transport(&self) -> quorate_transport::Transport {
         self.mailbox.transport.clone()
     }
@@ -186,6 +200,10 @@ impl<P: Program> Driver<P> {
     /// Ends the tasks.
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
+    }
+
+    fn is_member(&self, host: NodeId) -> bool {
+        self.keeper.catalog().members().any(|it| it.0 == host)
     }
 
     fn is_taken(&self, catalog: &P::Catalog) -> bool {
@@ -219,9 +237,12 @@ impl<P: Program> Driver<P> {
                     until = soon;
                 }
                 () = &mut changed, if until != soon => until = soon,
-                Some((from, message)) = self.mailbox.received.recv() => {
-                    self.keeper.receive(self.mailbox.clocks.now(), from, &message);
-                }
+                Some((from, message)) = self.mailbox.received.recv() => match &message[..] {
+                    [FOR_PROGRAM, rest @ ..] if self.is_member(from) => {
+                        self.program.on_message(rest);
+                    }
+                    all => self.keeper.receive(self.mailbox.clocks.now(), from, all),
+                },
                 Some(question) = self.questions.recv() => question(self),
             }
         }

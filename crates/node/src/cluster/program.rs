@@ -48,6 +48,9 @@ pub trait Program: Sized + Send + 'static {
     /// Completes the state of a copy.
     fn describe(_copy: &Self::Copy, _state: &mut LogState) {}
 
+    /// Takes a message that another host has sent with [`Driver::broadcast`].
+    fn on_message(&mut self, _message: &[u8]) {}
+
     /// Lets clients use the copies that serve. It follows each turn of the keeper, before other
     /// hosts hear of that.
     fn publish(driver: &mut Driver<Self>);

@@ -249,11 +249,12 @@ impl Basis {
                 let health = orders
                     .with_keeper(&self.up, |keeper, _| keeper.health())
                     .await?;
-                if health
-                    .logs
-                    .iter()
-                    .any(|it| it.id == log && it.live_copies > 0)
-                {
+                let health = health.logs.iter().find(|it| it.id == log);
+                if health.is_some_and(|it| it.full_copies > 0) {
+                    return Err(Answer::err(format_args!(
+                        "shard {id} has a copy on a full host: add space there, and it runs again"
+                    )));
+                } else if health.is_some_and(|it| it.live_copies > 0 || it.leader.is_some()) {
                     let or = if self.known.log(*id).is_some_and(Log::is_in_memory) {
                         "restart the host of that copy, and it begins empty"
                     } else {

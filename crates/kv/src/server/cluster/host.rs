@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_cluster::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
 use quorate_core::{NodeId, Position, RequestError, StateMachine};
-use quorate_node::embedded::{Driver, OpenCopy, Program, open_copy};
+use quorate_node::embedded::{Asker, Driver, OpenCopy, Program, open_copy};
 use quorate_node::{ClusterEnd, Host, HostError, Node};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -42,6 +42,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 const OUTAGE_MIN: Duration = Duration::from_secs(2);
 /// Time for which a host that was removed goes on, so that the operator gets the answer.
 const FAREWELL: Duration = Duration::from_millis(500);
+
+/// Number of messages about the maps of clients that wait. Further ones are dropped.
+const NEWS_MAX: usize = 256;
 
 /// Value whose task ends when it is dropped.
 type WithTask<T> = (T, JoinSet<()>);
@@ -127,6 +130,7 @@ impl ShardHost {
             };
             let end = tokio::select! {
                 end = driver.run() => end,
+                never = self.send_client_maps(&asker) => match never {},
                 never = answers => match never {},
                 never = keep_ports(&self.router, self.address, arrivals) => match never {},
                 never = self.tell_if_managed() => match never {},
@@ -166,6 +170,16 @@ impl ShardHost {
                 let _ = news.changed().await;
             }
         }
+    }
+
+    /// Tells the other hosts which maps clients have got here.
+    async fn send_client_maps(&self, asker: &Asker<Shards>) -> Infallible {
+        let (outbox, mut waiting) = mpsc::channel(NEWS_MAX);
+        self.router.client_maps.outbox.get_or_init(|| outbox);
+        while let Some(news) = waiting.recv().await {
+            asker.ask(move |driver| driver.broadcast(&news)).await;
+        }
+        std::future::pending().await
     }
 
     /// Tells hosts that wait to be added whether they can ask for that.
@@ -375,6 +389,10 @@ impl Program for Shards {
             // It has met its cluster, and is no member yet.
             state.history = None;
         }
+    }
+
+    fn on_message(&mut self, message: &[u8]) {
+        self.host.router.client_maps.receive(message);
     }
 
     fn publish(driver: &mut Driver<Self>) {

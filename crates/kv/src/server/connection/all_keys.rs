@@ -2,10 +2,10 @@
 //!
 //! Clients ask every host that their map names as a primary. That map may be old, because any host
 //! of a shard serves it and so sends no client elsewhere. A command therefore covers all shards of
-//! this host, unless it has to count each key once.
+//! this host, unless it has to count each key once. It is refused if the answers to the map that the
+//! client has got would not add up.
 
-use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::Arc;
 
 use quorate_core::{ReadLevel, RequestError};
 
@@ -17,19 +17,13 @@ use crate::server::commands::answer::{Answer, MOVING, Shape, refused};
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Request, Write};
+use crate::server::shard::client_maps::{ClientMap, Coverage};
 use crate::server::shard::topology::{Range, Role, Topology, covers};
-use crate::server::support::lock;
+
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
 const OLD_MAP: &str = "CLUSTERDOWN other hosts have keys that you may expect here: nothing was done. \
-    Ask for CLUSTER SLOTS, and begin again on each host that it names first";
-
-/// Number of machines from which on [`MapReaders`] forgets them all.
-const MAP_READERS_MAX: usize = 10_000;
-
-/// Machines whose clients have asked this host for the map, each with the epoch of the last one.
-#[derive(Debug, Default)]
-pub(crate) struct MapReaders(Mutex<HashMap<String, u64>>);
+    Ask this host for CLUSTER SLOTS, and begin again on each host that it names first";
 
 /// Scan that a connection has under way.
 pub(super) struct Scan {
@@ -133,25 +127,34 @@ impl<M: Member> Connection<M> {
         Topology::new(&self.routing.map, self.routing.database)
     }
 
-    /// Notes that the client gets the present map. Most clients ask for it on a connection of its
-    /// own.
+    /// Notes that the client gets the present map.
     pub(super) fn on_map_told(&mut self) {
-        self.known_epoch = self.routing.router.map().history.epoch;
-        let mut readers = lock(&self.shared.map_readers.0);
-        if readers.len() >= MAP_READERS_MAX {
-            readers.clear();
+        let (router, database) = (&self.routing.router, self.routing.database);
+        let map = router.map();
+        if map.is_cluster(database) {
+            let told = ClientMap::of(&Topology::new(&map, database));
+            let told = (router.client_maps).on_told((self.caller.machine, database), told);
+            self.told = Some((database, told));
         }
-        readers.insert(self.caller.machine().into(), self.known_epoch);
     }
 
-    /// Returns `true` if a host that the client may not know as a primary has taken over a shard
-    /// from this one. No redirection tells it, so it would count the others and miss that shard.
-    fn has_old_map(&self) -> bool {
-        let (topology, own) = (self.topology(), self.routing.map.own);
-        let readers = lock(&self.shared.map_readers.0);
-        let known = readers.get(self.caller.machine()).copied();
-        topology.last_handover(own) > self.known_epoch.max(known.unwrap_or(0))
-            && topology.role(own) == Role::Primary
+    /// Returns the shards that a request covers on this host. With `may_repeat`, other hosts may
+    /// cover them, too.
+    ///
+    /// # Errors
+    /// The answer, if they do not suit the map that this connection or its machine has got.
+    async fn checked_scope(&mut self, may_repeat: bool) -> Result<Vec<Slots>, Answer> {
+        let shards = scope(&self.topology(), may_repeat)?;
+        let coverage = Coverage::new(&self.topology(), &shards, may_repeat);
+        let reader = (self.caller.machine, self.routing.database);
+        // Another program of its machine may have fetched a later map. But so may this client, on
+        // another connection, so its own map refuses only once.
+        let is_old = |it: &mut (u16, Arc<ClientMap>)| it.0 == reader.1 && !coverage.suits(&it.1);
+        let maps = &self.routing.router.client_maps;
+        if self.told.take_if(is_old).is_some() || !maps.allow(reader, &coverage).await {
+            return Err(Answer::Error(OLD_MAP.into()));
+        }
+        Ok(shards)
     }
 
     /// Returns the scan that `read` begins or continues, if this host has these slots now. It
@@ -200,13 +203,8 @@ impl<M: Member> Connection<M> {
     }
 
     async fn read_all(&mut self, mut read: Read) -> Result<Answer, Answer> {
-        if !read.may_repeat_keys() && self.has_old_map() {
-            // Only once, because the client may get its map from another host.
-            self.known_epoch = self.routing.map.history.epoch;
-            return Err(Answer::Error(OLD_MAP.into()));
-        }
         'again: for _ in 0..HOPS_MAX {
-            let shards = scope(&self.topology(), read.may_repeat_keys())?;
+            let shards = self.checked_scope(read.may_repeat_keys()).await?;
             let scan = self.continue_scan(&mut read, &shards)?;
             let mut answers = Vec::new();
             for slots in shards {
@@ -237,7 +235,7 @@ impl<M: Member> Connection<M> {
             let refusal = "READONLY this host is not the primary of any shard of this database";
             return Err(Answer::Error(refusal.into()));
         }
-        let mut left = scope(&topology, true)?;
+        let mut left = self.checked_scope(true).await?;
         let (mut has_flushed, mut hops) = (false, 0);
         while let Some(slots) = left.pop() {
             let refusal = match self.flush_from(write, slots).await {

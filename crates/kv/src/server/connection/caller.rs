@@ -1,5 +1,7 @@
 //! `HELLO` and `CLIENT`: what a client tells about itself.
 
+use std::net::{IpAddr, SocketAddr};
+
 use bytes::Bytes;
 
 use super::clients::Clients;
@@ -13,6 +15,8 @@ use crate::server::shard::topology::Role;
 pub(crate) struct Caller {
     pub(crate) id: u64,
     pub(crate) address: String,
+    /// Its address without the port, as every host sees it, also one that listens on IPv6.
+    pub(crate) machine: IpAddr,
     pub(crate) name: Bytes,
     pub(crate) protocol: Protocol,
     /// `None` until the client has told its password.
@@ -20,19 +24,15 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(crate) fn new(id: u64, address: String) -> Self {
+    pub(crate) fn new(id: u64, address: SocketAddr) -> Self {
         Self {
             id,
-            address,
+            address: address.to_string(),
+            machine: address.ip().to_canonical(),
             name: Bytes::new(),
             protocol: Protocol::default(),
             user: None,
         }
-    }
-
-    /// Returns its address without the port.
-    pub(crate) fn machine(&self) -> &str {
-        self.address.rsplit_once(':').map_or("", |(host, _)| host)
     }
 
     /// Resets name, protocol version and user.

@@ -1,7 +1,7 @@
 //! Connection of one client.
 
 pub(super) mod admission;
-pub(super) mod all_keys;
+mod all_keys;
 pub(super) mod budget;
 mod caller;
 mod calls;
@@ -55,6 +55,7 @@ use crate::server::admin::users::Users;
 use crate::server::commands::answer::Answer;
 use crate::server::config::ServerConfig;
 use crate::server::shard::address::Entrance;
+use crate::server::shard::client_maps::ClientMap;
 use crate::server::shard::router::Router;
 use crate::server::support::Deadline;
 use crate::store::KvSnapshot;
@@ -80,7 +81,6 @@ pub(crate) struct Shared {
     /// A permit for each thread that may answer slow reads.
     pub(crate) slow_reads: Arc<Semaphore>,
     pub(crate) clients: Clients,
-    pub(crate) map_readers: all_keys::MapReaders,
     pub(crate) metrics: ServerMetrics,
     /// `None` if every client may do everything.
     pub(crate) users: Option<Users>,
@@ -100,8 +100,8 @@ pub(crate) struct Connection<M> {
     ended: oneshot::Receiver<()>,
     caller: Caller,
     multi: Multi,
-    /// Epoch of the last map that the client is taken to know: when it connected, or asked here.
-    known_epoch: u64,
+    /// Data set whose map this connection has fetched last, and that map.
+    told: Option<(u16, Arc<ClientMap>)>,
     /// Scan of several shards that the client has begun last.
     scan: Option<all_keys::Scan>,
     /// Events for the client, if it listens.
@@ -139,15 +139,15 @@ impl<M: Member> Connection<M> {
         shared: Arc<Shared>,
     ) -> Self {
         let input = Input::new(&shared.config.limits, shared.metrics.clone());
-        let address = address.to_string();
-        let ended = shared.clients.join(id, &address);
+        let caller = Caller::new(id, address);
+        let ended = shared.clients.join(id, &caller.address);
         shared.metrics.on_connected();
         Self {
             stream,
-            known_epoch: router.map().history.epoch,
+            told: None,
             routing: Routing::new(router, entrance),
             calls: Calls::new(Arc::clone(&shared)),
-            caller: Caller::new(id, address),
+            caller,
             shared,
             ended,
             multi: Multi::default(),

@@ -1,6 +1,7 @@
 //! One replicated store: how commands reach its log, and what this server knows about it.
 
 pub(crate) mod address;
+pub(crate) mod client_maps;
 pub(crate) mod evaluator;
 pub(crate) mod joining;
 pub(crate) mod keeper;

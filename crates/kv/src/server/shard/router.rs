@@ -13,6 +13,7 @@ use tokio::time::{timeout, timeout_at};
 
 use super::ShardState;
 use super::address::ClientAddress;
+use super::client_maps::ClientMaps;
 use super::evaluator::Evaluator;
 use super::keeper::Keeping;
 use super::topology::History;
@@ -327,6 +328,7 @@ pub(crate) struct Router<M> {
     pub(crate) first: Route<M>,
     pub(crate) maps: watch::Sender<Arc<Map<M>>>,
     pub(crate) keeping: Keeping<M>,
+    pub(crate) client_maps: ClientMaps,
     pub(crate) config: ServerConfig,
     /// Address to which clients are sent for this host, if the operator has set one.
     pub(crate) announced: Option<ClientAddress>,
@@ -345,6 +347,7 @@ impl<M: super::Shard> Router<M> {
             first,
             maps: watch::Sender::new(Arc::new(map)),
             keeping: Keeping::new(),
+            client_maps: ClientMaps::default(),
             config: config.clone(),
             announced: None,
             has_host,

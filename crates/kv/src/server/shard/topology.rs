@@ -83,15 +83,6 @@ impl<'a, M: Shard> Topology<'a, M> {
         record.map_or(&[], |it| &it.last_led)
     }
 
-    /// Returns the epoch at which a replica has last become a primary in the place of `host`, for
-    /// slots that `host` has not got back. Zero if none has.
-    pub(crate) fn last_handover(&self, host: NodeId) -> u64 {
-        let record = self.map.history.records.get(&(self.database, host));
-        record
-            .and_then(|it| it.handovers.last())
-            .map_or(0, |it| it.0)
-    }
-
     pub(crate) fn role(&self, host: NodeId) -> Role {
         if self.led_by(host).next().is_some() {
             return Role::Primary;
@@ -162,8 +153,6 @@ struct Record {
     led: Vec<Slots>,
     /// Last value of `led` that was not empty.
     last_led: Vec<Slots>,
-    /// Slots that have gone to a replica and not come back, with the epochs, oldest first.
-    handovers: Vec<(u64, Slots)>,
 }
 
 impl History {
@@ -199,32 +188,10 @@ impl History {
             let led = Some(&new.led).filter(|it| !it.is_empty());
             new.last_led = led.unwrap_or(&old.last_led).clone();
         }
-        let mut next = Self {
+        Self {
             first_epoch,
             epoch: if has_changed { next_epoch() } else { epoch },
             records,
-        };
-        next.note_handovers(self);
-        next
-    }
-
-    /// Notes the slots that hosts have lost since the `former` history to one that led none.
-    fn note_handovers(&mut self, former: &Self) {
-        let mut taken = Vec::new();
-        for (key, old) in former.records.iter().filter(|(_, it)| it.led.is_empty()) {
-            let led = self.records.get(key).into_iter().flat_map(|new| &new.led);
-            let held = led.filter(|it| covers(&old.held, &[**it]));
-            taken.extend(held.map(|slots| (key.0, *slots)));
-        }
-        for (key, new) in &mut self.records {
-            let Some(old) = former.records.get(key) else {
-                continue;
-            };
-            let lost = (taken.iter()).filter(|it| it.0 == key.0 && covers(&old.led, &[it.1]));
-            let all = (old.handovers.iter().copied()).chain(lost.map(|it| (self.epoch, it.1)));
-            new.handovers = all
-                .filter(|it| !new.led.iter().any(|led| overlap(*led, it.1) > 0))
-                .collect();
         }
     }
 }

@@ -238,28 +238,67 @@ async fn keys_that_a_split_has_left_behind_are_not_counted() {
 }
 
 #[tokio::test]
-async fn a_count_fails_once_if_the_client_may_not_know_a_new_primary() {
+async fn a_count_fails_while_the_map_of_the_machine_lacks_a_new_primary() {
     let mut host = Host::new([&[1, 2, 3], &[1, 2, 3]]).await;
     let (mut old, mut pooled) = (host.client().await, host.client().await);
-    assert_eq!(
-        old.ask("CLUSTER SLOTS\nDBSIZE").await.rsplit(' ').next(),
-        Some(":3")
-    );
+    assert!(old.ask("CLUSTER SLOTS\nDBSIZE").await.ends_with(" :3"));
     host.place([&[1, 2, 3], &[2, 1, 3]]);
     assert!(old.ask("SCAN 0").await.starts_with("*2 $1 0 *3 "));
-    assert!(old.ask("DBSIZE").await.starts_with("-CLUSTERDOWN "));
-    assert_eq!(old.ask("DBSIZE").await, ":2");
-    assert_eq!(host.ask("DBSIZE").await, ":2");
+    for request in ["DBSIZE", "KEYS *"] {
+        assert!(host.ask(request).await.starts_with("-CLUSTERDOWN "));
+    }
     host.ask("CLUSTER SLOTS").await;
     assert_eq!(pooled.ask("DBSIZE").await, ":2");
-
-    // An old map is right again when the shard is back, and a move is not a failover.
-    host.place([&[1, 2, 3], &[1, 2, 3]]);
-    host.place([&[1, 2, 3], &[3, 1, 2]]);
-    host.place([&[1, 2, 3], &[1, 2, 3]]);
-    assert_eq!(old.ask("DBSIZE").await, ":3");
-    host.place([&[1, 2, 3], &[4, 5]]);
+    assert_eq!(host.ask("DBSIZE").await, ":2");
+    // That may have been another program than the one with this connection.
+    assert!(old.ask("DBSIZE").await.starts_with("-CLUSTERDOWN "));
     assert_eq!(old.ask("DBSIZE").await, ":2");
+}
+
+#[tokio::test]
+async fn an_old_map_gets_all_keys_once_or_a_refusal() {
+    type Placement = [&'static [u64]; 2];
+    let (both, one): (Placement, Placement) = ([&[1, 2, 3], &[1, 2, 3]], [&[1, 2, 3], &[2, 1, 3]]);
+    let cases: [(Placement, &[Placement], _, _); 6] = [
+        // The map is right again.
+        (both, &[one, both], ":3", "+OK"),
+        // A failover of Redis.
+        (both, &[[&[2, 1, 3], &[2, 1, 3]]], ":3", "-READONLY"),
+        // The client asks host 2 anyway.
+        (one, &[both], ":3", "+OK"),
+        // This host stands for the heir of its last shard only.
+        (
+            both,
+            &[one, [&[3, 1, 2], &[2, 1, 3]]],
+            "-CLUSTERDOWN",
+            "-READONLY",
+        ),
+        // Host 2 counts these keys, too.
+        (
+            one,
+            &[[&[2, 1, 3], &[2, 1, 3]]],
+            "-CLUSTERDOWN",
+            "-READONLY",
+        ),
+        // Keys have moved to hosts that the client does not ask.
+        (
+            both,
+            &[[&[1, 2, 3], &[4, 5]]],
+            "-CLUSTERDOWN",
+            "-CLUSTERDOWN",
+        ),
+    ];
+    for (told, changes, count, flush) in cases {
+        let mut host = Host::new(told).await;
+        host.ask("CLUSTER SLOTS").await;
+        for placement in changes {
+            host.place(*placement);
+        }
+        for (request, expected) in [("DBSIZE", count), ("FLUSHDB", flush)] {
+            let said = host.ask(request).await;
+            assert_eq!(said.split(' ').next(), Some(expected), "{changes:?}");
+        }
+    }
 }
 
 /// Returns the next cursor and the keys of a page with one key.
