@@ -3,8 +3,8 @@
 //! Programs start with a `Cluster` (feature `policy`). It places logs on its hosts, and replaces
 //! the copies that it loses. This page describes the layers below it.
 //!
-//! A [`Host`] runs many logs with one directory, one port and one memory budget, and repairs them. Each is a [`Node`], which can
-//! also run alone.
+//! A [`Host`] runs many logs with one directory and one port for other hosts, and repairs them.
+//! Each is a [`Node`], which can also run alone.
 //!
 //! A [`Node`] runs a [`Replica`](quorate_core::Replica) of any log, with real sockets and a real disk:
 //!

@@ -45,7 +45,7 @@ use crate::runtime::park::lock;
 /// Folder of the named logs.
 pub(crate) const LOGS: &str = "logs";
 
-/// Process with many replicated logs, which share one directory, one port and one memory budget.
+/// Process with many replicated logs, which share one directory and one port for other hosts.
 ///
 /// Each log is a [`Node`] with its own state machine, members and protocol. The id of the host is its id in each
 /// log. `docs/hosts.md` describes what is shared, and the limits. A first log has a journal and a
