@@ -7,7 +7,7 @@ use quorate_core::{NodeId, WriteAck};
 
 use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId};
 use crate::planner::{Goal, Need, Plan, Survey, UnmetGoal};
-use crate::report::Condition;
+use crate::report::{Condition, Report};
 
 /// Health of a cluster, as one host sees it. It needs no quorum, and is up to 3 s old.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,8 +39,8 @@ pub struct LogHealth {
     pub hosts: Vec<NodeId>,
     /// Number of the copies that run, have the data, and are not cut off from the leader.
     pub live_copies: usize,
-    /// Number of the copies that have failed on a full host. They may still have the data.
-    pub full_copies: usize,
+    /// Number of the copies that do not count, but may have the data: their host starts, or is full.
+    pub waiting_copies: usize,
     /// Wanted number of copies.
     pub wanted_copies: usize,
     /// Number of the zones with a live copy.
@@ -239,11 +239,13 @@ impl LogHealth {
             .hosts
             .iter()
             .filter_map(|it| survey.heard.copy(*it, copy));
-        let is_full = |host: &&NodeId| {
-            let report = survey.heard.report(**host).filter(|it| it.is_full);
-            let state = report.and_then(|it| it.copies.get(&copy));
-            state.is_some_and(|it| matches!(it.condition, Condition::Failed { .. }))
+        let waits = |report: &&Report| match report.copies.get(&copy).map(|it| &it.condition) {
+            Some(Condition::Whole) => false,
+            Some(Condition::Closed) => true,
+            Some(Condition::Failed { .. }) if report.is_full => true,
+            _ => !report.is_confirmed,
         };
+        let reports = log.hosts.iter().filter_map(|it| survey.heard.report(*it));
         let mut this = Self {
             id: copy.log,
             name: log.name.clone(),
@@ -251,7 +253,7 @@ impl LogHealth {
             leader: survey.leader(copy, log),
             hosts: log.hosts.clone(),
             live_copies: following(survey, copy, log),
-            full_copies: log.hosts.iter().filter(is_full).count(),
+            waiting_copies: reports.filter(waits).count(),
             wanted_copies: log.copies.into(),
             zones: zones.len(),
             mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),

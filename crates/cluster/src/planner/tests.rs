@@ -153,21 +153,33 @@ fn a_full_host_gets_no_copy() {
 }
 
 #[test]
-fn the_health_tells_a_copy_that_lacks_space_from_one_that_is_damaged() {
+fn the_health_tells_copies_that_may_have_the_data_from_lost_ones() {
     let mut bench = Bench::new(&[1]);
     let settings = Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new());
-    for (number, is_full, has_failed) in [(1, true, false), (2, false, true), (3, true, true)] {
+    let (why, is_lasting) = (String::new(), false);
+    let (failed, held) = (
+        Condition::Failed { why, is_lasting },
+        Condition::Held(String::new()),
+    );
+    let cases = [
+        (Condition::Whole, "full", 0),
+        (failed.clone(), "runs", 0),
+        (failed, "full", 1),
+        (held.clone(), "runs", 0),
+        (held, "starts", 1),
+        (Condition::Closed, "runs", 1),
+    ];
+    for (number, (condition, host, waiting)) in (1..).zip(cases) {
         let mut report = bench.report(NodeId(1));
-        report.is_full = is_full;
-        for copy in report.copies.values_mut().filter(|_| has_failed) {
-            let (why, is_lasting) = (String::new(), false);
-            copy.condition = Condition::Failed { why, is_lasting };
+        (report.is_full, report.is_confirmed) = (host == "full", host != "starts");
+        for copy in report.copies.values_mut() {
+            copy.condition = condition.clone();
         }
         let (now, voters) = (Instant::ZERO, vec![NodeId(1)]);
         bench.heard.note(now, number, Arc::new(report), true);
         let survey = Survey::new(&bench.catalog, voters, &bench.heard, &settings, now);
-        let full_copies = crate::Health::of(&survey).logs[0].full_copies;
-        assert_eq!(full_copies, usize::from(is_full && has_failed));
+        let health = crate::Health::of(&survey);
+        assert_eq!(health.logs[0].waiting_copies, waiting, "{number}");
     }
 }
 

@@ -201,28 +201,33 @@ fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
 
 #[test]
 fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
-    let hosts = Cluster::start(&[]);
+    let mut hosts = Cluster::start(&[]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 2");
-    let lead = |shard: usize, host: u64| {
+    let lead = |hosts: &Cluster, shard: usize, host: u64| {
         let leads = |id| rows(hosts.host(id), "SHARDS")[shard]["leader"] == host.to_string();
         until(|| {
             hosts.ask(host, &format!("QUORATE SHARD {shard} TRANSFER {host}"));
             (1..=3).all(leads)
         });
     };
-    let ask = |id, request| hosts.ask(id, &format!("SELECT 1\n{request}"));
-    lead(1, 1);
-    lead(2, 1);
-    until(|| ask(1, "SET a 1\nSET b 1") == OK.repeat(3));
-    // Host 3 sends news only to keepers that it hears.
+    let ask = |hosts: &Cluster, id, request| hosts.ask(id, &format!("SELECT 1\n{request}"));
+    lead(&hosts, 1, 1);
+    lead(&hosts, 2, 1);
     hosts.settles(3, |_| true);
-    for (leader, count) in [(1, ":2"), (2, ":1")] {
-        lead(2, leader);
-        let said = ask(1, "DBSIZE");
-        assert_eq!(said.contains("-CLUSTERDOWN "), leader == 2, "{said}");
-        ask(3, "CLUSTER SLOTS");
-        assert_eq!(ask(1, "DBSIZE"), format!("{OK}{count}\r\n"));
-    }
+    until(|| ask(&hosts, 1, "SET a 1\nSET b 1") == OK.repeat(3));
+    ask(&hosts, 3, "CLUSTER SLOTS");
+    assert_eq!(ask(&hosts, 1, "DBSIZE"), format!("{OK}:2\r\n"));
+
+    // Host 1 forgets that map, and has to hear of it again.
+    hosts.kill(1);
+    hosts.run_founder(1, &[]);
+    lead(&hosts, 1, 1);
+    lead(&hosts, 2, 2);
+    hosts.settles(3, |_| true);
+    let said = ask(&hosts, 1, "DBSIZE");
+    assert!(said.contains("-CLUSTERDOWN other hosts"), "{said}");
+    ask(&hosts, 3, "CLUSTER SLOTS");
+    assert_eq!(ask(&hosts, 1, "DBSIZE"), format!("{OK}:1\r\n"));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Log, Order as Placing};
+use quorate_cluster::{Health, Log, Order as Placing};
 use quorate_core::{Configuration, NodeId, Policy, ReadLevel, Timestamp};
 use tokio::time::timeout_at;
 
@@ -245,25 +245,9 @@ impl Basis {
                 ..
             } => (shards.iter_mut().map(|it| &mut it.hosts).collect(), *copies),
             ClusterOrder::GiveUp(id, hosts) => {
-                let (log, copies) = ((*id).into(), hosts.len() as u8);
-                let health = orders
-                    .with_keeper(&self.up, |keeper, _| keeper.health())
-                    .await?;
-                let health = health.logs.iter().find(|it| it.id == log);
-                if health.is_some_and(|it| it.full_copies > 0) {
-                    return Err(Answer::err(format_args!(
-                        "shard {id} has a copy on a full host: add space there, and it runs again"
-                    )));
-                } else if health.is_some_and(|it| it.live_copies > 0 || it.leader.is_some()) {
-                    let or = if self.known.log(*id).is_some_and(Log::is_in_memory) {
-                        "restart the host of that copy, and it begins empty"
-                    } else {
-                        "save it with quorate-kv recover"
-                    };
-                    return Err(Answer::err(format_args!(
-                        "shard {id} has a live copy: start its other hosts, or {or}"
-                    )));
-                }
+                let health = orders.with_keeper(&self.up, |keeper, _| keeper.health());
+                self.check_lost(*id, &health.await?)?;
+                let copies = hosts.len() as u8;
                 (vec![hosts], copies)
             }
             _ => return Ok(order),
@@ -280,6 +264,32 @@ impl Basis {
             *list = hosts;
         }
         Ok(order)
+    }
+
+    /// Fails unless each host of a shard is down, or has found that it has lost its copy.
+    fn check_lost(&self, id: ShardId, health: &Health) -> Result<(), Answer> {
+        let Some(log) = health.logs.iter().find(|it| it.id == id.into()) else {
+            return Ok(());
+        };
+        let mut silent = health.hosts.iter().filter(|it| !it.is_heard);
+        let has_new_host = silent.any(|it| self.up.contains(&it.id) && log.hosts.contains(&it.id));
+        if log.live_copies > 0 || log.leader.is_some() {
+            let or = if self.known.log(id).is_some_and(Log::is_in_memory) {
+                "restart the host of that copy, and it begins empty"
+            } else {
+                "save it with quorate-kv recover"
+            };
+            Err(Answer::err(format_args!(
+                "shard {id} has a live copy: start its other hosts, or {or}"
+            )))
+        } else if log.waiting_copies > 0 || has_new_host {
+            Err(Answer::err(format_args!(
+                "shard {id} may have a copy on a host that starts, hangs or is full: wait for that \
+                 host, add space, or stop it"
+            )))
+        } else {
+            Ok(())
+        }
     }
 
     /// Opens the moves of a drain, or with `evens` of a rebalance. Returns the numbers of all new changes.

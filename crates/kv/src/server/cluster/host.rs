@@ -1,6 +1,6 @@
 //! Shards of this host: the keeper that opens them, their tasks, and the map of the connections.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use quorate_node::embedded::{Asker, Driver, OpenCopy, Program, open_copy};
 use quorate_node::{ClusterEnd, Host, HostError, Node};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::ports::{Arrival, keep_ports};
 use super::{ClusterOptions, MakeLog};
@@ -26,10 +26,11 @@ use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, is_managed, tell_client_address};
 use crate::server::config::ServerConfig;
 use crate::server::shard::ShardState;
+use crate::server::shard::client_maps::REPEAT_EVERY;
 use crate::server::shard::joining::Joining;
 use crate::server::shard::keeper::{OpenLog, Question, Sample};
 use crate::server::shard::node::Backing;
-use crate::server::shard::router::{KnownHost, Map, Route, Router};
+use crate::server::shard::router::{KnownHost, Map, Route, Router, Service};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
 use crate::server::support::lock;
 use crate::store::{Observer, Slots};
@@ -66,6 +67,8 @@ struct Shards {
     host: Arc<ShardHost>,
     /// Time of the last look at the health, and since when each shard is out of service in it.
     outages: (Instant, BTreeMap<ShardId, Instant>),
+    /// Leader of each shard that serves, in that health.
+    leaders: BTreeMap<ShardId, NodeId>,
 }
 
 impl ShardHost {
@@ -99,14 +102,12 @@ impl ShardHost {
         async move {
             self.await_cluster(&options).await;
             let mut driver = loop {
-                let (host, outages) = (Arc::clone(&self), (Instant::now(), BTreeMap::new()));
-                match Driver::new(
-                    self.host.clone(),
-                    settings.clone(),
-                    Shards { host, outages },
-                )
-                .await
-                {
+                let shards = Shards {
+                    host: Arc::clone(&self),
+                    outages: (Instant::now(), BTreeMap::new()),
+                    leaders: BTreeMap::new(),
+                };
+                match Driver::new(self.host.clone(), settings.clone(), shards).await {
                     Ok(driver) => break driver,
                     Err(HostError::Stopped) => {}
                     Err(error) => tracing::error!(%error, "cannot run the logs of shards"),
@@ -176,10 +177,18 @@ impl ShardHost {
     async fn send_client_maps(&self, asker: &Asker<Shards>) -> Infallible {
         let (outbox, mut waiting) = mpsc::channel(NEWS_MAX);
         self.router.client_maps.outbox.get_or_init(|| outbox);
-        while let Some(news) = waiting.recv().await {
-            asker.ask(move |driver| driver.broadcast(&news)).await;
+        let mut repeats = interval(REPEAT_EVERY);
+        repeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let news = tokio::select! {
+                Some(news) = waiting.recv() => news,
+                _ = repeats.tick() => self.router.client_maps.repeat(),
+            };
+            let map = self.router.map();
+            if map.catalog.data_sets.values().any(|it| it.is_cluster) {
+                asker.ask(move |driver| driver.broadcast(&news)).await;
+            }
         }
-        std::future::pending().await
     }
 
     /// Tells hosts that wait to be added whether they can ask for that.
@@ -307,12 +316,7 @@ impl ShardHost {
     }
 
     /// Gives the connections a new map if anything has changed. The `others` are the logs that serve.
-    fn publish(
-        &self,
-        known: &ClusterCatalog,
-        others: &[&Route<Backing>],
-        unserved: BTreeSet<ShardId>,
-    ) {
+    fn publish(&self, known: &ClusterCatalog, others: &[&Route<Backing>], service: Service) {
         let (first, catalog) = (&self.router.first, Arc::clone(&known.catalog));
         let node = &first.member.node;
         let (members, links) = (node.status().borrow().configuration.clone(), node.links());
@@ -330,14 +334,14 @@ impl ShardHost {
         };
         if Arc::ptr_eq(&former.catalog, &catalog)
             && former.hosts == hosts
-            && former.unserved == unserved
+            && former.service == service
             && former.routes.len() == others.len() + 1
             && others.iter().all(has)
         {
             return;
         }
         let mut map = Map::new(self.id, Some(catalog), hosts, first, others);
-        map.unserved = unserved;
+        map.service = service;
         // First, because a new subscriber checks the map after it has subscribed.
         let map = self.router.publish(map);
         end_subscriptions(&former, &map);
@@ -408,6 +412,9 @@ impl Program for Shards {
                 .map(|it| ShardId::from(it.id));
             let out = out.map(|id| (id, before.get(&id).copied().unwrap_or(now)));
             driver.program.outages = (now, out.collect());
+            let served = logs.iter().filter(|it| it.serves);
+            let leaders = served.filter_map(|it| Some((it.id.into(), it.leader?)));
+            driver.program.leaders = leaders.collect();
         }
         let (keeper, keeping) = (driver.keeper(), &this.router.keeping);
         let is_present =
@@ -437,7 +444,11 @@ impl Program for Shards {
         let unserved = outages
             .filter(|it| now >= *it.1 + OUTAGE_MIN)
             .map(|it| *it.0);
-        this.publish(&known, &serving, unserved.collect());
+        let service = Service {
+            unserved: unserved.collect(),
+            leaders: driver.program.leaders.clone(),
+        };
+        this.publish(&known, &serving, service);
     }
 }
 

@@ -60,7 +60,8 @@ fn scope(topology: &Topology<'_, impl Member>, may_repeat: bool) -> Result<Vec<S
     }
     // With one cut link, a copy can be without a leader for long while the others serve.
     let is_out_of_reach = |it: &Range| {
-        !map.has_leader(it.id) && map.substitute(it.id).is_some_and(|it| !map.is_up(it))
+        let is_down = || map.substitute(it.id).is_some_and(|it| !map.is_up(it));
+        map.is_served_out_of_reach(it.id) || (!map.has_leader(it.id) && is_down())
     };
     let held = topology.held_by(own);
     let (role, last_led) = (topology.role(own), topology.last_led(own));
@@ -149,7 +150,7 @@ impl<M: Member> Connection<M> {
         let reader = (self.caller.machine, self.routing.database);
         // Another program of its machine may have fetched a later map. But so may this client, on
         // another connection, so its own map refuses only once.
-        let is_old = |it: &mut (u16, Arc<ClientMap>)| it.0 == reader.1 && !coverage.suits(&it.1);
+        let is_old = |it: &mut (u16, Arc<ClientMap>)| it.0 == reader.1 && !coverage.suits(&it.1, 0);
         let maps = &self.routing.router.client_maps;
         if self.told.take_if(is_old).is_some() || !maps.allow(reader, &coverage).await {
             return Err(Answer::Error(OLD_MAP.into()));

@@ -72,6 +72,15 @@ pub(crate) struct KnownHost {
     pub(crate) is_up: bool,
 }
 
+/// Service of the shards by the health of the cluster, which also tells what other hosts hear.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Service {
+    /// Shards that have been out of service for a while.
+    pub(crate) unserved: BTreeSet<ShardId>,
+    /// Leader of each shard that serves.
+    pub(crate) leaders: BTreeMap<ShardId, NodeId>,
+}
+
 /// Shards of a cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct Map<M> {
@@ -80,8 +89,7 @@ pub(crate) struct Map<M> {
     /// `false` as long as no catalog was read from the first log. Then `hosts` is empty.
     pub(crate) is_stored: bool,
     pub(crate) hosts: BTreeMap<NodeId, KnownHost>,
-    /// Shards that have been out of service for a while, by the health of the cluster.
-    pub(crate) unserved: BTreeSet<ShardId>,
+    pub(crate) service: Service,
     /// Logs that may serve on this host.
     pub(crate) routes: BTreeMap<ShardId, Arc<Route<M>>>,
     pub(crate) history: History,
@@ -127,7 +135,7 @@ impl<M: super::Shard> Map<M> {
             is_stored,
             hosts,
             history: History::default(),
-            unserved: BTreeSet::new(),
+            service: Service::default(),
             spans: BTreeMap::new(),
         };
         let changes = map.catalog.open_changes().map(|(_, change)| change);
@@ -245,7 +253,9 @@ impl<M: super::Shard> Map<M> {
         let has_quorum = 2 * shard.hosts.iter().filter(|it| is_up(it)).count() > shard.hosts.len();
         // A link can be open and carry nothing.
         let is_cut_off = is_held && !has_leader && !self.has_leader(ShardId::FIRST);
-        if is_cut_off || self.unserved.contains(&id) {
+        if self.is_served_out_of_reach(id) {
+            true
+        } else if is_cut_off || self.service.unserved.contains(&id) {
             false
         } else if shard.policy.protocol.is_consensus() {
             has_leader || has_quorum
@@ -254,6 +264,16 @@ impl<M: super::Shard> Map<M> {
             let has_primary = has_leader || shard.leader.as_ref().is_some_and(is_up);
             has_primary && (has_quorum || shard.hosts.is_empty() || !asks_quorum(shard.policy))
         }
+    }
+
+    /// Returns `true` if the copy on this host hears no leader, but other hosts report one that
+    /// serves. One cut link causes that.
+    pub(crate) fn is_served_out_of_reach(&self, id: ShardId) -> bool {
+        let shard = &self.catalog.shards[&id];
+        let reported = self.service.leaders.get(&id);
+        reported.is_some_and(|it| *it != self.own && shard.leader == Some(*it))
+            && self.holds(shard)
+            && !self.has_leader(id)
     }
 
     /// Returns `true` if a log is open on this host, and has heard a leader lately.
@@ -311,7 +331,8 @@ impl<M: super::Shard> Map<M> {
         hosts.filter(is_known).min_by_key(|&host| {
             let (is_up, is_leader) = (self.is_up(host), shard.leader == Some(host));
             if is_served || is_informed {
-                let is_alive = is_up || (is_leader && is_served && is_informed);
+                let is_confirmed = is_informed || self.is_served_out_of_reach(id);
+                let is_alive = is_up || (is_leader && is_served && is_confirmed);
                 (false, !is_alive, !is_leader)
             } else {
                 // This host is cut off. If any hosts serve, they are among those it does not hear.

@@ -121,6 +121,12 @@ impl<'a, M: Shard> Topology<'a, M> {
     }
 }
 
+/// Returns the time of this host's clock, in milliseconds since 1970.
+pub(super) fn unix_millis() -> u64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    now.as_millis() as u64
+}
+
 /// Returns the number of slots that are in both.
 fn overlap(one: Slots, other: Slots) -> u16 {
     Slots::new(one.start().max(other.start()), one.end().min(other.end())).len()
@@ -158,8 +164,7 @@ struct Record {
 impl History {
     /// Returns this history continued by a catalog, whose first log is on these `hosts`.
     pub(crate) fn after(&self, catalog: &Catalog, hosts: &[NodeId]) -> Self {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let (now, mut epoch) = (now.as_millis() as u64, self.epoch);
+        let (now, mut epoch) = (unix_millis(), self.epoch);
         let mut next_epoch = || {
             epoch = now.max(epoch + 1);
             epoch

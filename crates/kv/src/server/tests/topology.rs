@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Client, Fake, Running, Server, UNLIMITED, config, run_router};
 use crate::catalog::{Catalog, Goal, Order, ShardId};
 use crate::server::shard::address::{ClientAddress, Entrance};
-use crate::server::shard::router::{KnownHost, Map, Route, Router};
+use crate::server::shard::router::{KnownHost, Map, Route, Router, Service};
 use crate::store::{Command, ShardCommand, Slots};
 
 const HALVES: [Slots; 2] = [Slots::new(0, 8192), Slots::new(8192, Slots::COUNT)];
@@ -20,6 +20,7 @@ struct Host {
     shards: [Route<Fake>; 2],
     catalog: Catalog,
     down: Vec<u64>,
+    service: Service,
     server: Running,
 }
 
@@ -58,6 +59,7 @@ impl Host {
         });
         let first = Fake::new(UNLIMITED);
         let router = Arc::new(Router::new(NodeId(1), first, &config(), false));
+        router.client_maps.receive(&router.client_maps.repeat());
         let server = Server::bind("127.0.0.1:0", config()).await.unwrap();
         let mut this = Self {
             server: run_router(&router, server),
@@ -65,6 +67,7 @@ impl Host {
             shards,
             catalog: Arc::unwrap_or_clone(catalog.unwrap()),
             down: Vec::new(),
+            service: Service::default(),
         };
         this.place(placement);
         this
@@ -89,7 +92,8 @@ impl Host {
         let logs = self.catalog.logs_of(own);
         let open = self.shards.iter().filter(|it| logs.contains(&it.id));
         let (catalog, open) = (Arc::new(self.catalog.clone()), open.collect::<Vec<_>>());
-        let map = Map::new(own, Some(catalog), hosts, &self.router.first, &open);
+        let mut map = Map::new(own, Some(catalog), hosts, &self.router.first, &open);
+        map.service = self.service.clone();
         self.router.publish(map);
     }
 
@@ -264,8 +268,8 @@ async fn an_old_map_gets_all_keys_once_or_a_refusal() {
         (both, &[one, both], ":3", "+OK"),
         // A failover of Redis.
         (both, &[[&[2, 1, 3], &[2, 1, 3]]], ":3", "-READONLY"),
-        // The client asks host 2 anyway.
-        (one, &[both], ":3", "+OK"),
+        // The client may have counted these keys on host 2 a moment ago.
+        (one, &[both], "-CLUSTERDOWN", "+OK"),
         // This host stands for the heir of its last shard only.
         (
             both,
@@ -347,6 +351,22 @@ async fn one_cut_link_changes_no_primary_and_fails_no_command() {
         "-MOVED 15495 host2:7000 :2"
     );
     assert!(host.ask("SCAN 0").await.starts_with("*2 $1 0 *2 "));
+}
+
+#[tokio::test]
+async fn a_host_that_hears_of_a_leader_only_through_others_leaves_its_shard_to_that() {
+    for down in [vec![], vec![2]] {
+        let mut host = Host::new([&[1, 2, 3], &[2, 1, 3]]).await;
+        let map = host.ask("CLUSTER SLOTS").await;
+        host.down = down;
+        host.service.leaders.insert(ShardId::new(2), NodeId(2));
+        host.publish();
+        host.lose_leaders(&[0, 2]);
+        assert_eq!(host.nodes().await[1], "master - 8192-16383");
+        assert!(!host.down.is_empty() || host.ask("CLUSTER SLOTS").await == map);
+        assert_eq!(host.ask("DBSIZE").await, ":2");
+        assert!(host.ask("SCAN 0").await.starts_with("*2 $1 0 *2 "));
+    }
 }
 
 #[tokio::test]
