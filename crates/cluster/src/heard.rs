@@ -108,10 +108,14 @@ impl Heard {
 
     /// Returns `true` if a host says that it has nothing of a log in memory. Silence is never loss.
     pub(crate) fn is_empty(&self, host: NodeId, copy: CopyId) -> bool {
-        let has_data =
-            |it: &CopyReport| matches!(it.condition, Condition::Whole | Condition::Founded);
+        let has_data = |report: &Report| match report.copies.get(&copy).map(|it| &it.condition) {
+            Some(Condition::Whole | Condition::Founded) => true,
+            // It may only lack room for further entries.
+            Some(Condition::Failed { .. }) => report.is_full,
+            _ => false,
+        };
         let report = self.report(host).filter(|it| it.is_confirmed);
-        report.is_some_and(|it| !it.copies.get(&copy).is_some_and(has_data))
+        report.is_some_and(|it| !has_data(it))
     }
 
     /// Returns the host with the latest catalog, and the serial number of that.

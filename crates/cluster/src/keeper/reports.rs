@@ -232,7 +232,9 @@ impl Keeper {
             is_confirmed: self.is_confirmed(),
             hears: self.heard.direct(),
             waiting: waiting.collect(),
-            is_full: open.filter_map(|it| it.log.as_ref()).any(|it| it.is_full),
+            is_full: open
+                .filter_map(|it| it.log.as_ref())
+                .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
             copies: copies.collect(),
         }

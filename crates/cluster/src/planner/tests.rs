@@ -180,6 +180,10 @@ fn the_health_tells_copies_that_may_have_the_data_from_lost_ones() {
         let survey = Survey::new(&bench.catalog, voters, &bench.heard, &settings, now);
         let health = crate::Health::of(&survey);
         assert_eq!(health.logs[0].waiting_copies, waiting, "{number}");
+        let is_empty = bench
+            .heard
+            .is_empty(NodeId(1), CopyId::new(LogId::new(1), 0));
+        assert_eq!(is_empty, host == "runs", "{number}");
     }
 }
 

@@ -62,8 +62,9 @@ enum Cue {
     Snapshot(usize),
     /// A log is on these hosts. Then all hosts stop but a bare majority of them.
     StopAfterMove(LogId, Vec<NodeId>),
-    /// A host has no copy of a log that has three.
-    Drained(NodeId),
+    /// A host has no copy of a log that has three. The link between the two others was cut too
+    /// shortly before for a leader to notice.
+    Drained(NodeId, Option<[NodeId; 2]>),
     /// A host has used up the reserve of its journal, unless clients write too little for that.
     Exhausted(NodeId),
     /// No copy that takes no entries stays on a host, if another one could have it.
@@ -229,7 +230,7 @@ impl World<'_> {
                     .map_or(Ok(()), |at| self.touch(at, Awaited::Nothing))?;
             }
             Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
-            Cue::Drained(host) => return Ok(self.check_drained(*host)),
+            Cue::Drained(host, ends) => return Ok(self.check_drained(*host, *ends)),
             Cue::Exhausted(host) if self.exhausted(*host).next().is_some() => {
                 self.trace.mark("a copy took no entries for lack of room");
             }
@@ -294,7 +295,16 @@ impl World<'_> {
         ))
     }
 
-    fn check_drained(&self, host: NodeId) -> Result<(), String> {
+    fn check_drained(&mut self, host: NodeId, ends: Option<[NodeId; 2]>) -> Result<(), String> {
+        // A sole voter has given a vote to a host that it seemed to reach. Each quorum needs both.
+        let needs_link = |ends: &[NodeId; 2]| {
+            let present = self.configuration_of(self.place(index(host), 0));
+            let quorum = present.and_then(|it| it.quorum().ok());
+            quorum.is_some_and(|it| ends.iter().all(|end| !it.reached(|id| id != *end)))
+        };
+        if ends.as_ref().is_some_and(needs_link) {
+            self.network.end(CUT);
+        }
         let truth = &self.cluster().truth;
         let mut logs = truth
             .all_logs()
@@ -379,13 +389,16 @@ impl World<'_> {
     fn serve_logs(&mut self) -> Result<(), String> {
         let (truth, mut owing) = (Arc::clone(&self.cluster().truth), Vec::new());
         let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
+        let takes_entries = |host: &NodeId| {
+            !is_off(host) && self.hosts[self.places[index(*host)]].full_until <= self.now
+        };
         let has_catalog = !self.is_stranded(0) && !truth.members().any(|it| is_off(&it.0));
         for (id, log) in truth
             .all_logs()
             .filter(|(_, it)| it.history.is_some() && !it.is_in_memory())
         {
             let index = self.index_of(id, log).expect("it has a history");
-            let running: Vec<_> = log.hosts.iter().filter(|it| !is_off(it)).collect();
+            let running: Vec<_> = log.hosts.iter().filter(|it| takes_entries(it)).collect();
             let is_steady = log.change.is_none();
             let has_quorum = 2 * running.len() > log.hosts.len() && !self.is_stranded(index);
             let places = running
@@ -595,7 +608,9 @@ impl World<'_> {
         let link = Cue::Cut(Some(cut(&[index(ends[0])], &[index(ends[1])])));
         let drain = Cue::Order(Order::Host(host, HostState::Draining));
         let drop = self.cluster().truth.logs.keys().next().copied();
-        let rest = [link, wait(rng.below(5)), drain, Cue::Drained(host)];
+        let pause = rng.below(5);
+        let unnoticed = (pause < 2).then_some([ends[0], ends[1]]);
+        let rest = [link, wait(pause), drain, Cue::Drained(host, unnoticed)];
         // A sole voter has no other that could pass reports on.
         let alone = rng
             .one_in(3)
