@@ -272,7 +272,7 @@ impl World<'_> {
             }
             Update::Transfer { to, why, progress } => {
                 if *why != TransferReason::Priority {
-                    self.on_slow_leader();
+                    self.on_slow_leader(at, matches!(progress, TransferProgress::Done(_)));
                 }
                 self.moved = self.now;
                 if let TransferProgress::Done(_) = progress {

@@ -68,7 +68,17 @@ impl World<'_> {
             || log.wanted_hosts.iter().any(is_dead)
             || self
                 .index_of(id, log)
-                .is_some_and(|it| self.is_stranded(it))
+                .is_some_and(|it| self.is_stranded(it) || self.is_too_slow(it, log.leader))
+    }
+
+    /// Returns `true` if the preferred leader of a log has given way again, and still does. Its disk
+    /// or its links are slower for good.
+    fn is_too_slow(&self, log: usize, preferred: Option<NodeId>) -> bool {
+        let slow = self.cluster().logs[log].slow_leaders.iter();
+        let leader = self.leader_of(log).map(|at| self.id_of(at));
+        slow.filter(|it| Some(**it) == preferred).count() > 1
+            && leader.is_some()
+            && leader != preferred
     }
 
     /// Returns `true` if the catalog has lost its quorum, or so many hosts are dead that the brake

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{CopyId, HostState, LogId, Order};
+use quorate_cluster::{ChangeState, CopyId, HostState, LogId, Order};
 use quorate_core::{Epoch, NodeId, Rng};
 
 use super::driver::Awaited;
@@ -136,9 +136,13 @@ impl World<'_> {
     }
 
     /// Lets a cluster meet its goals anew: a leader that is slow gives way, also a preferred one.
-    pub(in crate::world) fn on_slow_leader(&mut self) {
+    pub(in crate::world) fn on_slow_leader(&mut self, at: At, is_done: bool) {
+        let (own, now) = (self.id_of(at), self.now);
         if let Some(cluster) = &mut self.managed {
             cluster.script.met = None;
+            if is_done && cluster.script.is_calm_since(now, Duration::ZERO) {
+                cluster.logs[at.log].slow_leaders.push(own);
+            }
         }
     }
 
@@ -295,14 +299,16 @@ impl World<'_> {
         ))
     }
 
+    /// Returns `true` if the catalog has no quorum without `voter`, by the members that `host` has.
+    fn catalog_needs(&self, host: NodeId, voter: NodeId) -> bool {
+        let present = self.configuration_of(self.place(index(host), 0));
+        let quorum = present.and_then(|it| it.quorum().ok());
+        quorum.is_some_and(|it| !it.reached(|id| id != voter))
+    }
+
     fn check_drained(&mut self, host: NodeId, ends: Option<[NodeId; 2]>) -> Result<(), String> {
         // A sole voter has given a vote to a host that it seemed to reach. Each quorum needs both.
-        let needs_link = |ends: &[NodeId; 2]| {
-            let present = self.configuration_of(self.place(index(host), 0));
-            let quorum = present.and_then(|it| it.quorum().ok());
-            quorum.is_some_and(|it| ends.iter().all(|end| !it.reached(|id| id != *end)))
-        };
-        if ends.as_ref().is_some_and(needs_link) {
+        if ends.is_some_and(|ends| ends.iter().all(|end| self.catalog_needs(host, *end))) {
             self.network.end(CUT);
         }
         let truth = &self.cluster().truth;
@@ -325,6 +331,10 @@ impl World<'_> {
     }
 
     fn check_relieved(&self, host: NodeId) -> Result<(), String> {
+        // A move is an entry of the catalog.
+        if self.catalog_needs(host, host) && self.exhausted(host).any(|it| it == CopyId::CATALOG) {
+            return Ok(());
+        }
         let logs = self
             .exhausted(host)
             .filter_map(|it| self.cluster().truth.log_of(it));
@@ -400,7 +410,14 @@ impl World<'_> {
             let index = self.index_of(id, log).expect("it has a history");
             let running: Vec<_> = log.hosts.iter().filter(|it| takes_entries(it)).collect();
             let is_steady = log.change.is_none();
-            let has_quorum = 2 * running.len() > log.hosts.len() && !self.is_stranded(index);
+            // A move that was undone may have swapped voters, which their leader has to swap back.
+            let last = truth.changes.get(&log.placed);
+            let swapped = self.cluster().logs[index].committed.as_ref();
+            let swapped = swapped.filter(|_| last.is_some_and(|it| it.state != ChangeState::Done));
+            let quorum = swapped.and_then(|it| it.1.quorum().ok());
+            let has_quorum = 2 * running.len() > log.hosts.len()
+                && quorum.is_none_or(|it| it.reached(|id| takes_entries(&id)))
+                && !self.is_stranded(index);
             let places = running
                 .iter()
                 .map(|it| self.place(crate::world::index(**it), index));
