@@ -306,6 +306,10 @@ impl<D: Disk> Admission<D> {
         }
         let floor = record.floor;
         if floor >= self.own.life {
+            // Excluded first: without `history`, its peers would pass for those of an older release.
+            if let Some(files) = &mut self.files {
+                files.exclude(record)?;
+            }
             record.standing = Standing::Waiting;
             self.restart_above(floor, by);
             return Ok(());
