@@ -13,6 +13,7 @@ mod cluster;
 mod conformance;
 mod determinism;
 mod differential;
+mod directories;
 mod explore;
 mod health;
 mod own_machine;

@@ -1,0 +1,12 @@
+//! Runs with lost directories that the fixed seeds do not reach.
+
+use quorate_sim::Options;
+use quorate_sim::protocols::{AnyProtocol, RAFT_LINKED};
+
+/// A new directory has to start again with a higher number, and then loses the file `history`.
+#[test]
+fn a_waiting_directory_does_not_pass_for_one_of_an_older_release() {
+    let plan = RAFT_LINKED.draw(1_317_422_140, &Options::default());
+    let report = RAFT_LINKED.run(&plan, false);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+}
