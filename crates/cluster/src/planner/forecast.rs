@@ -64,7 +64,10 @@ impl<'a> Forecast<'a> {
             (log.is_pinned, log.is_leader_named, log.evened_at) = (stays, stays, None);
         }
         let survey = self.present.with(&self.future);
-        for (id, hosts) in balance::even_copies(&survey, survey.loads(), Timestamp::ZERO, |_| true)
+        // Other hosts may report live copies of a log that this catalog does not know as founded.
+        let is_founded = |id| survey.catalog.logs[&id].history.is_some();
+        for (id, hosts) in
+            balance::even_copies(&survey, survey.loads(), Timestamp::ZERO, is_founded)
         {
             self.assume(id, hosts, WHY.to_owned());
         }
