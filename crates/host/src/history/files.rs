@@ -109,6 +109,10 @@ impl<D: Disk> Files<D> {
         // peers beside an empty record, and another disk of a peer than the record has.
         if before == Standing::Empty {
             self.history.store(&record.to_bytes())?;
+            // The same holds for peers alone, if `history` is lost later.
+            if let Some(retired) = record.retired {
+                self.run.disprove(retired.by)?;
+            }
             self.store_peers(record)?;
         } else {
             self.store_peers(record)?;
@@ -205,6 +209,27 @@ mod tests {
                 found == record || found.is_blank(),
                 "call {call}: {found:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_retirement_that_is_cut_off_admits_nobody_although_the_history_is_lost() {
+        for call in 1.. {
+            let disk = MemDisk::new();
+            let (mut files, mut record) = open(&disk, Mark::ZERO);
+            files.store(&record, Standing::Empty).unwrap();
+            let (by, was_empty) = (NodeId(2), true);
+            (record.standing, record.retired) =
+                (Standing::Retired, Some(Retirement { by, was_empty }));
+            record.set_disk(by, Incarnation(20));
+            disk.fail_call(call, DiskFault::Crash);
+            if files.store(&record, Standing::Empty).is_ok() {
+                return assert!(call > 5, "{call}");
+            }
+            disk.power_loss(|| true);
+            disk.remove("history").unwrap();
+            let found = open(&disk, Mark::ZERO).1;
+            assert_ne!(found.standing, Standing::Admitted, "call {call}");
         }
     }
 }

@@ -68,7 +68,7 @@ impl World<'_> {
             || log.wanted_hosts.iter().any(is_dead)
             || self
                 .index_of(id, log)
-                .is_some_and(|it| self.is_stranded(it) || self.is_too_slow(it, log.leader))
+                .is_some_and(|it| self.is_stranded(it))
     }
 
     /// Returns `true` if the preferred leader of a log has given way again, and still does. Its disk
@@ -192,7 +192,7 @@ impl World<'_> {
             self.usable()
         };
         let is_away = hosts.iter().any(leads) && !leads(&leader) && !log.is_leader_named;
-        if Some(leader) != log.leader || is_away {
+        if (Some(leader) != log.leader || is_away) && !self.is_too_slow(index, log.leader) {
             return Err(format!("is led by host {leader}"));
         }
         if log.is_pinned {
