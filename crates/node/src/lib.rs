@@ -99,7 +99,7 @@ mod builder;
 #[cfg(feature = "policy")]
 #[doc(hidden)]
 pub mod embedded {
-    pub use crate::cluster::{Asker, Driver, OpenCopy, Program, open_copy};
+    pub use crate::cluster::{Asker, Driver, Format, OpenCopy, Program, open_copy};
 }
 #[cfg(feature = "policy")]
 mod cluster;

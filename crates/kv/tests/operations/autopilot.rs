@@ -218,14 +218,21 @@ fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
     ask(&hosts, 3, "CLUSTER SLOTS");
     assert_eq!(ask(&hosts, 1, "DBSIZE"), format!("{OK}:2\r\n"));
 
-    // Host 1 forgets that map, and has to hear of it again.
-    hosts.kill(1);
-    hosts.run_founder(1, &[]);
-    lead(&hosts, 1, 1);
-    lead(&hosts, 2, 2);
-    hosts.settles(3, |_| true);
-    let said = ask(&hosts, 1, "DBSIZE");
-    assert!(said.contains("-CLUSTERDOWN other hosts"), "{said}");
+    // First host 1 has to hear of that map again. Then all hosts have to remember it.
+    for restarted in [&[1][..], &[1, 2, 3]] {
+        // Otherwise, the catalog could still name the wanted leaders from before the restart.
+        (1..=2).for_each(|shard| lead(&hosts, shard, 3));
+        let files = [1, 2, 3].map(|id| hosts.data(id).join("client-maps"));
+        until(|| files.iter().all(|it| it.exists()));
+        restarted.iter().for_each(|id| hosts.kill(*id));
+        fs::remove_file(&files[0]).unwrap();
+        restarted.iter().for_each(|id| hosts.run_founder(*id, &[]));
+        lead(&hosts, 1, 1);
+        lead(&hosts, 2, 2);
+        hosts.settles(1, |_| true);
+        let said = ask(&hosts, 1, "DBSIZE");
+        assert!(said.contains("-CLUSTERDOWN other hosts"), "{said}");
+    }
     ask(&hosts, 3, "CLUSTER SLOTS");
     assert_eq!(ask(&hosts, 1, "DBSIZE"), format!("{OK}:1\r\n"));
 }

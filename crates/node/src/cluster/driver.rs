@@ -125,6 +125,11 @@ impl<P: Program> Driver<P> {
         files::has_catalog(&host.dir())
     }
 
+    /// Returns the directory of a host, for files of the program.
+    pub fn dir_of(host: &Host) -> std::path::PathBuf {
+        host.dir()
+    }
+
     /// Takes the [first log](Host::FIRST_LOG) as that of the catalog, for [`Settings::is_embedded`].
     /// `news` tells when the catalog may have changed.
     pub fn use_first_log(

@@ -15,16 +15,25 @@ const CATALOG: &str = "catalog";
 const VERSION: u8 = 1;
 
 /// Kind of file: these magic bytes, the version, a head in postcard, a body, and the CRC-32C of all.
-struct Format(&'static [u8; 8]);
+#[derive(Debug)]
+pub struct Format(&'static [u8; 8]);
 
 const STORED_CATALOG: Format = Format(b"QRTCATLG");
 const BACKUP: Format = Format(b"QRTLOGBK");
 
 impl Format {
+    /// Returns the kind that has these magic bytes.
+    pub const fn new(magic: &'static [u8; 8]) -> Self {
+        Self(magic)
+    }
+
     /// Replaces a file durably. After a crash, it is the old one or the new one.
-    fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
         let head = postcard::to_extend(&(self.0, VERSION, head), Vec::new());
-        let head = head.expect("numbers, texts and lists always serialize");
+        let head = head.map_err(io::Error::other)?;
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), body);
         let mut temp = path.as_os_str().to_owned();
         temp.push(".tmp");
@@ -49,7 +58,11 @@ impl Format {
         Ok(())
     }
 
-    fn read<H: DeserializeOwned>(&self, path: &Path) -> io::Result<(H, Bytes)> {
+    /// Returns the head and the body of a file.
+    ///
+    /// # Errors
+    /// Those of the file system, and `InvalidData` for any other contents.
+    pub fn read<H: DeserializeOwned>(&self, path: &Path) -> io::Result<(H, Bytes)> {
         let invalid = |why| io::Error::new(ErrorKind::InvalidData, why);
         let bytes = Bytes::from(fs::read(path)?);
         let parts = bytes

@@ -30,6 +30,7 @@ pub use self::config::ClusterConfig;
 pub use self::copy::{OpenCopy, open_copy};
 pub use self::driver::{Asker, Driver};
 pub use self::error::{ClusterEnd, ClusterError};
+pub use self::files::Format;
 pub use self::program::Program;
 use self::typed::Typed;
 use self::view::{Front, View};

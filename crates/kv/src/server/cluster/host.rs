@@ -99,7 +99,11 @@ impl ShardHost {
         let goals =
             *(self.router.keeping.goals).get_or_init(|| options.goals(self.router.first.policy));
         let settings = options.settings(&node);
+        let dir = Driver::<Shards>::dir_of(&self.host);
+        let client_maps = self.router.client_maps.keep_in(&dir);
         async move {
+            let mut tasks = JoinSet::new();
+            tasks.spawn(client_maps);
             self.await_cluster(&options).await;
             let mut driver = loop {
                 let shards = Shards {

@@ -19,7 +19,6 @@ use crate::server::commands::read::Read;
 use crate::server::commands::{Request, Write};
 use crate::server::shard::client_maps::{ClientMap, Coverage};
 use crate::server::shard::topology::{Range, Role, Topology, covers};
-
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
 const OLD_MAP: &str = "CLUSTERDOWN other hosts have keys that you may expect here: nothing was done. \
@@ -48,6 +47,12 @@ fn slots_of<'a>(ranges: impl Iterator<Item = &'a Range>) -> Vec<Slots> {
     ranges.map(|it| it.slots).collect()
 }
 
+/// Returns `true` if this host counts the keys of a shard, provided that it is a primary.
+fn is_counted_here(topology: &Topology<'_, impl Member>, range: &Range) -> bool {
+    let leader = topology.map.catalog.shards[&range.id].leader;
+    [range.primary, leader].contains(&Some(topology.map.own))
+}
+
 /// Returns the shards that a read covers on this host. With `may_repeat`, other hosts may cover
 /// them, too.
 ///
@@ -69,10 +74,9 @@ fn scope(topology: &Topology<'_, impl Member>, may_repeat: bool) -> Result<Vec<S
         Role::Primary if may_repeat => slots_of(held.filter(|it| !is_out_of_reach(it))),
         // Hosts may differ on the primary of a shard that does not serve, so that none would count
         // it.
-        Role::Primary => slots_of(held.filter(|it| {
-            let leader = map.catalog.shards[&it.id].leader;
-            [it.primary, leader].contains(&Some(own)) || !map.is_served(it.id)
-        })),
+        Role::Primary => {
+            slots_of(held.filter(|it| is_counted_here(topology, it) || !map.is_served(it.id)))
+        }
         // For clients that still take it for the primary, it stands for the host that has taken
         // over.
         Role::Replica(heir)
@@ -129,13 +133,14 @@ impl<M: Member> Connection<M> {
     }
 
     /// Notes that the client gets the present map.
-    pub(super) fn on_map_told(&mut self) {
+    pub(super) async fn on_map_told(&mut self) {
         let (router, database) = (&self.routing.router, self.routing.database);
         let map = router.map();
         if map.is_cluster(database) {
             let told = ClientMap::of(&Topology::new(&map, database));
             let told = (router.client_maps).on_told((self.caller.machine, database), told);
             self.told = Some((database, told));
+            router.client_maps.await_file().await;
         }
     }
 
@@ -203,9 +208,20 @@ impl<M: Member> Connection<M> {
         false
     }
 
+    /// Returns the shards that a primary covers only to fail with the reason why they do not serve.
+    fn counted_elsewhere(&self, read: &Read) -> Vec<Slots> {
+        let topology = self.topology();
+        if read.may_repeat_keys() || topology.role(topology.map.own) != Role::Primary {
+            return Vec::new();
+        }
+        let ranges = topology.ranges.iter();
+        slots_of(ranges.filter(|it| !is_counted_here(&topology, it)))
+    }
+
     async fn read_all(&mut self, mut read: Read) -> Result<Answer, Answer> {
         'again: for _ in 0..HOPS_MAX {
             let shards = self.checked_scope(read.may_repeat_keys()).await?;
+            let elsewhere = self.counted_elsewhere(&read);
             let scan = self.continue_scan(&mut read, &shards)?;
             let mut answers = Vec::new();
             for slots in shards {
@@ -217,6 +233,10 @@ impl<M: Member> Connection<M> {
                     }
                 }
                 if !self.still_owns(slots).await {
+                    continue 'again;
+                } else if elsewhere.contains(&slots) {
+                    // It serves again, so its primary counts it.
+                    self.routing.refresh();
                     continue 'again;
                 }
             }

@@ -98,11 +98,12 @@ impl<M: Member> Connection<M> {
 
     async fn cluster(&mut self, words: &[Bytes]) -> Answer {
         self.check_map().await;
-        if redis_cluster::asks_for_map(words) {
-            self.on_map_told();
-        }
         let (router, deadline) = (&self.routing.router, self.calls.deadline);
-        redis_cluster::answer(router, words, self.viewpoint(), deadline).await
+        let answer = redis_cluster::answer(router, words, self.viewpoint(), deadline).await;
+        if redis_cluster::asks_for_map(words) {
+            self.on_map_told().await;
+        }
+        answer
     }
 
     async fn sentinel(&mut self, words: &[Bytes]) -> Answer {

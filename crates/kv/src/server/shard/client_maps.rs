@@ -4,24 +4,32 @@
 //! would ask the primaries that it knows for all keys, and miss some. Its request looks like that of
 //! a client with the present map, and most clients fetch the map on another connection, from any
 //! host. So the hosts tell each other which map they have last given to each machine. They also
-//! repeat all that they know, for hosts that have restarted or were cut off.
+//! repeat all that they know, for hosts that were down or cut off, and keep it in a file, because
+//! clients outlive a restart of all hosts.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::NodeId;
+use quorate_node::embedded::Format;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use super::Shard;
 use super::topology::{Role, Topology, covers, unix_millis};
 use crate::store::Slots;
 
+/// Name and kind of the file in the directory of a host. Its head is one message with all maps.
+const FILE: (&str, Format) = ("client-maps", Format::new(b"QRTCLMAP"));
 /// Number of maps at which a host forgets the older half.
 const MAPS_MAX: usize = 10_000;
 /// Time between two messages in which a host repeats what it knows.
@@ -29,7 +37,7 @@ pub(crate) const REPEAT_EVERY: Duration = Duration::from_millis(400);
 /// Number of the machines and shards from which on such a message takes no more.
 const REPEAT_MAX: usize = 2_000;
 /// Time for which a request waits for the news that its client has got a later map elsewhere. It
-/// suffices for a detour over a third host.
+/// suffices for a detour over a third host. A new map waits as long for the disk.
 const NEWS_WAIT: Duration = Duration::from_millis(600);
 /// Time after a change of primaries in which hosts may differ on it, or a client may have asked some
 /// of them before it, in milliseconds.
@@ -45,8 +53,8 @@ pub(crate) type Reader = (IpAddr, u16);
 /// Message between hosts. New variants go to the end.
 #[derive(Serialize, Deserialize)]
 enum News {
-    /// Maps, each with its readers and the version of each reading.
-    Told(Vec<(ClientMap, Vec<(Reader, u64)>)>),
+    /// Maps, each with its readers and the version of each reading, and whether others are forgotten.
+    Told(Vec<(ClientMap, Vec<(Reader, u64)>)>, bool),
 }
 
 /// Last map of each machine.
@@ -66,6 +74,12 @@ struct Known {
     last: HashMap<u16, Arc<ClientMap>>,
     /// Lowest version that is kept.
     floor: u64,
+    /// `true` if any host has forgotten maps.
+    has_forgotten: bool,
+    /// Number of the changes that the file has to hold.
+    changes: u64,
+    /// Value of `changes` at the last attempt to write the file. `None` without a directory.
+    written: Option<u64>,
     /// `true` once another host has repeated what it knows.
     is_informed: bool,
     /// Last reader that this host has repeated, unless it begins with the first.
@@ -166,18 +180,33 @@ impl Known {
     }
 
     fn insert(&mut self, reader: Reader, version: u64, map: Arc<ClientMap>) {
-        self.maps.insert(reader, (version, map));
+        let former = self.maps.insert(reader, (version, Arc::clone(&map)));
+        self.changes += u64::from(former.is_none_or(|it| it.1 != map));
         if self.maps.len() >= MAPS_MAX {
             let mut versions: Vec<_> = self.maps.values().map(|it| it.0).collect();
             let floor = (versions.select_nth_unstable(MAPS_MAX / 2).1).saturating_add(1);
             self.maps.retain(|_, it| it.0 >= floor);
-            self.floor = floor;
+            (self.floor, self.has_forgotten) = (floor, true);
         }
     }
 
-    /// Returns the next part of all maps.
-    fn repeat(&mut self) -> News {
-        let from = self.repeated.take().map_or(Unbounded, Excluded);
+    fn learn(&mut self, News::Told(told, has_forgotten): &News) {
+        self.changes += u64::from(*has_forgotten && !self.has_forgotten);
+        self.has_forgotten |= has_forgotten;
+        for (map, readers) in told {
+            for &(reader, version) in readers {
+                if version >= self.next_version(reader) {
+                    let shared = self.share(reader.1, map);
+                    self.insert(reader, version, shared);
+                }
+            }
+        }
+    }
+
+    /// Returns the maps of the readers behind `after`, up to about `size_max` machines and shards.
+    /// If that may leave some out, also returns the last reader.
+    fn tell(&self, after: Option<Reader>, size_max: usize) -> (News, Option<Reader>) {
+        let (from, mut last) = (after.map_or(Unbounded, Excluded), None);
         let (mut told, mut size) = (Vec::<(ClientMap, Vec<_>)>::new(), 0);
         for (reader, (version, map)) in self.maps.range((from, Unbounded)) {
             if let Some((_, readers)) = told.iter_mut().find(|it| it.0 == **map) {
@@ -187,12 +216,12 @@ impl Known {
                 told.push(((**map).clone(), vec![(*reader, *version)]));
             }
             size += 1;
-            if size >= REPEAT_MAX {
-                self.repeated = Some(*reader);
+            if size >= size_max {
+                last = Some(*reader);
                 break;
             }
         }
-        News::Told(told)
+        (News::Told(told, self.has_forgotten), last)
     }
 }
 
@@ -207,16 +236,62 @@ impl ClientMaps {
             known.insert(reader, version, Arc::clone(&shared));
         });
         if let Some(outbox) = self.outbox.get().filter(|_| is_new) {
-            let _ = outbox.try_send(News::Told(vec![(map, vec![(reader, version)])]).encode());
+            let news = News::Told(vec![(map, vec![(reader, version)])], false);
+            let _ = outbox.try_send(news.encode());
         }
         shared
+    }
+
+    /// Waits until the file has all maps so far. A slow or full disk does not keep clients from
+    /// their map, which the other hosts store, too.
+    pub(crate) async fn await_file(&self) {
+        let mut known = self.known.subscribe();
+        let due = known.borrow().changes;
+        let written = known.wait_for(|it| it.written.is_none_or(|it| it >= due));
+        let _ = timeout(NEWS_WAIT, async { written.await.is_ok() }).await;
+    }
+
+    /// Reads the file in `dir` at once. The returned future keeps it up to date.
+    pub(crate) fn keep_in(&self, dir: &Path) -> impl Future<Output = Infallible> + use<> {
+        let (path, known) = (Arc::new(dir.join(FILE.0)), self.known.clone());
+        known.send_modify(|known| {
+            match FILE.1.read(&path) {
+                Ok((news, _)) => known.learn(&news),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => tracing::warn!(%error, "cannot read the file `{}`", FILE.0),
+            }
+            known.written = Some(known.changes);
+        });
+        async move {
+            let (mut changed, mut has_failed) = (known.subscribe(), false);
+            loop {
+                if has_failed {
+                    sleep(REPEAT_EVERY).await;
+                } else {
+                    let is_due = |it: &Known| it.written < Some(it.changes);
+                    let _ = changed.wait_for(is_due).await.is_ok();
+                }
+                let ((news, _), changes) = {
+                    let known = known.borrow();
+                    (known.tell(None, usize::MAX), known.changes)
+                };
+                let path = Arc::clone(&path);
+                let written = spawn_blocking(move || FILE.1.write(&path, &news, &[])).await;
+                if let (Ok(Err(error)), false) = (&written, has_failed) {
+                    tracing::warn!(%error, "cannot write the file `{}`", FILE.0);
+                }
+                has_failed = !matches!(written, Ok(Ok(())));
+                known.send_modify(|it| it.written = Some(changes));
+            }
+        }
     }
 
     /// Returns the message that is due after each [`REPEAT_EVERY`].
     pub(crate) fn repeat(&self) -> Bytes {
         let mut message = Bytes::new();
         self.known.send_if_modified(|known| {
-            message = known.repeat().encode();
+            let (news, last) = known.tell(known.repeated, REPEAT_MAX);
+            (message, known.repeated) = (news.encode(), last);
             false
         });
         message
@@ -224,29 +299,24 @@ impl ClientMaps {
 
     /// Takes a message of another host.
     pub(crate) fn receive(&self, message: &[u8]) {
-        let Ok((News::Told(told), _)) = postcard::take_from_bytes(message) else {
+        let Ok((news, _)) = postcard::take_from_bytes(message) else {
             return;
         };
         self.known.send_modify(|known| {
             known.is_informed = true;
-            for (map, readers) in &told {
-                for &(reader, version) in readers {
-                    if version >= known.next_version(reader) {
-                        let shared = known.share(reader.1, map);
-                        known.insert(reader, version, shared);
-                    }
-                }
-            }
+            known.learn(&news);
         });
     }
 
-    /// Returns `true` if the answer suits the last map of a machine, or if that has got none.
+    /// Returns `true` if the answer suits the last map of a machine, or if that is known to have
+    /// got none.
     pub(crate) async fn allow(&self, reader: Reader, coverage: &Coverage<'_>) -> bool {
         let suits = |known: &Known| {
-            known
+            let suits = known
                 .maps
                 .get(&reader)
-                .map(|it| coverage.suits(&it.1, it.0))
+                .map(|it| coverage.suits(&it.1, it.0));
+            suits.or(known.has_forgotten.then_some(false))
         };
         let is_clear = |it: &Known| suits(it).unwrap_or(it.is_informed || !coverage.has_peers);
         let mut known = self.known.subscribe();
@@ -270,11 +340,59 @@ mod tests {
         (std::net::Ipv4Addr::from(number as u32).into(), 2)
     }
 
+    /// Returns what host 1 covers, if it is the primary of the second slot.
+    fn host_1_of(primaries: &[u64], changed_at: u64) -> Coverage<'static> {
+        const LED: [Slots; 1] = [Slots::new(1, 2)];
+        Coverage {
+            own: NodeId(1),
+            present: map(primaries),
+            slots: &LED,
+            may_repeat: false,
+            is_primary: true,
+            changed_at,
+            now: 2 * ROUND_MILLIS,
+            has_peers: true,
+        }
+    }
+
     /// Hosts of all later versions must read these.
+    const NEWS: [u8; 15] = [0, 1, 1, 0, 1, 5, 1, 0, 0, 0, 0, 7, 2, 9, 1];
+
     #[test]
     fn news_have_these_bytes() {
-        let news = News::Told(vec![(map(&[5]), vec![(reader(7), 9)])]).encode();
-        assert_eq!(news[..], [0, 1, 1, 0, 1, 5, 1, 0, 0, 0, 0, 7, 2, 9]);
+        let news = News::Told(vec![(map(&[5]), vec![(reader(7), 9)])], true).encode();
+        assert_eq!(news[..], NEWS);
+    }
+
+    #[tokio::test]
+    async fn the_file_has_these_bytes_and_brings_the_maps_back() -> std::io::Result<()> {
+        let (dir, maps) = (tempfile::tempdir()?, ClientMaps::default());
+        let _keeping = tokio::spawn(maps.keep_in(dir.path()));
+        maps.receive(&NEWS);
+        let mut known = maps.known.subscribe();
+        assert!(known.wait_for(|it| it.written > Some(0)).await.is_ok());
+        let stored = std::fs::read(dir.path().join("client-maps"))?;
+        let checksum = [229, 128, 193, 221];
+        assert_eq!(stored, [&b"QRTCLMAP\x01"[..], &NEWS, &checksum].concat());
+
+        let restarted = ClientMaps::default();
+        drop(restarted.keep_in(dir.path()));
+        assert_eq!(restarted.repeat()[..], NEWS);
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_machine_is_refused_once_any_host_has_forgotten_maps() {
+        let [full, other] = [(); 2].map(|()| ClientMaps::default());
+        let coverage = host_1_of(&[2, 1], 0);
+        assert!(other.allow(reader(MAPS_MAX), &coverage).await);
+        for number in 0..MAPS_MAX {
+            full.on_told(reader(number), map(&[2, 1]));
+        }
+        other.receive(&full.repeat());
+        assert!(!other.allow(reader(MAPS_MAX), &coverage).await);
+        other.on_told(reader(MAPS_MAX), map(&[2, 1]));
+        assert!(other.allow(reader(MAPS_MAX), &coverage).await);
     }
 
     #[test]
@@ -299,7 +417,7 @@ mod tests {
     fn forgotten_maps_do_not_come_back() {
         let maps = ClientMaps::default();
         let all = (0..MAPS_MAX).map(|it| (reader(it), it as u64)).collect();
-        let news = News::Told(vec![(map(&[1]), all)]).encode();
+        let news = News::Told(vec![(map(&[1]), all)], false).encode();
         for _ in 0..2 {
             maps.receive(&news);
             assert_eq!(maps.known.borrow().maps.len(), MAPS_MAX / 2 - 1);
@@ -308,19 +426,8 @@ mod tests {
 
     #[test]
     fn a_count_by_swapped_primaries_is_refused_only_while_the_swap_may_fall_into_the_round() {
-        let led = [Slots::new(1, 2)];
         let suits = |told: &[u64], changed_at, read_at| {
-            let coverage = Coverage {
-                own: NodeId(1),
-                present: map(&[2, 1]),
-                slots: &led,
-                may_repeat: false,
-                is_primary: true,
-                changed_at,
-                now: 2 * ROUND_MILLIS,
-                has_peers: true,
-            };
-            coverage.suits(&map(told), read_at)
+            host_1_of(&[2, 1], changed_at).suits(&map(told), read_at)
         };
         let recent = ROUND_MILLIS;
         assert!(suits(&[2, 1], recent, recent) && suits(&[2, 3], recent, 0));

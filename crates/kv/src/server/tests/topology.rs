@@ -370,6 +370,18 @@ async fn a_host_that_hears_of_a_leader_only_through_others_leaves_its_shard_to_t
 }
 
 #[tokio::test]
+async fn a_shard_that_serves_again_before_the_map_says_so_is_not_counted_twice() {
+    let mut host = Host::new([&[1, 2, 3], &[2, 1, 3]]).await;
+    host.service.unserved.insert(ShardId::new(2));
+    host.publish();
+    let said = host.ask("DBSIZE").await;
+    assert!(said.starts_with("-TRYAGAIN "), "{said}");
+    host.service.unserved.clear();
+    host.publish();
+    assert_eq!(host.ask("DBSIZE").await, ":2");
+}
+
+#[tokio::test]
 async fn a_host_that_is_cut_off_names_others_and_redirects_nobody() {
     let mut host = Host::new([&[1, 2, 3, 4, 5], &[4, 1, 2, 3, 5]]).await;
     // The host that it still hears is in the minority, too.
