@@ -9,4 +9,15 @@ fn a_waiting_directory_does_not_pass_for_one_of_an_older_release() {
     let plan = RAFT_LINKED.draw(1_317_422_140, &Options::default());
     let report = RAFT_LINKED.run(&plan, false);
     assert!(report.violation.is_none(), "{:?}", report.violation);
+    // If the drawing of faults changes, this test needs another seed.
+    assert!(
+        report
+            .marks
+            .contains("a member restarted with a higher start number")
+    );
+    assert!(
+        report
+            .marks
+            .contains("an outdated or damaged directory was repaired")
+    );
 }

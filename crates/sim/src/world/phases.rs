@@ -34,7 +34,7 @@ pub(super) enum Phase {
     /// Every healed member must serve writes and reads until this time.
     Closing { until: Moment },
     /// All requests are served. At the end, all states must be equal. `again` marks an extension as
-    /// above, and `late` one for small send windows.
+    /// above, and `late` one for small send windows and abandoned commands.
     Settling { again: bool, late: bool },
     /// Every log with a quorum of whole disks must serve until this time. While it `is_beside`,
     /// floods and stalls go on, and only the other logs must.
@@ -253,7 +253,8 @@ impl World<'_> {
     fn finish_or_close(&mut self, until: Moment) -> Verdict {
         if !self.logs[0].crowd.is_finishing() {
             let time = self.logs[0].patience * TIMEOUTS + 4 * self.plan.around.request_timeout;
-            return self.close_run(self.now.after(time));
+            // A member serves only once it has caught up.
+            return self.close_run(self.now.after(time + self.one_by_one()));
         }
         if self.now > until {
             let what = "clients still ask, long after all faults";
@@ -290,14 +291,27 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Returns the time for which a member may keep a command whose client has given up.
+    fn time_of_abandoned(&self) -> Duration {
+        let is_open = |at: &At| {
+            self[*at]
+                .running
+                .as_ref()
+                .is_some_and(|it| it.state.open_commands > 0)
+        };
+        self.plan.around.request_timeout * u32::from(self.healed().iter().any(is_open))
+    }
+
     fn settle(&mut self, again: bool, late: bool) -> Verdict {
+        let abandoned = self.time_of_abandoned();
         match self
             .check_settled_members()
             .and_then(|()| self.check_equal(&self.healed()))
         {
             Ok(state) => self.state = Some(state),
-            Err(_) if self.plan.limits.window_messages == 1 && !late => {
-                self.enter(Phase::Settling { again, late: true }, self.one_by_one());
+            Err(_) if !late && (self.plan.limits.window_messages == 1 || !abandoned.is_zero()) => {
+                let time = self.one_by_one() + abandoned;
+                self.enter(Phase::Settling { again, late: true }, time);
             }
             Err(violation) => {
                 self.wait_for_successor(again, Phase::Settling { again: true, late }, violation)?;
@@ -307,8 +321,11 @@ impl World<'_> {
     }
 
     /// Returns the longest time that the last member needs to catch up if each position needs its
-    /// own message. Each of them waits for a round trip, a sync and its report.
+    /// own message. Each of them waits for a round trip, a sync and its report. Zero with a larger window.
     fn one_by_one(&self) -> Duration {
+        if self.plan.limits.window_messages > 1 {
+            return Duration::ZERO;
+        }
         let (mut last, mut durable) = (Position::ZERO, Position(u64::MAX));
         for running in self
             .healed()
