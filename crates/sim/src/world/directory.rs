@@ -20,6 +20,17 @@ pub(super) enum Task {
     Import(SimDisk, Box<Facts>),
 }
 
+impl Task {
+    /// Returns the facts of the directory that it is going to import.
+    pub(super) fn exported(&mut self) -> Option<&mut Facts> {
+        match self {
+            Self::Nothing | Self::Run => None,
+            Self::Remove(next) => next.exported(),
+            Self::Import(_, facts) => Some(facts),
+        }
+    }
+}
+
 impl World<'_> {
     /// Takes the next step of the task of a log.
     pub(super) fn tend(&mut self, at: At) -> Step {

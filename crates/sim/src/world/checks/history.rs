@@ -23,6 +23,21 @@ impl World<'_> {
         others.filter(|one| key(*one) == key(at)).collect()
     }
 
+    /// Changes the facts of all rivals, also of those that are exported and wait for their import.
+    fn change_rivals(&mut self, at: At, change: impl Fn(&mut Facts)) {
+        let (member, history) = (self.hosts[at.host].member, self[at].facts.history);
+        for one in self.all_of(at.log).collect::<Vec<_>>() {
+            if one != at && self.hosts[one.host].member == member {
+                let slot = &mut self[one];
+                let all = [Some(&mut slot.facts), slot.task.exported()];
+                all.into_iter()
+                    .flatten()
+                    .filter(|it| it.history == history)
+                    .for_each(&change);
+            }
+        }
+    }
+
     fn any_rival(&self, at: At, holds: impl Fn(&Facts) -> bool) -> bool {
         self.rivals(at)
             .iter()
@@ -96,8 +111,8 @@ impl World<'_> {
             let holds = !(answers && self[rival].facts.is_whole());
             let what = || format!("it takes its id from directory {}", rival.host);
             self.ensure(holds, at, "a member that answers keeps its id (H3)", what)?;
-            self[rival].facts.is_contested = true;
         }
+        self.change_rivals(at, |rival| rival.is_contested = true);
         Ok(())
     }
 
@@ -275,13 +290,12 @@ impl World<'_> {
                 .mark("a retired or damaged directory was readmitted");
         }
         self.line(at, |_| "votes".to_owned());
-        for rival in self.rivals(at) {
-            let rival = &mut self[rival].facts;
+        self.change_rivals(at, |rival| {
             if rival.retired.is_none() {
                 rival.retired = Some(Vec::new());
                 rival.retired_at = Some(committed).filter(|at| *at > Position::ZERO);
             }
-        }
+        });
     }
 
     /// Returns `true` if the id has gone to another directory. Peers that still hear this one refuse
