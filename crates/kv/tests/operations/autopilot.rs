@@ -199,17 +199,23 @@ fn a_data_set_is_dropped_and_a_shard_is_given_up_only_without_a_live_copy() {
     });
 }
 
+/// Lets a host lead a shard, and waits until all three hosts say so.
+fn lead(hosts: &Cluster, shard: usize, host: u64) {
+    let leads = |id| {
+        rows(hosts.host(id), "SHARDS")
+            .get(shard)
+            .is_some_and(|it| it["leader"] == host.to_string())
+    };
+    until(|| {
+        hosts.ask(host, &format!("QUORATE SHARD {shard} TRANSFER {host}"));
+        (1..=3).all(leads)
+    });
+}
+
 #[test]
 fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
     let mut hosts = Cluster::start(&[]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 2");
-    let lead = |hosts: &Cluster, shard: usize, host: u64| {
-        let leads = |id| rows(hosts.host(id), "SHARDS")[shard]["leader"] == host.to_string();
-        until(|| {
-            hosts.ask(host, &format!("QUORATE SHARD {shard} TRANSFER {host}"));
-            (1..=3).all(leads)
-        });
-    };
     let ask = |hosts: &Cluster, id, request| hosts.ask(id, &format!("SELECT 1\n{request}"));
     lead(&hosts, 1, 1);
     lead(&hosts, 2, 1);
@@ -235,6 +241,24 @@ fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
     }
     ask(&hosts, 3, "CLUSTER SLOTS");
     assert_eq!(ask(&hosts, 1, "DBSIZE"), format!("{OK}:1\r\n"));
+}
+
+#[test]
+fn a_primary_that_does_not_hear_the_leader_of_the_first_shard_counts_its_own_keys() {
+    let hosts = Cluster::start(&["--allow-faults"]);
+    hosts.order("QUORATE DATABASE 0 CLUSTER");
+    hosts.order("QUORATE SHARD 0 SPLIT");
+    hosts.settles(3, |shards| shards.len() == 2);
+    lead(&hosts, 0, 1);
+    lead(&hosts, 1, 3);
+    until(|| hosts.ask(3, "SET a 1\nSET b 1") == OK.repeat(2));
+    assert_eq!(hosts.ask(3, "QUORATE FAULT 1 both cut"), OK);
+    until(|| hosts.ask(3, "GET b").starts_with("-MOVED"));
+    until(|| {
+        hosts
+            .ask(3, "CLUSTER SLOTS\nDBSIZE")
+            .ends_with("\r\n:1\r\n")
+    });
 }
 
 #[test]

@@ -244,7 +244,7 @@ impl<P: Program> Driver<P> {
                 () = &mut changed, if until != soon => until = soon,
                 Some((from, message)) = self.mailbox.received.recv() => match &message[..] {
                     [FOR_PROGRAM, rest @ ..] if self.is_member(from) => {
-                        self.program.on_message(rest);
+                        self.program.on_message(from, rest);
                     }
                     all => self.keeper.receive(self.mailbox.clocks.now(), from, all),
                 },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog, CopyId, LogState, Opening, Order};
-use quorate_core::StateMachine;
+use quorate_core::{NodeId, StateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -49,7 +49,7 @@ pub trait Program: Sized + Send + 'static {
     fn describe(_copy: &Self::Copy, _state: &mut LogState) {}
 
     /// Takes a message that another host has sent with [`Driver::broadcast`].
-    fn on_message(&mut self, _message: &[u8]) {}
+    fn on_message(&mut self, _from: NodeId, _message: &[u8]) {}
 
     /// Lets clients use the copies that serve. It follows each turn of the keeper, before other
     /// hosts hear of that.

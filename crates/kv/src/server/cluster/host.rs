@@ -399,8 +399,8 @@ impl Program for Shards {
         }
     }
 
-    fn on_message(&mut self, message: &[u8]) {
-        self.host.router.client_maps.receive(message);
+    fn on_message(&mut self, from: NodeId, message: &[u8]) {
+        self.host.router.client_maps.receive(from, message);
     }
 
     fn publish(driver: &mut Driver<Self>) {
@@ -409,14 +409,20 @@ impl Program for Shards {
             return;
         };
         if now >= driver.program.outages.0 + LOOK_EVERY && !known.placement.is_inherited {
-            let (logs, before) = (driver.keeper().health().logs, &driver.program.outages.1);
-            let out = logs
+            let (health, before) = (driver.keeper().health(), &driver.program.outages.1);
+            let out = health
+                .logs
                 .iter()
                 .filter(|it| !it.serves)
                 .map(|it| ShardId::from(it.id));
             let out = out.map(|id| (id, before.get(&id).copied().unwrap_or(now)));
             driver.program.outages = (now, out.collect());
-            let served = logs.iter().filter(|it| it.serves);
+            // The log of the catalog is a shard, too.
+            let served = health
+                .logs
+                .iter()
+                .chain([&health.catalog])
+                .filter(|it| it.serves);
             let leaders = served.filter_map(|it| Some((it.id.into(), it.leader?)));
             driver.program.leaders = leaders.collect();
         }

@@ -5,7 +5,8 @@
 //! a client with the present map, and most clients fetch the map on another connection, from any
 //! host. So the hosts tell each other which map they have last given to each machine. They also
 //! repeat all that they know, for hosts that were down or cut off, and keep it in a file, because
-//! clients outlive a restart of all hosts.
+//! clients outlive a restart of all hosts. A machine without a known map may have got one from a
+//! host that is silent, so it then gets all keys or a refusal.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -34,11 +35,16 @@ const FILE: (&str, Format) = ("client-maps", Format::new(b"QRTCLMAP"));
 const MAPS_MAX: usize = 10_000;
 /// Time between two messages in which a host repeats what it knows.
 pub(crate) const REPEAT_EVERY: Duration = Duration::from_millis(400);
+/// Time without such a message after which a host is silent, in milliseconds. One that is cut off
+/// needs longer before it names other primaries.
+const SILENT_MILLIS: u64 = 1_500;
 /// Number of the machines and shards from which on such a message takes no more.
 const REPEAT_MAX: usize = 2_000;
 /// Time for which a request waits for the news that its client has got a later map elsewhere. It
-/// suffices for a detour over a third host. A new map waits as long for the disk.
-const NEWS_WAIT: Duration = Duration::from_millis(600);
+/// suffices for a detour over a third host.
+const NEWS_WAIT: Duration = Duration::from_secs(1);
+/// Time for which a new map waits for the disk.
+const FILE_WAIT: Duration = Duration::from_millis(200);
 /// Time after a change of primaries in which hosts may differ on it, or a client may have asked some
 /// of them before it, in milliseconds.
 const ROUND_MILLIS: u64 = 5_000;
@@ -74,14 +80,14 @@ struct Known {
     last: HashMap<u16, Arc<ClientMap>>,
     /// Lowest version that is kept.
     floor: u64,
-    /// `true` if any host has forgotten maps.
+    /// `true` if any host has forgotten maps, or has lost them with its file.
     has_forgotten: bool,
     /// Number of the changes that the file has to hold.
     changes: u64,
     /// Value of `changes` at the last attempt to write the file. `None` without a directory.
     written: Option<u64>,
-    /// `true` once another host has repeated what it knows.
-    is_informed: bool,
+    /// Time of the last message of each other host, in milliseconds.
+    heard_at: HashMap<NodeId, u64>,
     /// Last reader that this host has repeated, unless it begins with the first.
     repeated: Option<Reader>,
 }
@@ -97,8 +103,8 @@ pub(crate) struct Coverage<'a> {
     /// Time of the last change that this host has seen, and the present time, in milliseconds.
     changed_at: u64,
     now: u64,
-    /// `true` if another host is up, which may know more.
-    has_peers: bool,
+    /// All other hosts, which may know more.
+    peers: Vec<NodeId>,
 }
 
 impl News {
@@ -139,8 +145,12 @@ impl<'a> Coverage<'a> {
             is_primary: topology.role(own) == Role::Primary,
             changed_at: map.history.epoch,
             now: unix_millis(),
-            has_peers: map.hosts.keys().any(|it| *it != own && map.is_up(*it)),
+            peers: map.hosts.keys().copied().filter(|it| *it != own).collect(),
         }
+    }
+
+    fn has_all_keys(&self) -> bool {
+        covers(self.slots, &[Slots::ALL])
     }
 
     /// Returns `false` if a client that asks each primary of this map would miss keys or count some
@@ -188,6 +198,18 @@ impl Known {
             self.maps.retain(|_, it| it.0 >= floor);
             (self.floor, self.has_forgotten) = (floor, true);
         }
+    }
+
+    /// Returns `true` if an answer suits the last map of a machine, or if that has got none.
+    fn allows(&self, reader: Reader, coverage: &Coverage<'_>) -> bool {
+        if let Some((read_at, map)) = self.maps.get(&reader) {
+            return coverage.suits(map, *read_at);
+        }
+        // A host that is cut off just before a change goes on giving the old map.
+        let since =
+            (coverage.now.saturating_sub(SILENT_MILLIS)).max(coverage.changed_at.min(coverage.now));
+        let is_heard = |host| self.heard_at.get(host).is_some_and(|at| *at >= since);
+        coverage.has_all_keys() || (!self.has_forgotten && coverage.peers.iter().all(is_heard))
     }
 
     fn learn(&mut self, News::Told(told, has_forgotten): &News) {
@@ -248,7 +270,7 @@ impl ClientMaps {
         let mut known = self.known.subscribe();
         let due = known.borrow().changes;
         let written = known.wait_for(|it| it.written.is_none_or(|it| it >= due));
-        let _ = timeout(NEWS_WAIT, async { written.await.is_ok() }).await;
+        let _ = timeout(FILE_WAIT, async { written.await.is_ok() }).await;
     }
 
     /// Reads the file in `dir` at once. The returned future keeps it up to date.
@@ -258,7 +280,10 @@ impl ClientMaps {
             match FILE.1.read(&path) {
                 Ok((news, _)) => known.learn(&news),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(%error, "cannot read the file `{}`", FILE.0),
+                Err(error) => {
+tracing::warn!(%error, "cannot read the file `{}`: clients have to fetch their maps again", FILE.0);
+known.has_forgotten = true;
+}
             }
             known.written = Some(known.changes);
         });
@@ -297,13 +322,20 @@ impl ClientMaps {
         message
     }
 
+    /// Notes that a host was heard at this time.
+    #[cfg(test)]
+    pub(crate) fn hear(&self, host: NodeId, at: u64) {
+        self.known
+            .send_modify(|it| it.heard_at.extend([(host, at)]));
+    }
+
     /// Takes a message of another host.
-    pub(crate) fn receive(&self, message: &[u8]) {
+    pub(crate) fn receive(&self, from: NodeId, message: &[u8]) {
         let Ok((news, _)) = postcard::take_from_bytes(message) else {
             return;
         };
         self.known.send_modify(|known| {
-            known.is_informed = true;
+            known.heard_at.insert(from, unix_millis());
             known.learn(&news);
         });
     }
@@ -311,23 +343,17 @@ impl ClientMaps {
     /// Returns `true` if the answer suits the last map of a machine, or if that is known to have
     /// got none.
     pub(crate) async fn allow(&self, reader: Reader, coverage: &Coverage<'_>) -> bool {
-        let suits = |known: &Known| {
-            let suits = known
-                .maps
-                .get(&reader)
-                .map(|it| coverage.suits(&it.1, it.0));
-            suits.or(known.has_forgotten.then_some(false))
-        };
-        let is_clear = |it: &Known| suits(it).unwrap_or(it.is_informed || !coverage.has_peers);
         let mut known = self.known.subscribe();
-        let news = async { known.wait_for(is_clear).await.is_ok() };
-        timeout(NEWS_WAIT, news).await == Ok(true) || suits(&self.known.borrow()) != Some(false)
+        let news = known.wait_for(|it| it.allows(reader, coverage));
+        timeout(NEWS_WAIT, async { news.await.is_ok() }).await == Ok(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const PEER: NodeId = NodeId(2);
 
     /// Returns a map with one slot for each of these primaries.
     fn map(primaries: &[u64]) -> ClientMap {
@@ -351,7 +377,7 @@ mod tests {
             is_primary: true,
             changed_at,
             now: 2 * ROUND_MILLIS,
-            has_peers: true,
+            peers: vec![PEER],
         }
     }
 
@@ -368,7 +394,7 @@ mod tests {
     async fn the_file_has_these_bytes_and_brings_the_maps_back() -> std::io::Result<()> {
         let (dir, maps) = (tempfile::tempdir()?, ClientMaps::default());
         let _keeping = tokio::spawn(maps.keep_in(dir.path()));
-        maps.receive(&NEWS);
+        maps.receive(PEER, &NEWS);
         let mut known = maps.known.subscribe();
         assert!(known.wait_for(|it| it.written > Some(0)).await.is_ok());
         let stored = std::fs::read(dir.path().join("client-maps"))?;
@@ -378,18 +404,36 @@ mod tests {
         let restarted = ClientMaps::default();
         drop(restarted.keep_in(dir.path()));
         assert_eq!(restarted.repeat()[..], NEWS);
+
+        std::fs::write(dir.path().join("client-maps"), &stored[1..])?;
+        let damaged = ClientMaps::default();
+        drop(damaged.keep_in(dir.path()));
+        assert!(damaged.known.borrow().has_forgotten);
         Ok(())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unknown_machine_is_refused_once_any_host_has_forgotten_maps() {
+    async fn an_unknown_machine_is_refused_while_a_host_is_silent_or_has_forgotten_maps() {
         let [full, other] = [(); 2].map(|()| ClientMaps::default());
         let coverage = host_1_of(&[2, 1], 0);
-        assert!(other.allow(reader(MAPS_MAX), &coverage).await);
+        assert!(!other.allow(reader(MAPS_MAX), &coverage).await);
+        let now = coverage.now;
+        other.hear(PEER, now - 100);
+        for (now, changed_at, is_allowed) in [
+            (now, 0, true),
+            (now, now, false),
+            (now + SILENT_MILLIS, 0, false),
+        ] {
+            let coverage = Coverage {
+                now,
+                ..host_1_of(&[2, 1], changed_at)
+            };
+            assert_eq!(other.allow(reader(MAPS_MAX), &coverage).await, is_allowed);
+        }
         for number in 0..MAPS_MAX {
             full.on_told(reader(number), map(&[2, 1]));
         }
-        other.receive(&full.repeat());
+        other.receive(PEER, &full.repeat());
         assert!(!other.allow(reader(MAPS_MAX), &coverage).await);
         other.on_told(reader(MAPS_MAX), map(&[2, 1]));
         assert!(other.allow(reader(MAPS_MAX), &coverage).await);
@@ -403,11 +447,11 @@ mod tests {
             first.on_told(reader(number), map(&[1]));
         }
         let old = first.repeat();
-        second.receive(&old);
+        second.receive(PEER, &old);
         second.on_told(reader(0), map(&[2]));
-        third.receive(&second.repeat());
+        third.receive(PEER, &second.repeat());
         for _ in 0..3 {
-            third.receive(&first.repeat());
+            third.receive(PEER, &first.repeat());
         }
         let known = &third.known.borrow().maps;
         assert_eq!((known.len(), &*known[&reader(0)].1), (count, &map(&[2])));
@@ -419,7 +463,7 @@ mod tests {
         let all = (0..MAPS_MAX).map(|it| (reader(it), it as u64)).collect();
         let news = News::Told(vec![(map(&[1]), all)], false).encode();
         for _ in 0..2 {
-            maps.receive(&news);
+            maps.receive(PEER, &news);
             assert_eq!(maps.known.borrow().maps.len(), MAPS_MAX / 2 - 1);
         }
     }

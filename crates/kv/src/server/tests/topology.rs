@@ -59,7 +59,8 @@ impl Host {
         });
         let first = Fake::new(UNLIMITED);
         let router = Arc::new(Router::new(NodeId(1), first, &config(), false));
-        router.client_maps.receive(&router.client_maps.repeat());
+        (2..=5).for_each(|id| router.client_maps.hear(NodeId(id), u64::MAX));
+
         let server = Server::bind("127.0.0.1:0", config()).await.unwrap();
         let mut this = Self {
             server: run_router(&router, server),
