@@ -265,7 +265,9 @@ impl<'a> World<'a> {
         let start = self.prepare(at, store, cluster)?;
         let mut found = self.logs[at.log].kind.recover(start)?;
         self.survive(at.host)?;
-        if let Some(journal) = found.journal.take() {
+        if let Some(mut journal) = found.journal.take() {
+            // As in the node.
+            journal.allow_large_records();
             self.begin_process(at.host, AnyJournal::Own(journal));
         }
         if found.has_founders && self.family == Family::Faults {
