@@ -23,7 +23,7 @@ impl Paxos {
         (configured, released): (Position, Option<Ballot>),
         out: &mut Out,
     ) {
-        if !self.members.votes(from) && configured <= self.members.configured() {
+        if !self.may_bid(from, configured) {
             return;
         }
         if self.is_excluded() {

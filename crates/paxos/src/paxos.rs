@@ -225,6 +225,8 @@ impl Paxos {
             } => {
                 let me = hears.contains(&self.config.id);
                 let known = (promised, configured);
+                // A bid that gets no promise here must not hold back the own one.
+                let bids = bids && self.may_bid(from, configured);
                 let leads = follows.is_some() || bids && promised >= self.acceptor.promised();
                 let believed = self.believes(now, configured, answer);
                 self.elector

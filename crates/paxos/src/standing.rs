@@ -54,6 +54,11 @@ impl Paxos {
         !answer || !self.members.voter || later && alone
     }
 
+    /// Returns `true` if a peer votes, or may do so in its later configuration.
+    pub(crate) fn may_bid(&self, peer: NodeId, configured: Position) -> bool {
+        self.members.votes(peer) || configured > self.members.configured()
+    }
+
     /// Takes what a peer tells about its configuration and its leader.
     pub(crate) fn on_view(
         &mut self,

@@ -61,3 +61,31 @@ fn who_was_removed_speaks_again_to_voters_that_do_not_know_the_members_and_have_
     told(&mut paxos, 2, Position::ZERO, None);
     assert_eq!(says(&mut paxos, 4), 2);
 }
+
+/// A removed leader bids if it has not heard yet that a voter knows the new members.
+#[test]
+fn the_bid_of_a_removed_member_does_not_keep_a_voter_from_its_own() {
+    let snapshot = Some(kit::snapshot(FIVE.get(), LEADER.epoch()));
+    let members = Some((FIVE, Configuration::founding(&[NodeId(2)], &[NodeId(1)])));
+    let config = PaxosConfig::new(NodeId(2), &[1, 2, 3].map(NodeId));
+    let (timeout, from) = (config.election_timeout, NodeId(3));
+    let paxos = kit::restore(config, 1, &[], snapshot, members);
+    let mut paxos: Paxos = paxos.expect("a snapshot may be all that is left");
+    let message = Message::Gossip {
+        promised: Ballot {
+            round: 2,
+            node: from,
+        },
+        configured: FIVE,
+        hears: vec![NodeId(2)],
+        follows: None,
+        bids: true,
+        answer: false,
+    };
+    for step in 0..10 {
+        let (now, message) = (Instant::ZERO + timeout * step / 4, message.clone());
+        paxos.step(now, Input::Receive { from, message }, &mut Outbox::new());
+        paxos.step(now, Input::Tick, &mut Outbox::new());
+    }
+    assert_eq!(paxos.status().epoch.node, NodeId(2));
+}
