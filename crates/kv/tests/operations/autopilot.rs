@@ -230,9 +230,13 @@ fn a_count_is_refused_until_any_host_has_given_the_machine_the_present_map() {
         (1..=2).for_each(|shard| lead(&hosts, shard, 3));
         let files = [1, 2, 3].map(|id| hosts.data(id).join("client-maps"));
         until(|| files.iter().all(|it| it.exists()));
-        restarted.iter().for_each(|id| hosts.kill(*id));
+        for id in restarted {
+            hosts.kill(*id);
+        }
         fs::remove_file(&files[0]).unwrap();
-        restarted.iter().for_each(|id| hosts.run_founder(*id, &[]));
+        for id in restarted {
+            hosts.run_founder(*id, &[]);
+        }
         lead(&hosts, 1, 1);
         lead(&hosts, 2, 2);
         hosts.settles(1, |_| true);

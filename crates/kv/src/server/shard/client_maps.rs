@@ -190,8 +190,8 @@ impl Known {
     }
 
     fn insert(&mut self, reader: Reader, version: u64, map: Arc<ClientMap>) {
-        let former = self.maps.insert(reader, (version, Arc::clone(&map)));
-        self.changes += u64::from(former.is_none_or(|it| it.1 != map));
+        self.changes += u64::from(self.maps.get(&reader).is_none_or(|it| it.1 != map));
+        self.maps.insert(reader, (version, map));
         if self.maps.len() >= MAPS_MAX {
             let mut versions: Vec<_> = self.maps.values().map(|it| it.0).collect();
             let floor = (versions.select_nth_unstable(MAPS_MAX / 2).1).saturating_add(1);
@@ -288,13 +288,13 @@ known.has_forgotten = true;
             known.written = Some(known.changes);
         });
         async move {
-            let (mut changed, mut has_failed) = (known.subscribe(), false);
+            let (mut watcher, mut has_failed) = (known.subscribe(), false);
             loop {
                 if has_failed {
                     sleep(REPEAT_EVERY).await;
                 } else {
                     let is_due = |it: &Known| it.written < Some(it.changes);
-                    let _ = changed.wait_for(is_due).await.is_ok();
+                    let _ = watcher.wait_for(is_due).await.is_ok();
                 }
                 let ((news, _), changes) = {
                     let known = known.borrow();
