@@ -223,8 +223,7 @@ impl Paxos {
                 bids,
                 answer,
             } => {
-                let me = hears.contains(&self.config.id);
-                let known = (promised, configured);
+                let (known, me) = ((promised, configured), hears.contains(&self.config.id));
                 // A bid that gets no promise here must not hold back the own one.
                 let bids = bids && self.may_bid(from, configured);
                 let leads = follows.is_some() || bids && promised >= self.acceptor.promised();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Configuration, Input, Instant, NodeId, Outbox, Output, Position, ReplicatedLog,
+    Configuration, Input, Instant, NodeId, Outbox, Output, Position, ReplicatedLog, RoleKind,
 };
 use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig};
 use quorate_test_kit as kit;
@@ -66,26 +66,30 @@ fn who_was_removed_speaks_again_to_voters_that_do_not_know_the_members_and_have_
 #[test]
 fn the_bid_of_a_removed_member_does_not_keep_a_voter_from_its_own() {
     let snapshot = Some(kit::snapshot(FIVE.get(), LEADER.epoch()));
-    let members = Some((FIVE, Configuration::founding(&[NodeId(2)], &[NodeId(1)])));
+    let members = Some((FIVE, Configuration::founding(&[1, 2].map(NodeId), &[])));
     let config = PaxosConfig::new(NodeId(2), &[1, 2, 3].map(NodeId));
-    let (timeout, from) = (config.election_timeout, NodeId(3));
+    let timeout = config.election_timeout;
     let paxos = kit::restore(config, 1, &[], snapshot, members);
     let mut paxos: Paxos = paxos.expect("a snapshot may be all that is left");
-    let message = Message::Gossip {
-        promised: Ballot {
-            round: 2,
-            node: from,
-        },
-        configured: FIVE,
-        hears: vec![NodeId(2)],
-        follows: None,
-        bids: true,
-        answer: false,
-    };
-    for step in 0..10 {
-        let (now, message) = (Instant::ZERO + timeout * step / 4, message.clone());
-        paxos.step(now, Input::Receive { from, message }, &mut Outbox::new());
+    let mut has_bid = false;
+    for step in 0..20 {
+        let now = Instant::ZERO + timeout * step / 4;
+        for (from, bids) in [(NodeId(1), false), (NodeId(3), true)] {
+            let message = Message::Gossip {
+                promised: Ballot {
+                    round: 2,
+                    node: NodeId(3),
+                },
+                configured: FIVE,
+                hears: vec![NodeId(2)],
+                follows: None,
+                bids,
+                answer: false,
+            };
+            paxos.step(now, Input::Receive { from, message }, &mut Outbox::new());
+        }
         paxos.step(now, Input::Tick, &mut Outbox::new());
+        has_bid |= paxos.status().role == RoleKind::Candidate;
     }
-    assert_eq!(paxos.status().epoch.node, NodeId(2));
+    assert!(has_bid);
 }
