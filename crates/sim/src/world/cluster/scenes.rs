@@ -16,6 +16,8 @@ use crate::{Fault, Moment, Scene};
 
 /// Time in which a cluster has to meet its goals, beyond that for a replacement.
 const HEALING: Duration = Duration::from_secs(240);
+/// Time in which the planner has not noticed the death of a host. Its wait for calm begins after it.
+const UNNOTICED: Duration = Duration::from_secs(3);
 /// Time after which a cluster that has met its goals has also evened out its leaders, and time for
 /// which nothing may happen after that.
 const STILL: (Duration, Duration) = (Duration::from_secs(7), Duration::from_secs(4));
@@ -272,7 +274,7 @@ impl World<'_> {
             self.trace.mark("a cluster needed an operator");
             self.script().end();
             return Ok(Ok(()));
-        } else if was_still && met.is_none() {
+        } else if was_still && met.is_none() && self.plan.heals.after(UNNOTICED + STILL.0) <= now {
             let what = format!("{goals:?} at {state:?}");
             return Err(Violation::new("then nothing moves (G8)", what));
         } else if met.is_some_and(|(_, since)| since.after(STILL.0 + STILL.1) <= now) {
