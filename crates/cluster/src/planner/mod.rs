@@ -37,6 +37,9 @@ const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_se
 /// Time for which the usable hosts must stay the same before they are evened out. Hosts that are
 /// added together would otherwise pass copies on to each other.
 const CALM: Duration = Duration::from_secs(5);
+/// The same while a host still fetches the catalog. Logs that move without it cannot move to it for
+/// ten minutes. There is an end, because a cut link may keep the catalog from it.
+const CALM_WHILE_JOINING: Duration = Duration::from_secs(30);
 /// Time in which founders that are all there have to agree.
 const FOUNDING_MAX: Duration = Duration::from_secs(15);
 /// Longest time between two plans.
@@ -126,7 +129,9 @@ impl Planner {
         let mut plan = Plan::new(survey, orders);
         self.found_logs(survey, &mut plan);
         let is_repairing = self.repair(survey, &mut plan);
-        let is_calm = now.since(self.usable.1) >= CALM && !is_repairing;
+        let is_joining = catalog.active().any(|id| survey.is_joining(id));
+        let calm = if is_joining { CALM_WHILE_JOINING } else { CALM };
+        let is_calm = now.since(self.usable.1) >= calm && !is_repairing;
         let evens = catalog.is_managed && is_calm && survey.silent_holders() == 0;
         if evens {
             let is_free = |id| !self.attempts.get(&id).is_some_and(|it| it.waits(now));

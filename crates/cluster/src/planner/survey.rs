@@ -128,6 +128,11 @@ impl<'a> Survey<'a> {
             && !self.heard.is_behind(host)
     }
 
+    /// Returns `true` if an active host runs, and is not usable only because it lacks the catalog.
+    pub(crate) fn is_joining(&self, host: NodeId) -> bool {
+        !self.is_usable(host) && self.heard.report(host).is_some_and(|it| !it.is_full)
+    }
+
     /// Returns `true` if a host is usable, and its program knows the state machine of a log.
     pub(crate) fn can_take(&self, host: NodeId, log: &Log) -> bool {
         let knows = |it: &Report| log.kind.is_empty() || it.kinds.contains(&log.kind);

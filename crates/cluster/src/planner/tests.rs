@@ -16,6 +16,7 @@ struct Bench {
     sizes: Vec<u64>,
     full: Vec<NodeId>,
     silent: Vec<NodeId>,
+    joining: Vec<NodeId>,
     millis: u64,
 }
 
@@ -52,6 +53,7 @@ impl Bench {
             sizes: sizes.to_vec(),
             full: Vec::new(),
             silent: Vec::new(),
+            joining: Vec::new(),
             millis: 0,
         }
     }
@@ -68,7 +70,7 @@ impl Bench {
         Report {
             id,
             serial: self.catalog.serial,
-            is_confirmed: true,
+            is_confirmed: !self.joining.contains(&id),
             is_full: self.full.contains(&id),
             hears: (1..=3).map(NodeId).collect(),
             kinds: ["k".to_owned()].into(),
@@ -192,6 +194,14 @@ fn nothing_is_evened_out_while_a_voter_is_silent() {
     let mut bench = Bench::new(&[1; 6]);
     bench.silent.push(NodeId(2));
     assert_eq!(bench.run(60, finish), []);
+}
+
+#[test]
+fn evening_out_waits_half_a_minute_for_a_host_that_fetches_the_catalog() {
+    let mut bench = Bench::new(&[1; 6]);
+    bench.joining.push(NodeId(2));
+    assert_eq!(bench.run(29, finish), []);
+    assert_eq!(bench.run(10, finish).len(), 3);
 }
 
 #[test]

@@ -369,7 +369,9 @@ impl World<'_> {
             self.trace.mark("new hosts got their share");
             return Ok(());
         }
-        let what = format!("{moves} have moved, where {needed} had to. Even: {is_even}");
+        let load = |it: &NodeId| (truth.zone_of(*it), self.load_of(*it));
+        let loads: Vec<_> = usable.iter().map(load).collect();
+        let what = format!("{moves} have moved, where {needed} had to: {loads:?}");
         Err(Violation::new(
             "new hosts get their share with few moves (G8)",
             what,
