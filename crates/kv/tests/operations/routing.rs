@@ -228,6 +228,7 @@ fn a_host_that_is_cut_off_says_so_and_names_others() {
     for id in 1..=2 {
         until(|| ask(id, "INFO").contains("cluster_state:fail"));
         until(|| ask(id, "NODES").contains("myself,slave"));
+        assert!(ask(id, "SLOTS").contains("Ask another host, such as"));
     }
     assert_eq!(hosts[0].ask("QUORATE FAULT * both clear\n"), OK);
     until(|| (1..=2).all(|id| ask(id, "INFO").contains("cluster_state:ok")));

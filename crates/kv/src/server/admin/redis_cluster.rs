@@ -10,9 +10,8 @@ use quorate_core::NodeId;
 use crate::server::commands::answer::Answer;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
-use crate::server::shard::router::Router;
+use crate::server::shard::router::Map;
 use crate::server::shard::topology::{Role, Topology};
-use crate::server::support::Deadline;
 use crate::store::{Slots, slot_of};
 
 /// Data set and port for which a client asks where to go.
@@ -38,26 +37,22 @@ pub(crate) fn asks_for_map(words: &[Bytes]) -> bool {
     names.iter().any(|it| words[0].eq_ignore_ascii_case(it))
 }
 
-/// Answers `CLUSTER …`.
-pub(crate) async fn answer<M: Shard>(
-    router: &Router<M>,
+/// Returns the answer to `CLUSTER …` in a data set that does not speak Redis Cluster.
+pub(crate) fn disabled(database: u16) -> Answer {
+    Answer::err(format_args!(
+        "This instance has cluster support disabled: order QUORATE DATABASE {database} CLUSTER"
+    ))
+}
+
+/// Answers `CLUSTER …`. A host that `is_cut_off` does not say who has which slots.
+pub(crate) fn answer<M: Shard>(
+    map: &Map<M>,
     words: &[Bytes],
     client: Viewpoint,
-    deadline: Deadline,
+    is_cut_off: bool,
 ) -> Answer {
-    let database = client.database;
-    let map = router.map_with(|map| map.is_cluster(database), deadline);
-    let map = match map.await {
-        Ok(map) if map.is_cluster(database) => map,
-        Ok(_) => {
-            return Answer::err(format_args!(
-                "This instance has cluster support disabled: order QUORATE DATABASE {database} CLUSTER"
-            ));
-        }
-        Err(refusal) => return refusal,
-    };
     let nodes = || {
-        let topology = Topology::new(&map, database);
+        let topology = Topology::new(map, client.database);
         Nodes {
             roles: topology.roles(),
             topology,
@@ -67,9 +62,10 @@ pub(crate) async fn answer<M: Shard>(
     match (&words[0].to_ascii_lowercase()[..], &words[1..]) {
         (b"keyslot", [key]) => Answer::Integer(slot_of(key).into()),
         (b"myid", []) => Answer::text(name(map.own)),
+        (b"slots" | b"shards", []) if is_cut_off => nodes().refusal(),
         (b"slots", []) => nodes().slots(),
         (b"shards", []) => nodes().shards(),
-        (b"nodes", []) => Answer::text(nodes().lines()),
+        (b"nodes", []) => Answer::text(nodes().lines(!is_cut_off)),
         (b"info", []) => Answer::text(nodes().info()),
         _ => Answer::err(
             "of CLUSTER, only INFO, KEYSLOT, MYID, NODES, SHARDS and SLOTS are offered: try QUORATE HELP",
@@ -101,6 +97,15 @@ impl<M: Shard> Nodes<'_, M> {
     fn is_alive(&self, id: NodeId) -> bool {
         let map = self.topology.map;
         map.is_up(id) || self.topology.led_by(id).any(|it| map.is_served(it.id))
+    }
+
+    fn refusal(&self) -> Answer {
+        let mut primaries = self.topology.ranges.iter().filter_map(|it| it.primary);
+        let other = primaries.find_map(|it| self.address(it));
+        let other = other.map_or_else(String::new, |it| format!(", such as {it}"));
+        Answer::Error(format!(
+            "CLUSTERDOWN this host hears no primary, so its map may be old. Ask another host{other}"
+        ))
     }
 
     fn slots(&self) -> Answer {
@@ -154,7 +159,7 @@ impl<M: Shard> Nodes<'_, M> {
         Answer::Array(primaries.filter_map(|(id, _)| shard(*id)).collect())
     }
 
-    fn lines(&self) -> String {
+    fn lines(&self, has_slots: bool) -> String {
         let mut text = String::new();
         for (&id, role) in &self.roles {
             let (address, is_alive) = (self.address(id), self.is_alive(id));
@@ -173,7 +178,7 @@ impl<M: Shard> Nodes<'_, M> {
                 text,
                 "{name} {host}:{port}@0 {flags} {primary} 0 0 {epoch} {link}connected"
             );
-            for range in self.topology.led_by(id) {
+            for range in self.topology.led_by(id).filter(|_| has_slots) {
                 let _ = write!(text, " {}", range.slots);
             }
             text.push('\n');

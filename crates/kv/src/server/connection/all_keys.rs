@@ -12,12 +12,14 @@ use quorate_core::{ReadLevel, RequestError};
 use super::Connection;
 use super::reads::Asking;
 use super::routing::HOPS_MAX;
+use crate::catalog::ShardId;
 use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, MOVING, Shape, refused};
 use crate::server::commands::level::Terms;
 use crate::server::commands::read::Read;
 use crate::server::commands::{Request, Write};
 use crate::server::shard::client_maps::{ClientMap, Coverage};
+use crate::server::shard::router::Map;
 use crate::server::shard::topology::{Range, Role, Topology, covers};
 use crate::store::{KvStore, NOT_SERVED, Slots};
 
@@ -62,6 +64,15 @@ fn scope(topology: &Topology<'_, impl Member>, may_repeat: bool) -> Result<Vec<S
     let (map, own) = (topology.map, topology.map.own);
     if let Some(Range { id, .. }) = topology.ranges.iter().find(|it| it.primary.is_none()) {
         return Err(map.moved(*id, 0, 0));
+    }
+    // Hosts on the other side of a cut do not know which map this one has given the client.
+    let is_beyond = |it: &&Range| !map.is_served(it.id) && !map.is_host(it.id, own);
+    if let Some(Range { id, .. }) = topology.ranges.iter().find(is_beyond)
+        && !map.has_leader(ShardId::FIRST)
+    {
+        return Err(Answer::Error(format!(
+            "CLUSTERDOWN this host hears neither shard {id} nor the catalog: nothing was done"
+        )));
     }
     // With one cut link, a copy can be without a leader for long while the others serve.
     let is_out_of_reach = |it: &Range| {
@@ -132,16 +143,27 @@ impl<M: Member> Connection<M> {
         Topology::new(&self.routing.map, self.routing.database)
     }
 
-    /// Notes that the client gets the present map.
-    pub(super) async fn on_map_told(&mut self) {
+    /// Returns the present map, and notes that the client gets it. Returns `None` if this host is cut
+    /// off: the primaries would not learn that the client counts by that map, which may be old.
+    pub(super) async fn tell_map(&mut self) -> Option<Arc<Map<M>>> {
         let (router, database) = (&self.routing.router, self.routing.database);
-        let map = router.map();
-        if map.is_cluster(database) {
-            let told = ClientMap::of(&Topology::new(&map, database));
-            let told = (router.client_maps).on_told((self.caller.machine, database), told);
-            self.told = Some((database, told));
-            router.client_maps.await_file().await;
+        let (map, maps) = (router.map(), &router.client_maps);
+        let topology = Topology::new(&map, database);
+        let may_confirm = !router.first.member.is_leaderless();
+        tokio::select! {
+            biased;
+            is_heard = maps.reach_a_primary(&topology) => is_heard.then_some(())?,
+            // That is faster than the next message of another host.
+            Ok(()) = router.update_map(self.calls.deadline), if may_confirm => {}
         }
+        let map = router.map();
+        let told = ClientMap::of(&Topology::new(&map, database));
+        self.told = Some((
+            database,
+            maps.on_told((self.caller.machine, database), told),
+        ));
+        maps.await_file().await;
+        Some(map)
     }
 
     /// Returns the shards that a request covers on this host. With `may_repeat`, other hosts may

@@ -98,12 +98,20 @@ impl<M: Member> Connection<M> {
 
     async fn cluster(&mut self, words: &[Bytes]) -> Answer {
         self.check_map().await;
-        let (router, deadline) = (&self.routing.router, self.calls.deadline);
-        let answer = redis_cluster::answer(router, words, self.viewpoint(), deadline).await;
+        let (router, database) = (&self.routing.router, self.routing.database);
+        let map = router.map_with(|map| map.is_cluster(database), self.calls.deadline);
+        let (mut map, mut is_cut_off) = match map.await {
+            Ok(map) if map.is_cluster(database) => (map, false),
+            Ok(_) => return redis_cluster::disabled(database),
+            Err(refusal) => return refusal,
+        };
         if redis_cluster::asks_for_map(words) {
-            self.on_map_told().await;
+            match self.tell_map().await {
+                Some(told) => map = told,
+                None => is_cut_off = true,
+            }
         }
-        answer
+        redis_cluster::answer(&map, words, self.viewpoint(), is_cut_off)
     }
 
     async fn sentinel(&mut self, words: &[Bytes]) -> Answer {

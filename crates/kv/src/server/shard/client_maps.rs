@@ -6,7 +6,8 @@
 //! host. So the hosts tell each other which map they have last given to each machine. They also
 //! repeat all that they know, for hosts that were down or cut off, and keep it in a file, because
 //! clients outlive a restart of all hosts. A machine without a known map may have got one from a
-//! host that is silent, so it then gets all keys or a refusal.
+//! host that is silent, so it then gets all keys or a refusal. A host that could tell none of the
+//! primaries gives no map.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -281,9 +282,10 @@ impl ClientMaps {
                 Ok((news, _)) => known.learn(&news),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {
-tracing::warn!(%error, "cannot read the file `{}`: clients have to fetch their maps again", FILE.0);
-known.has_forgotten = true;
-}
+                    let effect = "clients have to fetch their maps again";
+                    tracing::warn!(%error, "cannot read the file `{}`: {effect}", FILE.0);
+                    known.has_forgotten = true;
+                }
             }
             known.written = Some(known.changes);
         });
@@ -338,6 +340,26 @@ known.has_forgotten = true;
             known.heard_at.insert(from, unix_millis());
             known.learn(&news);
         });
+    }
+
+    /// Returns `true` if news of this host would reach a primary of a data set. Only messages that
+    /// arrive from now on show that, because the links may have been cut a moment ago.
+    pub(crate) async fn reach_a_primary(&self, topology: &Topology<'_, impl Shard>) -> bool {
+        let (map, since) = (topology.map, unix_millis());
+        let is_enough = |known: &Known| {
+            let is_heard = |host: &NodeId| {
+                *host == map.own || known.heard_at.get(host).is_some_and(|at| *at >= since)
+            };
+            // With one cut link, the others pass the news on.
+            let has_detour =
+                2 * map.hosts.keys().filter(|it| is_heard(it)).count() > map.hosts.len();
+            let mut ranges = topology.ranges.iter();
+            ranges.any(|it| {
+                it.primary.as_ref().is_some_and(is_heard) || (has_detour && map.is_served(it.id))
+            })
+        };
+        let mut known = self.known.subscribe();
+        timeout(NEWS_WAIT, async { known.wait_for(is_enough).await.is_ok() }).await == Ok(true)
     }
 
     /// Returns `true` if the answer suits the last map of a machine, or if that is known to have

@@ -389,12 +389,16 @@ async fn a_host_that_is_cut_off_names_others_and_redirects_nobody() {
     host.down = vec![3, 4, 5];
     host.publish();
     host.lose_leaders(&[0, 1, 2]);
+    (3..=5).for_each(|id| host.router.client_maps.hear(NodeId(id), 0));
     assert_eq!(host.info("cluster_state").await, "fail");
-    let nodes = host.nodes().await;
-    assert_eq!(
-        nodes[2..4],
-        ["master,fail - 0-8191", "master,fail - 8192-16383"]
-    );
+    assert_eq!(host.nodes().await[2..4], ["master,fail -"; 2]);
+    for request in ["CLUSTER SLOTS", "CLUSTER SHARDS"] {
+        let said = host.ask(request).await;
+        assert!(
+            said.starts_with("-CLUSTERDOWN ") && said.ends_with("host3:7000"),
+            "{said}"
+        );
+    }
     for (key, other) in [("b", "host3:7000"), ("a", "host4:7000")] {
         let said = host.ask(&format!("GET {key}")).await;
         assert!(
@@ -404,6 +408,31 @@ async fn a_host_that_is_cut_off_names_others_and_redirects_nobody() {
     }
     let said = host.ask("SENTINEL get-master-addr-by-name any").await;
     assert_eq!(said, "*-1");
+}
+
+#[tokio::test]
+async fn without_the_catalog_a_host_gives_its_map_if_the_news_reaches_a_primary() {
+    let host = Host::new([&[2, 3, 4], &[2, 3, 4]]).await;
+    host.lose_leaders(&[0]);
+    for (heard, answer) in [(&[2][..], "*2"), (&[3, 4], "*2"), (&[3], "-CLUSTERDOWN")] {
+        for id in 2..=5 {
+            let at = if heard.contains(&id) { u64::MAX } else { 0 };
+            host.router.client_maps.hear(NodeId(id), at);
+        }
+        let said = host.ask("CLUSTER SLOTS").await;
+        assert!(said.starts_with(answer), "{heard:?}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_primary_on_the_small_side_of_a_cut_gives_its_map_and_counts_nothing() {
+    let mut host = Host::new([&[1], &[3, 4, 5]]).await;
+    host.down = vec![3, 4, 5];
+    host.publish();
+    assert_eq!(host.ask("DBSIZE").await, ":2");
+    host.lose_leaders(&[0]);
+    assert!(host.ask("CLUSTER SLOTS").await.starts_with("*2"));
+    assert!(host.ask("DBSIZE").await.starts_with("-CLUSTERDOWN "));
 }
 
 #[tokio::test]
