@@ -188,8 +188,12 @@ impl KvStore {
                 Outcome::Found(keys.iter().map(found).collect())
             }
             (Step::Count, _) => {
-                let count = i64::try_from(self.dbsize()).unwrap_or(i64::MAX);
-                Outcome::Reply(Reply::Integer(count))
+                // After a split, the store still has keys that the new shard counts.
+                let count = match self.ownership.purge_from {
+                    Some(_) => self.view().entries().count() as u64,
+                    None => self.dbsize(),
+                };
+                Outcome::Reply(Reply::Integer(i64::try_from(count).unwrap_or(i64::MAX)))
             }
         }
     }
@@ -214,5 +218,27 @@ impl KvStore {
             (_, Some(entry)) if fits(entry.len() as u64) => Reply::Bulk(entry.shared_value()),
             (_, Some(_)) => return Outcome::Omitted,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{ApplyContext, Position, StateMachine};
+
+    use super::*;
+    use crate::store::{ShardCommand, Slots};
+
+    #[test]
+    fn count_omits_keys_that_have_moved_and_are_not_purged_yet() {
+        let (mut store, position, time) = (KvStore::new(), Position(1), Timestamp(1));
+        let mut apply = |command: Bytes| store.apply(ApplyContext { position, time }, &command);
+        // Only `b` is in the lower half.
+        apply(Command::set(b"a", b"").encode());
+        apply(Command::set(b"b", b"").encode());
+        let (generation, slots) = (1, Slots::new(0, Slots::COUNT / 2));
+        apply(ShardCommand::Grant { generation, slots }.encode());
+        let reply = apply(Transaction::new(Vec::new(), vec![Step::Count], 0).encode());
+        let steps = Outcomes::of(&reply).map(|it| it.steps);
+        assert_eq!(steps, Some(vec![Outcome::Reply(Reply::Integer(1))]));
     }
 }
