@@ -1,223 +1,217 @@
-//! Clients with old maps, and the model that their histories have to fit.
+//! Clients with old maps. They take the steps that the server takes for a command.
+
+use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Policy, ReadLevel};
+use quorate_core::{Policy, SessionCall, SessionId, StateMachine};
+use quorate_kv::Command;
 use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::reconciler::Logs;
-use quorate_kv::store::{
-    Expiry, NOT_SERVED, Outcome, Outcomes, Raw, SetCondition, Step, Transaction, Update,
-};
-use quorate_kv::{Command, KvStore, Reply};
-use quorate_sim::linearizability::{self, Model, Operation};
+use quorate_kv::server::SimulatedCall;
+use quorate_kv::store::{Raw, Update};
 
+use crate::checker::keys::{Attempt, Watch, serves};
+use crate::commands::{Commands, KEYS};
 use crate::host::Process;
-use crate::log::{FIRST, Request};
+use crate::log::{Answer, FIRST, Request, State};
 use crate::rare::Rare;
-use crate::world::{Sim, World, ms};
+use crate::world::{Sim, ms};
 
-/// Number of the keys of each data set. The first four are counters.
-const KEYS: u64 = 16;
+/// Size from which on a store drops its oldest watches, in bytes.
+const WATCHES_BYTES: usize = 16 << 20;
 
-/// Data set, as the checker numbers it, and number of a key.
-pub(crate) type Key = (u16, u64);
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Action {
-    Get,
-    Add,
-    Take,
-    /// Sets a number that no other request sets, with a lifetime in milliseconds, and returns the former one.
-    Set(u64, Option<u64>),
+/// Shard to which a map sends a client, and one of its hosts.
+#[derive(Clone)]
+pub(crate) struct Route {
+    host: Process,
+    database: u16,
+    pub(crate) shard: ShardId,
+    pub(crate) index_base: u64,
+    /// Its data set, as the checker numbers it.
+    pub(crate) data_set: u16,
 }
 
-/// Request, with the number that it has returned.
-pub(crate) type Record = Operation<(Key, Action), Option<u64>>;
-
-/// One key. Its state is a number, and `true` if that may expire.
-pub(crate) struct Cell;
-
-impl Model for Cell {
-    type State = Option<(u64, bool)>;
-    type Input = (Key, Action);
-    type Output = Option<u64>;
-
-    fn initial(&self) -> Self::State {
-        None
-    }
-
-    fn step(
-        &self,
-        state: &Self::State,
-        input: &Self::Input,
-        output: Option<&Option<u64>>,
-    ) -> Option<Self::State> {
-        let output = *output?;
-        // Once a request has seen that it has expired, it stays gone.
-        let state = state.filter(|(_, expires)| !expires || output.is_some());
-        let number = state.map(|(number, _)| number);
-        let sum = number.unwrap_or(0) + 1;
-        let (expected, next) = match input.1 {
-            Action::Get => (number, state),
-            Action::Add => (Some(sum), Some((sum, false))),
-            Action::Take => (number, None),
-            Action::Set(new, lifetime) => (number, Some((new, lifetime.is_some()))),
-        };
-        (output == expected).then_some(next)
-    }
-}
-
-fn name(key: Key) -> Vec<u8> {
-    format!("key-{}", key.1).into_bytes()
-}
-
-fn number(value: &[u8]) -> u64 {
-    let digits = value.iter().take_while(|it| it.is_ascii_digit());
-    digits.fold(0, |sum, digit| 10 * sum + u64::from(digit - b'0'))
-}
-
-/// Reads a key as the server does. Returns `None` if the store does not serve it.
-fn get(store: &KvStore, key: Key) -> Option<Reply> {
-    let serves = store.ownership().serves(Some(&name(key)));
-    serves.then(|| store.get(&name(key)).map_or(Reply::Nil, Reply::Bulk))
+fn any_map(sim: &Sim) -> Option<ClusterCatalog> {
+    let (id, sim) = (sim.world().any_host(), sim.clone());
+    Process { sim, id }.catalog()
 }
 
 pub(crate) async fn send_requests(sim: Sim) {
     let (mut map, first) = (None, ClusterCatalog::of_first_log(Policy::default()));
     while sim.world().is_busy() {
-        sim.dawdle(ms(120)).await;
-        let id = sim.world().any_host();
-        let mut host = Process {
-            sim: sim.clone(),
-            id,
-        };
+        sim.dawdle(ms(160)).await;
         if map.is_none() || sim.world().rng.one_in(8) {
-            map = host.catalog();
+            map = any_map(&sim);
         }
-        let (key, action) = sim.world().draw_request();
-        let catalog = &map.as_ref().unwrap_or(&first).catalog;
-        let mut shards = catalog.serving().filter(|(_, it)| it.data_set == key.0);
-        let Some((log, shard)) = shards.find(|(_, it)| it.slots.covers(&name(key))) else {
-            continue;
-        };
-        host.id = sim.world().pick(&shard.hosts).unwrap_or(id);
-        let key = (sim.world().checker.data_set(log), key.1);
+        let database = u16::from(sim.world().rng.one_in(4));
+        let commands = sim.world().draw_commands();
+        let map = map.as_ref().unwrap_or(&first);
         // Each request has a task, so that a shard without a leader does not take the load off the others.
-        let request = send(host, (log, shard.index_base), key, action);
-        sim.world().spawn(None, request);
-    }
-}
-
-/// Sends a request to a shard with this index base, and records it if it has had an effect.
-async fn send(host: Process, (log, base): (ShardId, u64), key: Key, action: Action) {
-    let called = host.sim.world().now.as_nanos() as u64;
-    let Some((command, is_wrapped)) = host.sim.world().encode(key, action) else {
-        return read(&host, log, key, called).await;
-    };
-    // The simulator sees each effect when it happens, so no outcome is unknown to the checker.
-    let request = Request::Command(command);
-    let answer = async { host.reach_leader(host.route(log)?, &request).await };
-    let Ok((reply, state)) = answer.await else {
-        return;
-    };
-    let mut world = host.sim.world();
-    if reply == NOT_SERVED {
-        let is_owned = state.store.ownership().owned.covers(&name(key));
-        world.mark(Rare::FrozenWrite, is_owned);
-        return world.mark(
-            Rare::StaleWrite,
-            !is_owned && !state.store.ownership().is_filling(),
-        );
-    }
-    let outcomes = Outcomes::of(&reply).filter(|_| is_wrapped);
-    let reply = match outcomes.and_then(|mut it| it.steps.pop()) {
-        Some(Outcome::Reply(inner)) => inner,
-        _ => reply,
-    };
-    world.check_fence(log, key, base + state.position.get());
-    world.record(called, key, action, &reply);
-}
-
-async fn read(host: &Process, log: ShardId, key: Key, called: u64) {
-    let query = move |store: &KvStore, _| (get(store, key), *store.ownership());
-    match host.read(log, ReadLevel::Linearizable, query).await {
-        Ok((Some(reply), _)) => host.sim.world().record(called, key, Action::Get, &reply),
-        Ok((None, own)) => {
-            let has_moved = !own.is_filling() && !own.owned.covers(&name(key));
-            host.sim.world().mark(Rare::StaleRead, has_moved);
+        if let Some(route) = Route::find(&sim, map, database, commands.first) {
+            let request = async move { route.send(commands).await.unwrap_or(()) };
+            sim.world().spawn(None, request);
         }
-        Err(_) => {}
     }
 }
 
-impl World {
-    fn draw_request(&mut self) -> (Key, Action) {
-        let key = (u16::from(self.rng.one_in(4)), self.rng.below(KEYS));
-        self.checker.values += 1;
-        let action = match self.rng.below(8) {
-            0..=2 => Action::Get,
-            _ if key.1 < 4 => Action::Add,
-            3 => Action::Take,
-            4 | 5 => Action::Set(self.checker.values, None),
-            _ => Action::Set(self.checker.values, Some(1 + self.rng.below(600))),
-        };
-        (key, action)
-    }
-
-    /// Returns the command of a write, and `true` if it is inside a transaction or an update.
-    fn encode(&mut self, key: Key, action: Action) -> Option<(Bytes, bool)> {
-        let (name, mut value) = (name(key), Vec::new());
-        let command = match action {
-            Action::Get => return None,
-            Action::Add => Command::add(&name, 1),
-            Action::Take => Command::Take { key: Raw(&name) },
-            Action::Set(number, lifetime) => {
-                value.extend(number.to_string().bytes());
-                value.extend_from_slice(&vec![b'.'; self.plan.value_bytes]);
-                Command::Set {
-                    key: Raw(&name),
-                    value: Raw(&value),
-                    only: SetCondition::Always,
-                    expiry: lifetime.map_or(Expiry::Never, Expiry::After),
-                    get: true,
-                }
-            }
-        };
-        let (plain, steps) = (command.encode(), vec![Step::Write(command)]);
-        Some(match self.rng.below(4) {
-            0 => (Transaction::new(Vec::new(), steps, u64::MAX).encode(), true),
-            1 => (Update::new([], steps, u64::MAX).encode(), true),
-            _ => (plain, false),
+impl Route {
+    fn find(sim: &Sim, map: &ClusterCatalog, database: u16, key: usize) -> Option<Self> {
+        let mut shards = map.catalog.serving().filter(|it| it.1.data_set == database);
+        let (shard, entry) = shards.find(|it| it.1.slots.covers(&KEYS[key]))?;
+        let (mut world, sim) = (sim.world(), sim.clone());
+        let id = world.pick(&entry.hosts).unwrap_or_else(|| world.any_host());
+        Some(Self {
+            host: Process { sim, id },
+            database,
+            shard,
+            index_base: entry.index_base,
+            data_set: world.checker.data_set(shard),
         })
     }
 
-    fn record(&mut self, called: u64, key: Key, action: Action, reply: &Reply) {
-        let output = match reply {
-            Reply::Nil => None,
-            Reply::Bulk(value) => Some(number(value)),
-            Reply::Integer(sum) => Some(sum.cast_unsigned()),
-            Reply::Ok | Reply::Refused(_) => panic!("{action:?} has got {reply:?}"),
-        };
-        self.trace(format_args!("key {key:?}: {action:?} returns {output:?}"));
-        let at = self.now.as_nanos() as u64;
-        self.report.requests += 1;
-        self.checker.history.push(Operation {
-            input: (key, action),
-            called,
-            outcome: linearizability::Outcome::Returned { at, output },
-        });
+    /// Returns at the moment of the effect, so no outcome is unknown to the checker.
+    async fn submit(&self, request: Request) -> Option<Answer> {
+        let log = self.host.route(self.shard).ok()?;
+        self.host.reach_leader(log, &request).await.ok()
     }
 
-    /// Reads each key from the shard that serves it, so that the history shows every loss.
-    pub(crate) fn read_all_keys(&mut self) {
-        for (shard, _) in self.catalog().catalog.serving() {
-            let id = self.log_of(shard).expect("it has a leader");
-            let data_set = self.logs[&id].data_set;
-            for key in (0..KEYS).map(|number| (data_set, number)) {
-                if let Some(reply) = get(&self.logs[&id].head.store, key) {
-                    self.record(self.now.as_nanos() as u64, key, Action::Get, &reply);
-                }
-            }
+    /// Returns the state that a linearizable read sees.
+    async fn read(&self) -> Option<Rc<State>> {
+        let log = self.host.route(self.shard).ok()?;
+        self.host.request(log, Request::Read).await.ok()?;
+        let mut world = self.host.sim.world();
+        Some(world.replica(log, self.host.id)?.applied.clone())
+    }
+
+    async fn send(mut self, mut commands: Commands) -> Option<()> {
+        let sim = self.host.sim.clone();
+        // The server sends transactions of version 2 until it knows that all members know updates.
+        let has_updates = !sim.world().rng.one_in(4);
+        let call = SimulatedCall::parse(&commands.words, commands.is_multi);
+        let mut call = call.unwrap_or_else(|| panic!("{commands:?} is invalid: mend FORMS"));
+        let mut watch = None;
+        if commands.is_multi && sim.world().rng.one_in(2) {
+            let other = sim.world().rng.below(KEYS.len() as u64) as usize;
+            let key = if sim.world().rng.one_in(4) {
+                other
+            } else {
+                commands.first
+            };
+            let noted = self.watch(key, has_updates).await?;
+            call.watch(KEYS[key].clone(), noted.token, noted.fingerprint);
+            commands.keys.insert(key);
+            watch = Some(noted);
+            let most = sim.world().pick(&[100, 2000]).unwrap_or_default();
+            sim.dawdle(ms(most)).await;
+            let next =
+                any_map(&sim).and_then(|map| Self::find(&sim, &map, self.database, commands.first));
+            self = next
+                .filter(|it| it.data_set == self.data_set)
+                .unwrap_or(self);
         }
+        let command = call.encode(has_updates);
+        let mut attempt = Attempt {
+            route: self.clone(),
+            is_evaluated: call.is_evaluated(has_updates),
+            commands,
+            call,
+            watch,
+        };
+        match command {
+            Some(command) if !attempt.commands.is_multi && sim.world().uses_session() => {
+                self.repeat(attempt, command).await
+            }
+            Some(command) => {
+                let (reply, state) = self.submit(Request::Command(command)).await?;
+                sim.world().check_write(&mut attempt, &state, &reply, None);
+                Some(())
+            }
+            None => self.evaluate(attempt).await,
+        }
+    }
+
+    async fn watch(&self, key: usize, has_updates: bool) -> Option<Watch> {
+        let (token, state) = if has_updates {
+            let command = Update::watch(vec![Raw(&KEYS[key])]).encode();
+            let (reply, state) = self.submit(Request::Command(command)).await?;
+            let (tokens, own) = (Update::tokens(&reply), state.store.ownership());
+            if tokens.is_some() != serves(own, key) {
+                let invariant = "a shard takes exactly the keys that it serves (K1)";
+                (self.host.sim.world()).fail(invariant, format_args!("watch of {key} in {own:?}"));
+            }
+            (tokens?.pop(), state)
+        } else {
+            (None, self.read().await?)
+        };
+        Some(Watch {
+            key,
+            token,
+            fingerprint: state.store.fingerprint(&KEYS[key]),
+            shard: self.shard,
+            writes: self.host.sim.world().checker.writes((self.data_set, key)),
+        })
+    }
+
+    /// Answers from a state, and proposes the effect if there is one.
+    async fn evaluate(&self, mut attempt: Attempt) -> Option<()> {
+        let sim = &self.host.sim;
+        let (called, was_written) = {
+            let world = sim.world();
+            (world.now, world.was_written(&attempt))
+        };
+        let seen = self.read().await?;
+        let (store, call) = (&seen.store, &attempt.call);
+        if !call.is_served(store) {
+            let own = store.ownership();
+            let has_moved = !own.is_filling() && !own.owned.covers(&KEYS[attempt.commands.first]);
+            sim.world().mark(Rare::StaleRead, has_moved);
+            return None;
+        }
+        let (answer, effect) = if attempt.is_evaluated {
+            call.evaluate(store, store.time())
+        } else {
+            (call.read(store), None)
+        };
+        if !answer.is_aborted() {
+            sim.world().check_watch(&attempt, store, was_written);
+        }
+        if let Some(effect) = effect {
+            // The evaluation takes time, in which the slots may freeze or the keys change.
+            let most = sim.world().pick(&[1, 300, 1500]).unwrap_or_default();
+            sim.dawdle(ms(most)).await;
+            let (reply, state) = self.submit(Request::Command(effect)).await?;
+            (sim.world()).check_write(&mut attempt, &state, &reply, Some((store, answer)));
+        } else {
+            (sim.world()).check_read(&mut attempt, store, &answer, called);
+        }
+        Some(())
+    }
+
+    /// Sends a write several times under one number of a new session, which stays with its shard.
+    async fn repeat(&self, mut attempt: Attempt, command: Bytes) -> Option<()> {
+        let sim = &self.host.sim;
+        let session = SessionId(sim.world().rng.next());
+        let id = Bytes::copy_from_slice(&session.0.to_le_bytes());
+        let open = Request::Session(SessionCall::open(Duration::MAX), id);
+        let (_, opened) = self.submit(open).await?;
+        let call = SessionCall::Apply {
+            session,
+            sequence: 1,
+            received: 0,
+        };
+        for _ in 0..3 {
+            let (reply, state) = self.submit(Request::Session(call, command.clone())).await?;
+            if state.before.is_some() {
+                sim.world().check_write(&mut attempt, &state, &reply, None);
+            } else if state.stored.has_session(session) {
+                let has_key = |it: &State| serves(it.store.ownership(), attempt.commands.first);
+                let has_moved = has_key(&opened) && !has_key(&state);
+                sim.world().mark(Rare::RepeatedWrite, has_moved);
+            }
+            sim.dawdle(ms(1000)).await;
+        }
+        Some(())
     }
 }
 
@@ -227,4 +221,19 @@ pub(crate) async fn write_many_keys(host: Process) {
     let pairs = names.iter().map(|name| (Raw(name), Raw(b""))).collect();
     let request = Request::Command(Command::SetMany { pairs }.encode());
     let _ = host.reach_leader(FIRST, &request).await;
+}
+
+/// Watches a key that is so long that its shard has to drop the watches of all clients.
+pub(crate) async fn overflow_watches(sim: Sim) -> Option<()> {
+    sim.dawdle(ms(8000)).await;
+    let route = Route::find(&sim, &any_map(&sim)?, 0, 0)?;
+    let key = [&KEYS[0][..], &vec![0; WATCHES_BYTES]].concat();
+    let command = Update::watch(vec![Raw(&key)]).encode();
+    let (reply, state) = route.submit(Request::Command(command)).await?;
+    let (mut world, bytes) = (sim.world(), state.store.snapshot_bytes()?);
+    world.mark(Rare::DroppedWatches, Update::tokens(&reply).is_some());
+    if bytes > WATCHES_BYTES as u64 {
+        world.fail("watches are bounded (K3)", format_args!("{bytes} bytes"));
+    }
+    Some(())
 }

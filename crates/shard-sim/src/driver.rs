@@ -10,6 +10,7 @@ use quorate_core::{Clock, Configuration, Instant, NodeId, ReadLevel};
 use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
 use quorate_kv::reconciler::{Goals, Logs, lead, pursue};
 
+use crate::checker::decisions::Step;
 use crate::host::Process;
 use crate::log::{FIRST, Log, Replica, Request, State};
 use crate::rare::Rare;
@@ -55,7 +56,7 @@ impl Process {
             self.sleep(HEARTBEAT).await;
         }
         let goals = self.sim.world().start_keeper(settings);
-        self.spawn(async |this| match lead(&this, FIRST).await {});
+        self.spawn(async |this| this.lead(FIRST).await);
         self.spawn(async move |this| match pursue(&this, goals).await {});
         loop {
             let (began, actions) = (self.now(), self.sim.world().turn(self.id));
@@ -67,6 +68,13 @@ impl Process {
             let next = began + self.sim.world().plan.turn_gap;
             self.sleep(next.since(self.now())).await;
         }
+    }
+
+    /// Does the work for a copy, in a task whose decisions the checker follows.
+    async fn lead(self, id: CopyId) {
+        let task = self.sim.world().current;
+        self.sim.world().checker.steps.insert(task, Step::new(id));
+        match lead(&self, id).await {}
     }
 
     fn carry_out(&self, action: Action) {
@@ -135,7 +143,11 @@ impl Process {
             // Modelled founders do not wait.
             Task::Found => {}
             task => {
-                // A log goes on until it gets the order.
+                // A log goes on until it gets the order. A lost one may outlast the next founding.
+                let is_slow = self.sim.world().is_stormy() && !self.sim.world().is_needed(id);
+                if is_slow && self.sim.world().rng.one_in(2) {
+                    self.sim.dawdle(ms(3000)).await;
+                }
                 self.hop().await;
                 let (fails, mut world) = (self.is_unlucky(), self.sim.world());
                 match task {
@@ -173,7 +185,7 @@ impl Process {
             ..Replica::new(&empty, opening.founds)
         });
         let (this, owner) = (self.clone(), world.run_log(id, self.id));
-        world.spawn(Some(owner), async move { match lead(&this, id).await {} });
+        world.spawn(Some(owner), this.lead(id));
         world.show(id, self.id);
     }
 }

@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_cluster::CopyId;
-use quorate_core::{ApplyContext, NodeId, StateMachine};
+use quorate_core::{ApplyContext, NodeId, StateMachine, Timestamp};
 use quorate_kv::catalog::{ClusterCatalog, Order, ShardId, State as Progress};
 use quorate_kv::store::{Raw, ShardCommand};
 use quorate_kv::{Command, KvStore};
@@ -54,21 +55,68 @@ impl World {
             } else {
                 self.any_host()
             };
-            let until = (self.now + self.up_to(ms(2000))).min(self.plan.heals);
-            let is_weak = !self.logs[&log].policy.keeps_acknowledged();
-            if let Some(replica) = self.replica(log, victim).filter(|_| is_weak) {
-                replica.stalled_until = until;
-                self.after(until.saturating_sub(self.now), move |world| {
-                    if victim != host && world.replica(log, victim).is_some() {
-                        world.campaign(log, &[victim]);
-                    }
-                });
+            self.stall(log, victim);
+        }
+    }
+
+    /// Keeps the entries of a weak log from a member for a while, and promotes it then.
+    fn stall(&mut self, log: CopyId, victim: NodeId) {
+        let until = (self.now + self.up_to(ms(2000))).min(self.plan.heals);
+        let is_weak = !self.logs[&log].policy.keeps_acknowledged();
+        let is_backup = victim != self.logs[&log].leader;
+        if let Some(replica) = self.replica(log, victim).filter(|_| is_weak) {
+            replica.stalled_until = until;
+            self.after(until.saturating_sub(self.now), move |world| {
+                if is_backup && world.replica(log, victim).is_some() {
+                    world.promote(log, victim);
+                }
+            });
+        }
+    }
+
+    /// Promotes a backup. Sometimes the former primary gets the lead back before it notices.
+    fn promote(&mut self, log: CopyId, backup: NodeId) {
+        let (former, head) = (self.leader(log), self.logs[&log].head.position);
+        let is_behind = self.logs[&log].replicas[&backup].held.position < head;
+        self.campaign(log, &[backup]);
+        let is_promoted = former != Some(backup) && self.leader(log) == Some(backup);
+        if let Some(former) = former.filter(|_| is_promoted && self.rng.one_in(2)) {
+            self.submit(log, backup, &Request::Transfer(former));
+            self.mark(
+                Rare::Reelected,
+                is_behind && self.leader(log) == Some(former),
+            );
+        }
+    }
+
+    /// Sometimes returns a chunk with a key that its source does not have.
+    pub(crate) fn damage_chunk(&mut self, mut command: ShardCommand) -> Option<Bytes> {
+        let ShardCommand::Fill { keys, .. } = &mut command else {
+            return None;
+        };
+        (self.is_stormy() && self.rng.one_in(20 * self.plan.ambushes)).then_some(())?;
+        self.mark(Rare::DamagedChunk, true);
+        keys.push((Raw(b"wrong"), Some((Raw(b""), Timestamp(u64::MAX)))));
+        Some(command.encode())
+    }
+
+    /// Sometimes lets another host claim a copy that has begun, as a deposed leader would.
+    pub(crate) fn claim_copy(&mut self, number: u32, copier: NodeId) {
+        let rival = self.any_host();
+        if self.is_stormy() && rival != copier && self.rng.one_in(self.plan.mishaps) {
+            self.mark(Rare::Rival, true);
+            for order in [
+                Order::Start(number, rival),
+                Order::Progress(number, rival, 0),
+            ] {
+                let command = ShardCommand::Catalog(order).encode();
+                self.submit_late(FIRST, Request::Command(command));
             }
         }
     }
 
     /// Sometimes damages the state of one member for a while, if the other voters can outvote it.
-    pub(crate) fn damage(&mut self, log: CopyId, host: NodeId) {
+    fn damage(&mut self, log: CopyId, host: NodeId) {
         let is_outvoted = self.logs[&log].head.has_quorum(|it| it != host);
         if self.is_stormy() && is_outvoted && self.rng.one_in(self.plan.ambushes) {
             let until = self.now + self.up_to(ms(1500));
@@ -129,8 +177,29 @@ impl World {
         true
     }
 
-    /// Cuts the host that has frozen slots off from the catalog, or lets a follower repeat the last grant.
+    /// Sometimes adds faults to a freeze, which is the moment that matters most.
     pub(crate) fn disturb_freeze(&mut self, log: CopyId, host: NodeId, former: &State) {
+        self.ambush(log, host);
+        self.damage(log, host);
+        let change = self
+            .catalog()
+            .catalog
+            .change_of(log.log.into())
+            .map(|it| (it.0, it.1.target));
+        if let Some((number, target)) = change.filter(|_| self.is_stormy()) {
+            // A backup misses the freeze, or the last chunk.
+            let target = target.and_then(|it| self.log_of(it));
+            let log = target.filter(|_| self.rng.one_in(2)).unwrap_or(log);
+            let victim = self.pick(&self.logs[&log].head.members.voters());
+            if let Some(victim) = victim.filter(|_| self.rng.one_in(2)) {
+                self.stall(log, victim);
+            }
+            if self.plan.burst > 0 {
+                self.after(Duration::ZERO, move |it| {
+                    it.order_burst(number);
+                });
+            }
+        }
         let own = former.store.ownership();
         let (generation, slots) = (own.generation, own.owned);
         if self.plan.has_cut && self.rng.one_in(8) {

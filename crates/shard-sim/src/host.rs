@@ -11,7 +11,7 @@ use quorate_core::{
 };
 use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::reconciler::{LogState, Logs};
-use quorate_kv::store::Slots;
+use quorate_kv::store::{ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
 
 use crate::driver::Driver;
@@ -65,7 +65,10 @@ impl World {
             self.delete(id, host);
         } else if let Some(replica) = log.replicas.get_mut(&host) {
             (replica.run, replica.leads) = (None, None);
-            replica.applied = replica.snapshot.clone();
+            let last = std::mem::replace(&mut replica.applied, replica.snapshot.clone());
+            if self.rng.one_in(4) {
+                self.rebuild(&last);
+            }
         }
     }
 
@@ -290,7 +293,15 @@ impl Logs for Process {
         work()
     }
 
-    async fn propose(&self, log: ShardId, command: Bytes) -> Result<Reply, RequestError> {
+    async fn propose(&self, log: ShardId, mut command: Bytes) -> Result<Reply, RequestError> {
+        if let Some(decoded) = ShardCommand::decode(&command) {
+            self.sim.world().check_proposal(self.id, log, &decoded);
+            // A large shard holds the keys of other slots for a while, and must not show them.
+            if decoded == ShardCommand::Purge && self.sim.world().is_stormy() {
+                self.sim.dawdle(ms(500)).await;
+            }
+            command = self.sim.world().damage_chunk(decoded).unwrap_or(command);
+        }
         self.request(self.route(log)?, Request::Command(command))
             .await
     }
@@ -301,13 +312,14 @@ impl Logs for Process {
         level: ReadLevel,
         query: impl FnOnce(&KvStore, Position) -> R + Send + 'static,
     ) -> Result<R, RequestError> {
-        let log = self.route(log)?;
+        let (shard, log) = (log, self.route(log)?);
         if level != ReadLevel::Local {
             self.request(log, Request::Read).await?;
         }
         let state = self.sim.world().visible_state(log, self.id);
         self.sim.sleep(Duration::from_micros(100)).await;
         let state = state.ok_or(RequestError::Stopped)?;
+        self.sim.world().check_look(shard, &state.store);
         Ok(query(&state.store, state.position))
     }
 
@@ -369,7 +381,8 @@ impl Logs for Process {
     }
 
     fn catalog(&self) -> Option<ClusterCatalog> {
-        let world = self.sim.world();
+        let mut world = self.sim.world();
+        world.begin_step(self.id);
         world.hosts[&self.id].driver.as_ref()?.published.clone()
     }
 

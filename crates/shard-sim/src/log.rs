@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_cluster::CopyId;
 use quorate_core::{
-    ApplyContext, Change, Configuration, Durability, NodeId, Policy, Position, SnapshotSource,
+    ApplyContext, Change, Configuration, Durability, NodeId, Policy, Position, SessionCall,
     StateMachine, Timestamp,
 };
 
@@ -19,6 +19,7 @@ use quorate_kv::store::ShardCommand;
 use quorate_kv::{KvStore, Reply};
 
 use crate::rare::Rare;
+use crate::stored::Stored;
 use crate::world::{World, ms};
 
 /// The first log, which has the catalog.
@@ -33,6 +34,9 @@ pub(crate) struct State {
     pub(crate) epoch: u64,
     pub(crate) position: Position,
     pub(crate) store: KvStore,
+    /// Store before the command of that entry, at the same log time. `None` if none was applied.
+    pub(crate) before: Option<Rc<KvStore>>,
+    pub(crate) stored: Stored,
     pub(crate) members: Arc<Configuration>,
     pub(crate) configured: Position,
 }
@@ -47,7 +51,9 @@ impl State {
         Rc::new(Self {
             epoch: 0,
             position: Position::ZERO,
+            stored: Stored::new(&store, Position::ZERO),
             store,
+            before: None,
             members: Arc::new(members),
             configured: Position::ZERO,
         })
@@ -179,6 +185,8 @@ impl Log {
 #[derive(Clone)]
 pub(crate) enum Request {
     Command(Bytes),
+    /// Opens a session with this id, or applies a command in it.
+    Session(SessionCall, Bytes),
     Read,
     /// Commits an entry without effect.
     Touch,
@@ -242,18 +250,16 @@ impl World {
     /// Carries out a request of a host. Returns `None` if no leader can do that now.
     pub(crate) fn submit(&mut self, id: CopyId, from: NodeId, request: &Request) -> Option<Answer> {
         let log = &self.logs[&id];
-        let acts_alone = !log.policy.keeps_acknowledged() && matches!(request, Request::Command(_));
-        if let Request::Command(command) = request
-            && acts_alone
-            && log.is_deposed(from)
-        {
+        let is_write = matches!(request, Request::Command(_) | Request::Session(..));
+        let acts_alone = !log.policy.keeps_acknowledged() && is_write;
+        if acts_alone && log.is_deposed(from) {
             // A primary that was replaced acknowledges entries that nobody else will have.
             let former = log.replicas[&from].held.clone();
             assert!(
                 Some(former.epoch) <= log.replicas[&from].leads,
                 "it has stepped down"
             );
-            let (reply, next) = self.successor(&former, from, Some(command));
+            let (reply, next) = self.successor(&former, from, Some(request));
             let (next, replica) = (Rc::new(next), self.replica(id, from)?);
             (replica.held, replica.applied) = (next.clone(), next.clone());
             self.on_loss(id);
@@ -272,16 +278,16 @@ impl World {
                 {
                     return Some((refusal, head));
                 }
-                let (reply, next) = self.successor(&head, leader, Some(command));
+                let (reply, next) = self.successor(&head, leader, Some(request));
                 self.commit(id, next);
                 self.on_command(id, from, command, &head, &reply);
                 return Some((reply, self.logs[&id].head.clone()));
             }
             Request::Read => true,
-            Request::Touch => {
-                let (_, next) = self.successor(&head, leader, None);
+            Request::Touch | Request::Session(..) => {
+                let (reply, next) = self.successor(&head, leader, Some(request));
                 self.commit(id, next);
-                true
+                return Some((reply, self.logs[&id].head.clone()));
             }
             Request::Reconfigure(change) => self.reconfigure(id, leader, change).is_some(),
             Request::Transfer(to) => {
@@ -343,19 +349,12 @@ impl World {
         &mut self,
         state: &State,
         leader: NodeId,
-        command: Option<&Bytes>,
+        request: Option<&Request>,
     ) -> (Reply, State) {
         let mut next = state.clone();
-        if self.rng.one_in(50) {
-            let mut snapshot = state.store.snapshot();
-            let mut chunks = std::iter::from_fn(|| snapshot.next_chunk(4096));
-            next.store = KvStore::restore(&mut chunks).expect("a snapshot can be restored");
-        }
-        next.position = Position(state.position.get() + 1);
-        let (position, time) = (next.position, self.wall_clock(leader));
-        next.store.advance(time);
-        let apply = |command: &Bytes| next.store.apply(ApplyContext { position, time }, command);
-        (command.map_or(Reply::Ok, apply), next)
+        self.compact(&mut next);
+        let (position, time) = (state.position.next(), self.wall_clock(leader));
+        (next.append(ApplyContext { position, time }, request), next)
     }
 
     pub(crate) fn commit(&mut self, id: CopyId, next: State) {
@@ -401,8 +400,11 @@ impl World {
             return self.acknowledge(id, leader, to, &state);
         }
         let delay = self.up_to(self.plan.delay + self.hosts[&to].lag);
+        // A message ends with its connection.
+        let run = self.logs[&id].replicas[&to].run.as_ref().map(Rc::downgrade);
         self.after(delay, move |world| {
-            if world.reaches(id, leader, to) && world.deliver(id, to, &state) {
+            let is_connected = run.is_some_and(|it| it.strong_count() > 0);
+            if is_connected && world.reaches(id, leader, to) && world.deliver(id, to, &state) {
                 world.acknowledge(id, leader, to, &state);
             }
         });

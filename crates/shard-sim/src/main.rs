@@ -5,6 +5,7 @@
 
 mod checker;
 mod clients;
+mod commands;
 mod driver;
 mod elections;
 mod faults;
@@ -12,6 +13,7 @@ mod host;
 mod log;
 mod operator;
 mod rare;
+mod stored;
 mod world;
 
 use std::collections::BTreeMap;

@@ -110,7 +110,11 @@ impl World {
         let (hosts, is_inherited) = (self.draw_hosts(), known.placement.is_inherited);
         let drain = |host, is_on| ClusterOrder::Shards(Order::Drain(host, is_on));
         let dead = self.dead_host.filter(|it| !catalog.drained.contains(it));
+        self.check_mistakes(known, id, &hosts);
+        let forgotten = catalog.changes.keys().next().map_or(0, |first| first - 1);
         let order = match self.rng.below(24) {
+            // The end of a change may arrive however late.
+            22.. if forgotten > 0 => ClusterOrder::Shards(Order::Finish(forgotten, Position::ZERO)),
             0..=11 if dead.is_some() => drain(dead?, true),
             0..=3 if serving.len() < SHARDS_MAX => {
                 let mut goal = shard.as_goal(&voters);
@@ -150,6 +154,74 @@ impl World {
             return older_order(catalog, order, &voters).map(ClusterOrder::Shards);
         }
         Some(order)
+    }
+
+    /// Checks that the catalog refuses wrong orders about a shard, whatever the server lets pass.
+    fn check_mistakes(&mut self, known: &ClusterCatalog, id: ShardId, hosts: &[NodeId]) {
+        let (catalog, shard) = (&known.catalog, &known.catalog.shards[&id]);
+        let (start, end) = (shard.slots.start(), shard.slots.end());
+        let goal = |start, end| Goal::new(Slots::new(start, end), shard.policy, hosts.to_vec());
+        let own = |start, end| {
+            Goal::new(
+                Slots::new(start, end),
+                shard.policy,
+                shard.as_goal(hosts).hosts,
+            )
+        };
+        let create = |number, shards| ClusterOrder::Create {
+            number,
+            data_set: catalog.data_sets[&shard.data_set],
+            shards,
+            copies: None,
+        };
+        let target = catalog.open_changes().find_map(|it| it.1.target);
+        let mistakes = [
+            ClusterOrder::Drop(0),
+            ClusterOrder::Place(vec![Placing::Drop(id.into())]),
+            ClusterOrder::GiveUp(target.unwrap_or(ShardId::FIRST), hosts.to_vec()),
+            ClusterOrder::Move(target.unwrap_or(ShardId::new(u32::MAX)), hosts.to_vec()),
+            ClusterOrder::Copy(id, own(start, end - 1)),
+            ClusterOrder::Copy(id, own(start.checked_sub(1).unwrap_or(end), end)),
+            create(shard.data_set, vec![goal(0, Slots::COUNT)]),
+            create(2, vec![goal(0, 9), goal(8, Slots::COUNT)]),
+        ];
+        let Some(order) = self.pick(&mistakes) else {
+            return;
+        };
+        if ClusterCatalog::apply(&mut Some(known.clone()), Timestamp::ZERO, order.clone()).is_ok() {
+            self.fail(
+                "the catalog refuses a wrong order (K6)",
+                format_args!("{order:?}"),
+            );
+        }
+    }
+
+    /// Orders and cancels so many moves that the catalog forgets ended changes, while a `copy` is
+    /// open or just cancelled.
+    pub(crate) fn order_burst(&mut self, copy: u32) -> Option<()> {
+        if self.rng.one_in(2) {
+            self.give_at_once(ClusterOrder::Cancel(copy))?;
+        }
+        let catalog = self.catalog().catalog;
+        let is_free = |id| id != ShardId::FIRST && catalog.change_of(id).is_none();
+        let (id, shard) = catalog.serving().find(|it| is_free(it.0))?;
+        self.trace(format_args!("a burst of {} moves begins", self.plan.burst));
+        while self.plan.burst > 0 {
+            let number = self.give_at_once(ClusterOrder::Move(id, shard.hosts.clone()))?;
+            self.give_at_once(ClusterOrder::Cancel(number))?;
+            self.plan.burst -= 1;
+        }
+        Some(())
+    }
+
+    /// Returns the number of the last change, if the catalog has taken the order.
+    fn give_at_once(&mut self, mut order: ClusterOrder) -> Option<u32> {
+        let (known, leader) = (self.catalog(), self.leader(FIRST)?);
+        if known.placement.is_inherited {
+            order = ClusterOrder::Shards(older_order(&known.catalog, order, &[])?);
+        }
+        let (reply, _) = self.submit(FIRST, leader, &Request::Command(order.encode()))?;
+        matches!(reply, Reply::Integer(_)).then(|| self.catalog().catalog.last_change)
     }
 
     /// Returns the order that creates database 1, on these hosts or on as many that the planner chooses.

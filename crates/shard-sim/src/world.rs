@@ -19,7 +19,7 @@ use crate::checker::Checker;
 use crate::host::{Host, Process};
 use crate::log::Log;
 use crate::rare::Rare;
-use crate::{clients, faults, operator};
+use crate::{clients, commands, faults, operator};
 
 /// Time between two heartbeats of each log.
 pub(crate) const HEARTBEAT: Duration = ms(50);
@@ -79,6 +79,15 @@ pub(crate) struct Plan {
     pub(crate) ambushes: u64,
     pub(crate) chunk_bytes: usize,
     pub(crate) value_bytes: usize,
+    /// Forms of the commands that clients send.
+    pub(crate) forms: Vec<&'static str>,
+    /// `true` if keys expire. Only a store without such keys replays many entries at once.
+    pub(crate) has_expiries: bool,
+    pub(crate) has_sessions: bool,
+    /// `true` if database 0 has more keys than one step of a purge checks.
+    pub(crate) has_many_keys: bool,
+    /// Number of changes that an operator is yet to order and cancel at once. Mostly zero.
+    pub(crate) burst: u64,
 }
 
 enum Event {
@@ -207,10 +216,12 @@ impl Sim {
 impl World {
     fn new(seed: u64, this: Weak<RefCell<Self>>, traces: bool) -> Self {
         let mut rng = Rng::new(seed);
+        let forms = commands::draw_forms(&mut rng);
         let mut pick = |all: &[u64]| all[rng.below(all.len() as u64) as usize];
         let kind = pick(&[0, 0, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4]);
         let mut first = DataSet::default();
         first.is_cluster = pick(&[0, 1, 1]) == 1;
+        let chunk_bytes = pick(&[40, 200, 1 << 20]) as usize;
         let plan = Plan {
             is_calm: kind < 3,
             has_elections: kind == 1,
@@ -230,8 +241,14 @@ impl World {
             turn_gap: ms(pick(&[10, 50, 100])),
             mishaps: pick(&[0, 5, 15, 50]),
             ambushes: pick(&[0, 4, 10, 30]),
-            chunk_bytes: pick(&[40, 200, 1 << 20]) as usize,
+            chunk_bytes,
             value_bytes: pick(&[8, 8, 8, 8, 9000]) as usize,
+            forms,
+            has_expiries: pick(&[0, 1, 1]) == 1,
+            has_sessions: pick(&[0, 0, 1]) == 1,
+            has_many_keys: chunk_bytes > 1000 && pick(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1]) == 1,
+            // The catalog keeps 64 ended changes, and its placement 256.
+            burst: pick(&[0, 0, 0, 0, 0, 0, 0, 1]) * pick(&[70, 70, 70, 70, 70, 260]),
         };
         let hosts = (1..=pick(&[3, 4, 5, 6])).map(|id| (NodeId(id), Host::default()));
         Self {
@@ -267,7 +284,11 @@ impl World {
         for _ in 0..4 {
             self.spawn(None, clients::send_requests(self.sim()));
         }
-        if self.plan.chunk_bytes > 1000 && self.rng.one_in(12) {
+        if self.rng.one_in(40) {
+            let overflow = clients::overflow_watches(self.sim());
+            self.spawn(None, async { overflow.await.unwrap_or(()) });
+        }
+        if self.plan.has_many_keys {
             let (sim, id) = (self.sim(), self.any_host());
             self.spawn(None, clients::write_many_keys(Process { sim, id }));
         }

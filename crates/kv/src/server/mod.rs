@@ -86,6 +86,8 @@ pub use admin::users::{InvalidUsers, Right, Users, hash_password};
 pub use cluster::ClusterOptions;
 use cluster::host::{ShardHost, observe_each_start};
 use cluster::ports::{Arrival, on_accept_error};
+#[doc(hidden)]
+pub use commands::simulated::{SimulatedAnswer, SimulatedCall};
 pub use config::{Limits, ServerConfig};
 use connection::admission::AdmissionQueue;
 

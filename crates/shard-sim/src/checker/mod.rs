@@ -1,20 +1,26 @@
 //! Invariants. They are checked on the committed states of all logs, which no host sees at once.
 
+mod catalog;
+pub(crate) mod decisions;
+pub(crate) mod keys;
 mod orders;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{CopyId, Log as Entry};
-use quorate_core::{NodeId, Policy, Timestamp};
-use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
+use quorate_core::{NodeId, Policy, StateMachine, Timestamp};
+use quorate_kv::catalog::{Catalog, ClusterCatalog, ClusterOrder, ShardId};
 use quorate_kv::store::{Ownership, ShardCommand, Slots};
 use quorate_kv::{KvStore, Reply};
 use quorate_sim::linearizability::{Verdict, check_by_key};
 
-use crate::clients::{Cell, Key, Record};
+use self::decisions::Step;
+use self::keys::{Cell, Key, Record, serves};
+use crate::commands::KEYS;
 use crate::log::{FIRST, Log, State};
 use crate::rare::Rare;
 use crate::world::World;
@@ -24,9 +30,15 @@ const SKEW_MAX: u64 = 50;
 
 #[derive(Default)]
 pub(crate) struct Checker {
-    pub(crate) history: Vec<Record>,
-    /// Last number that a client has set.
-    pub(crate) values: u64,
+    history: Vec<Record>,
+    /// Number of the writes that have changed each key.
+    writes: BTreeMap<Key, u64>,
+    /// Present step of each task that works for a copy of a log.
+    pub(crate) steps: BTreeMap<usize, Step>,
+    /// All committed catalogs, oldest first.
+    catalogs: Vec<Arc<Catalog>>,
+    /// Host whose start of a copy the catalog has taken, until it sends the first chunk.
+    starts: BTreeMap<u32, NodeId>,
     pub(crate) is_finished: bool,
     /// Data sets in which a log has lost entries, as its policy allows.
     lossy: BTreeSet<u16>,
@@ -138,17 +150,20 @@ impl World {
         }
         // A promotion can bring back a state with an earlier grant, and the writes since.
         let is_granted = old.is_filling() && !own.is_filling() && former.epoch == head.epoch;
-        // A target in memory that was lost begins empty.
-        if is_granted && self.logs[&id].floor == 0 && id.birth == 0 {
-            self.check_copy(id.log.into(), &head.store);
+        if is_granted {
+            self.check_copy(id);
         }
     }
 
-    /// Compares a target that begins to serve with the frozen slots of its source.
-    fn check_copy(&mut self, id: ShardId, target: &KvStore) {
-        let Some(origin) = self.checker.origins.get(&id).cloned() else {
+    /// Compares a target that is to serve with the frozen slots of its source.
+    fn check_copy(&mut self, copy: CopyId) {
+        let (id, head) = (copy.log.into(), self.logs[&copy].head.clone());
+        // A target in memory that was lost begins empty.
+        let is_lost = self.logs[&copy].floor > 0 || copy.birth > 0;
+        let Some(origin) = self.checker.origins.get(&id).filter(|_| !is_lost).cloned() else {
             return;
         };
+        let target = &head.store;
         let (source, slots) = (&origin.store, origin.store.ownership().frozen);
         let (has, should) = (
             contents(target, Slots::ALL, target.time()),
@@ -196,10 +211,19 @@ impl World {
         reply: &Reply,
     ) {
         let (old, at) = (former.store.ownership(), former.position.get() + 1);
-        if let Some(order) = ClusterOrder::decode(bytes) {
+        let order = match ShardCommand::decode(bytes) {
+            Some(ShardCommand::Catalog(order)) => Some(ClusterOrder::Shards(order)),
+            _ => ClusterOrder::decode(bytes),
+        };
+        if let Some(order) = order {
             self.trace(format_args!(
                 "log {id} at {at}: {order:?} of {host}: {reply:?}"
             ));
+            let versions = [former, &self.logs[&id].head].map(|it| it.store.version_in_use());
+            if self.has_older_member() && versions[1] > versions[0].max(ShardCommand::VERSION) {
+                let invariant = "no member gets a command that it does not know (K6)";
+                self.fail(invariant, format_args!("{order:?}"));
+            }
             return self.on_order(&order, host, &catalog_of(former), reply);
         }
         let Some(command) = ShardCommand::decode(bytes) else {
@@ -215,12 +239,11 @@ impl World {
                 "log {id} at {at}: {command:?} of {host}: {reply:?}"
             ));
         }
+        self.check_slots(id, &command, reply);
         match command {
             ShardCommand::Fill { number, .. } => {
                 self.mark(Rare::LateChunk, old.is_filling() && number + 1 < old.chunks);
-                self.log(id)
-                    .first_chunk
-                    .get_or_insert_with(|| bytes.clone());
+                (self.log(id).first_chunk).get_or_insert_with(|| bytes.clone());
                 self.replace_leader_of_copy(id);
                 if !self.rng.one_in(4) {
                     return;
@@ -236,27 +259,15 @@ impl World {
                 self.mark(Rare::LateFreeze, generation < old.generation);
                 let is_refused = *reply == Reply::Nil;
                 self.mark(Rare::Skewed, generation == old.generation && is_refused);
-                // The moment that matters most.
-                self.ambush(id, host);
-                self.damage(id, host);
                 self.disturb_freeze(id, host, former);
             }
-            ShardCommand::Purge => self.mark(Rare::Purges, *reply == Reply::Nil),
-            ShardCommand::Catalog(order) => {
-                return self.on_order(
-                    &ClusterOrder::Shards(order),
-                    host,
-                    &catalog_of(former),
-                    reply,
-                );
-            }
-            _ => {}
+            _ => self.mark(Rare::Purges, *reply == Reply::Nil),
         }
         self.ambush(id, host);
     }
 
     /// Checks the index that a client gets for a write.
-    pub(crate) fn check_fence(&mut self, shard: ShardId, key: Key, fence: u64) {
+    fn check_fence(&mut self, shard: ShardId, key: Key, fence: u64) {
         if self.checker.given_up.contains(&shard) {
             return;
         }
@@ -287,15 +298,20 @@ impl World {
 
     /// Checks the histories of the clients, and ends the run.
     pub(crate) fn finish(&mut self) {
-        self.read_all_keys();
-        let mut history = std::mem::take(&mut self.checker.history);
-        let checker = &mut self.checker;
-        (checker.lossy).extend(checker.given_up.iter().map(|id| checker.data_sets[id]));
-        history.retain(|it| !self.checker.lossy.contains(&it.input.0.0));
-        let is_checked = |id: &ShardId| !self.checker.lossy.contains(&self.checker.data_set(*id));
+        // The last state of each key shows every loss.
+        for (shard, _) in self.catalog().catalog.serving() {
+            let log = &self.logs[&self.log_of(shard).expect("it has a leader")];
+            let (head, data_set) = (log.head.clone(), log.data_set);
+            self.rebuild(&head);
+            for key in (0..KEYS.len()).filter(|it| serves(head.store.ownership(), *it)) {
+                self.record((data_set, key), self.now, &head.store, &head.store);
+            }
+        }
+        let history = std::mem::take(&mut self.checker.history);
+        let is_checked = |id: &ShardId| self.checker.is_intact(self.checker.data_set(*id));
         let has_copy = self.checker.origins.keys().any(is_checked);
         self.mark(Rare::Linearizable, has_copy && !self.plan.is_calm);
-        if let Err((key, verdict)) = check_by_key(&Cell, &history, |input| input.0) {
+        if let Err((key, verdict)) = check_by_key(&Cell, &history, |input| input.key) {
             let stuck = match &verdict {
                 Verdict::Impossible(impossible) => history.get(impossible.stuck),
                 _ => None,

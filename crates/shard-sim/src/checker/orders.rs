@@ -9,6 +9,7 @@ use quorate_kv::catalog::{
     Catalog, Change, ClusterCatalog, ClusterOrder, Order, ShardId, State as Progress,
 };
 
+use super::catalog::broken_rule;
 use crate::log::State;
 use crate::rare::Rare;
 use crate::world::{World, ms};
@@ -37,15 +38,17 @@ impl World {
     ) {
         let (known, is_refused) = (self.catalog(), matches!(reply, Reply::Bulk(_)));
         self.check_catalog(order, is_refused, former, &known);
-        let is_concurrent =
-            matches!(reply, Reply::Bulk(why) if why.windows(9).any(|it| it == b"under way"));
-        self.mark(Rare::Concurrent, is_concurrent);
+        self.checker.catalogs.push(known.catalog.clone());
+        if let ClusterOrder::Copy(id, _) | ClusterOrder::Move(id, _) = order {
+            self.mark(Rare::Concurrent, former.catalog.change_of(*id).is_some());
+        }
         if !is_refused {
             self.note_order(order, former, &known);
         }
         let (is_ordered, is_abandoned) = match order {
             ClusterOrder::Shards(Order::Finish(number, _) | Order::Undo(number, _)) => {
                 let state = former.catalog.changes.get(number).map(|it| &it.state);
+                self.mark(Rare::Forgotten, state.is_none());
                 let undoes = matches!(order, ClusterOrder::Shards(Order::Undo(..)));
                 self.mark(Rare::LateUndo, undoes && state == Some(&Progress::Done));
                 self.mark(
@@ -112,6 +115,8 @@ impl World {
             );
         } else if !is_consistent(known) {
             self.fail("shards and logs agree (K6)", format_args!("{known:?}"));
+        } else if !is_refused && let Some(rule) = broken_rule(order, former, known) {
+            self.fail(rule, format_args!("{order:?} leads to {known:?}"));
         }
     }
 
@@ -131,6 +136,16 @@ impl World {
             ClusterOrder::Policy(number, policy, _) => {
                 self.checker.policies.insert(*number, *policy);
             }
+            ClusterOrder::Shards(Order::Start(number, host))
+                if known
+                    .catalog
+                    .changes
+                    .get(number)
+                    .is_some_and(|it| it.target.is_some()) =>
+            {
+                self.checker.starts.insert(*number, *host);
+                self.claim_copy(*number, *host);
+            }
             ClusterOrder::Cancel(_) => self.checker.policies.clear(),
             ClusterOrder::Copy(id, goal) => {
                 let shard = &former.catalog.shards[id];
@@ -140,8 +155,12 @@ impl World {
             }
             ClusterOrder::GiveUp(id, _) => {
                 self.checker.given_up.insert(*id);
-                let log = self.log_of(*id).map(|it| &self.logs[&it]);
-                self.mark(Rare::GivenUp, log.is_some_and(|it| it.head.epoch > 0));
+                let last = self
+                    .log_of(*id)
+                    .map(|it| self.logs[&it].head.position.get());
+                self.mark(Rare::GivenUp, last > Some(0));
+                let fence = former.catalog.shards[id].index_base + last.unwrap_or(0);
+                self.check_index_base(known.catalog.last_shard, fence);
             }
             ClusterOrder::TakeOver { hosts, .. } if former.placement.is_inherited => {
                 for (_, change) in former.catalog.open_changes() {
@@ -164,6 +183,20 @@ impl World {
         for (id, shard) in &known.catalog.shards {
             let number = shard.data_set * (1 + self.checker.drops);
             self.checker.data_sets.insert(*id, number);
+        }
+    }
+
+    /// Checks that a new shard counts on from the last `fence` that its slots have had.
+    fn check_index_base(&mut self, id: ShardId, fence: u64) {
+        let base = self
+            .catalog()
+            .catalog
+            .shards
+            .get(&id)
+            .map(|it| it.index_base);
+        if base < Some(fence) {
+            let invariant = "the fence of a key never falls (K3)";
+            self.fail(invariant, format_args!("shard {id} begins at {base:?}"));
         }
     }
 
@@ -251,8 +284,12 @@ impl World {
             let own = state.store.ownership();
             (own.generation, own.frozen) == (source.generation, change.goal.slots)
         };
-        if let Some(origin) = self.checker.frozen.get(&id).filter(is_it) {
-            self.checker.origins.insert(target, origin.clone());
+        let origin = self.checker.frozen.get(&id).filter(is_it).cloned();
+        if let Some((origin, copy)) = origin.zip(self.log_of(target)) {
+            self.check_index_base(target, source.index_base + origin.position.get());
+            self.checker.origins.insert(target, origin);
+            self.check_copy(copy);
+            self.check_voters(change, source.generation);
         } else {
             let invariant = "the target equals the frozen slots (K2)";
             self.fail(invariant, format_args!("shard {id} was not frozen"));

@@ -3,7 +3,6 @@
 use quorate_cluster::{CopyId, Log};
 use quorate_core::NodeId;
 use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
-use quorate_kv::store::Slots;
 
 use crate::log::FIRST;
 use crate::world::World;
@@ -76,12 +75,6 @@ impl World {
                 "shard {id} {problem}: {own:?}, voters {:?}, {shard:?}",
                 members.voters()
             ));
-        }
-        for data_set in catalog.data_sets.keys() {
-            let shards = catalog.serving().filter(|(_, it)| it.data_set == *data_set);
-            if shards.map(|(_, it)| it.slots.len()).sum::<u16>() != Slots::COUNT {
-                return Some(format!("database {data_set} does not have each slot once"));
-            }
         }
         for (id, host) in &self.hosts {
             let wanted: Vec<_> = catalog.logs_of(*id).into_iter().map(copy).collect();

@@ -15,6 +15,7 @@ pub(crate) mod read;
 pub(crate) mod script;
 pub(crate) mod session;
 pub(crate) mod set;
+pub(crate) mod simulated;
 pub(crate) mod subscription;
 pub(crate) mod table;
 mod write;
