@@ -11,6 +11,9 @@ pub enum Retention {
     Partial,
     /// Nothing. If another member has met it before, everything that it confirmed then is lost.
     Nothing,
+    /// Nothing, and it may have confirmed entries although the members that it reaches have never met it. Unless it
+    /// [founds](crate::Replica::found) its cluster or is its first primary, it has to be readmitted.
+    NothingUnlessFounder,
     /// Possibly nothing, although its disk should have kept everything: it was damaged, lost or put back to an earlier state.
     ///
     /// Unlike after [`Self::Partial`], the member waits until it has taken back what it had confirmed, or a quorum of the others has

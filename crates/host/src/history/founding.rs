@@ -144,7 +144,12 @@ impl<D: Disk> Admission<D> {
         let quorum = others
             .iter()
             .filter(|one| one.record.ballots.promised == promised);
-        if is_ready && let Some(disks) = self.founding_disks(now, quorum.clone()) {
+        if is_ready && let Some(mut disks) = self.founding_disks(now, quorum.clone()) {
+            if self.files.is_none() {
+                // Any other member would have to be readmitted.
+                disks.extend(others.iter().map(|one| (one.id(), one.record.disk)));
+            }
+
             let founders = self.own.founders.clone();
             let has_own_sessions = others.iter().all(Credentials::knows_own_sessions);
             self.propose(
@@ -191,8 +196,10 @@ impl<D: Disk> Admission<D> {
             record.peers = others
                 .map(|(id, disk)| (id, KnownDisk::of_id(disk)))
                 .collect();
+            record.ballots = Ballots::default();
         }
-        (record.history, record.ballots) = (Some(proposal.history), Ballots::default());
+        // Without files it keeps no peers, so only its ballot tells the others that they are founders.
+        record.history = Some(proposal.history);
         record.standing = Standing::Admitted;
         self.has_founded = true;
     }

@@ -178,9 +178,18 @@ impl<D: Disk> Admission<D> {
             self.adopt(theirs);
             self.own.record.restored = theirs.record.restored;
             self.own.record.standing = Standing::Admitted;
-            self.has_founded = true;
+            self.has_founded = self.files.is_some() || self.follow_founding(theirs);
         }
         Ok(())
+    }
+
+    /// Returns `true` if this process, which keeps no files, is a founder of the history of `theirs`.
+    /// Any other may have had an earlier start in it, which that member need not have met.
+    fn follow_founding(&mut self, theirs: &Credentials) -> bool {
+        let record = &mut self.own.record;
+        record.ballots.clone_from(&theirs.record.ballots);
+        let accepted = record.ballots.accepted.as_ref();
+        accepted.is_some_and(|(_, it)| it.disks.get(&record.member) == Some(&record.disk))
     }
 
     /// Takes the history of a member, and the start numbers that it knows of this id.

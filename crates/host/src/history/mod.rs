@@ -182,7 +182,7 @@ impl<D: Disk> Admission<D> {
     /// Returns how much of its confirmed data the member has at this start.
     pub(crate) fn retention(&self) -> Retention {
         let Some(Files { run, .. }) = &self.files else {
-            return Retention::Nothing;
+            return Retention::NothingUnlessFounder;
         };
         let is_held = match self.own.record.standing {
             Standing::Empty => self.start.settings.repairs,
@@ -403,7 +403,8 @@ impl<D: Disk> Admission<D> {
                 Ok(()) => {
                     self.own.serial += 1;
                     outcome.changed = true;
-                    outcome.has_founded = has_founded && self.start.settings.repairs;
+                    let is_awaited = self.start.settings.repairs || self.files.is_none();
+                    outcome.has_founded = has_founded && is_awaited;
                     outcome.disconnect = self.own.record.replaced_since(&before);
                     self.log_change(&before);
                 }

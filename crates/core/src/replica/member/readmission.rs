@@ -82,7 +82,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return false;
         }
         // Handled only once, because the sender repeats this after the readmission.
-        if info.met_former && self.returning.retention == Retention::Nothing {
+        let has_lost = match self.returning.retention {
+            Retention::Nothing => info.met_former,
+            // Nobody could readmit a first primary that starts after the others.
+            Retention::NothingUnlessFounder => {
+                info.met_former || self.log.status().leader != Some(self.config.id)
+            }
+            _ => false,
+        };
+        if has_lost {
             self.returning.retention = Retention::Partial;
             self.exclude(now);
             // Ends a campaign of this member.
