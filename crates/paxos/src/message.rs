@@ -28,6 +28,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
+use quorate_core::parts::list_limit;
 use quorate_core::{
     Batch, CommitInfo, Configuration, NodeId, Position, Ranges, SnapshotMeta, VisitBatches,
 };
@@ -187,7 +188,7 @@ impl Accepted {
         let next = chosen.next().get();
         let behind = taken.runs().iter().filter(|run| run.1 > next);
         let cut = behind.map(|run| (run.0.max(next), run.1));
-        cut.take(Self::RUNS_MAX).collect()
+        cut.take(list_limit(Self::RUNS_MAX, 1)).collect()
     }
 
     fn is_sane(&self) -> bool {

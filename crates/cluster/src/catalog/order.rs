@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_core::parts::list_limit;
 use quorate_core::{Configuration, Durability, Epoch, NodeId, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -487,7 +488,10 @@ impl Catalog {
 
     fn add_change(&mut self, change: Change) -> u32 {
         let ended = self.changes.iter().rev().filter(|(_, it)| !it.is_open());
-        let old: Vec<_> = ended.skip(Self::ENDED_MAX).map(|(id, _)| *id).collect();
+        let old: Vec<_> = ended
+            .skip(list_limit(Self::ENDED_MAX, 1))
+            .map(|(id, _)| *id)
+            .collect();
         self.changes.retain(|id, _| !old.contains(id));
         self.last_change += 1;
         self.changes.insert(self.last_change, Arc::new(change));

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::parts::list_limit;
 use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
 
 use self::copies::Kept;
@@ -366,7 +367,7 @@ impl Keeper {
         // An older copy of a sole voter could commit anything.
         let has_orders = !self.orders.is_empty() && self.is_confirmed();
         if has_orders && !std::mem::replace(&mut self.pending.proposal, true) {
-            self.orders.truncate(ORDERS_MAX);
+            self.orders.truncate(list_limit(ORDERS_MAX, 4));
             self.pending.not_before = now + TICK.0 / 10;
             (self.actions).push(Action::Propose(std::mem::take(&mut self.orders)));
         }

@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Replica;
+use crate::parts::list_limit;
 use crate::{
     BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, StateMachine, Timestamp,
     fields,
@@ -55,8 +56,9 @@ impl Skipped {
     /// Records that `count` commands from `first` on had no effect.
     pub(crate) fn insert(&mut self, first: Position, count: u64) {
         self.ranges.insert(first.get(), first.get() + count);
-        if self.ranges.runs().len() > Self::RANGES_MAX {
-            let (_, end) = self.ranges.runs()[Self::RANGES_MAX / 2];
+        let limit = list_limit(Self::RANGES_MAX, 4);
+        if self.ranges.runs().len() > limit {
+            let (_, end) = self.ranges.runs()[limit / 2];
             self.forget_upto(Position(end - 1));
         }
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use quorate_core::parts::list_limit;
 use quorate_core::{ClusterId, Founders, Incarnation, Life, NodeId};
 use quorate_journal::{Disk, HistoryFile, JournalError};
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,8 @@ use crate::Settings;
 
 /// Number of its own starts that a directory remembers.
 const STARTS_MAX: usize = 64;
+/// Number of further ones that it remembers while no peer accepts it.
+const UNCHECKED_MAX: usize = 16;
 
 /// Id and founders of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,9 +170,20 @@ impl Record {
         self.starts.last().copied().unwrap_or_default()
     }
 
+    /// Adds a start. If there are too many, one goes that no peer has accepted. A peer that knows it
+    /// nevertheless causes a needless repair, but no loss.
     pub(super) fn add_start(&mut self, life: Life) {
         self.starts.push(life);
-        if self.starts.len() > STARTS_MAX {
+        let limit = list_limit(STARTS_MAX, 1);
+        if self.starts.len() > limit + UNCHECKED_MAX {
+            self.starts.remove(limit);
+        }
+    }
+
+    /// Replaces the oldest starts by their range, once a peer has accepted this directory. Until then
+    /// it may be an older copy, and the range would hide the later starts of the original.
+    pub(super) fn forget_starts(&mut self) {
+        while self.starts.len() > list_limit(STARTS_MAX, 1) {
             let oldest = self.starts.remove(0);
             let first = self.forgotten.map_or(oldest, |(first, _)| first);
             self.forgotten = Some((first, oldest));
@@ -368,12 +382,29 @@ mod tests {
     #[test]
     fn a_peer_that_was_down_for_many_starts_accuses_nobody() {
         let mut own = record(1, 10, &[]);
-        (10..200).for_each(|start| own.add_start(Life(2 * start)));
+        for start in 10..200 {
+            own.add_start(Life(2 * start));
+            own.forget_starts();
+        }
         let knows = |start| KnownDisk {
             start: Life(start),
             ..KnownDisk::of_id(own.disk)
         };
         assert!(!own.is_outdated_by(&knows(20)) && !own.is_outdated_by(&knows(398)));
         assert!(own.is_outdated_by(&knows(19)) && own.is_outdated_by(&knows(397)));
+    }
+
+    #[test]
+    fn an_older_copy_is_noticed_after_any_number_of_starts_without_a_peer() {
+        let mut copy = record(1, 10, &[]);
+        copy.add_start(Life(5));
+        let knows = |start| KnownDisk {
+            start: Life(start),
+            ..KnownDisk::of_id(Incarnation(10))
+        };
+        (100..400).for_each(|start| copy.add_start(Life(start)));
+        assert!(copy.is_outdated_by(&knows(6)) && !copy.is_outdated_by(&knows(5)));
+        assert_eq!(copy.starts.len(), STARTS_MAX + UNCHECKED_MAX);
+        assert_eq!(copy.last_start(), Life(399));
     }
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::parts::list_limit;
 use quorate_core::{Instant, Life, NodeId};
 
 use super::{FrameHeader, Greeting, LogName};
@@ -127,7 +128,7 @@ impl<T> LogPeers<T> {
         }
         peer.is_astray = true;
         let held: usize = self.held.iter().map(|(_, _, bytes, _)| bytes + 256).sum();
-        if is_own && held < HELD_BYTES_MAX {
+        if is_own && held < list_limit(HELD_BYTES_MAX, 64) {
             self.held.push((from, header, bytes, message));
         }
         None

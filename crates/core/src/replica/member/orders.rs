@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::parts::list_limit;
 use crate::{Change, Epoch, Instant, Life, NodeId, Position, Rejection, Report, Serial, Ticket};
 
 /// Order that a follower forwards to the leader.
@@ -114,7 +115,7 @@ impl Orders {
 
     /// Stores an order. Returns the recipient of an older order that ends because of the limit.
     pub(crate) fn take(&mut self, inner: Ticket, asked: Asked, order: Order) -> Option<Asked> {
-        let full = self.open.len() >= Self::MAX;
+        let full = self.open.len() >= list_limit(Self::MAX, 2);
         let oldest = full.then(|| self.open.pop_front()).flatten();
         self.open.push_back(Open {
             inner,

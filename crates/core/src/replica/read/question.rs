@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
+use crate::parts::list_limit;
 use crate::{Epoch, NodeId, Position, SenderInfo, Serial, Ticket, Timestamp};
 
 /// Question to the leader.
@@ -55,7 +56,7 @@ impl OpenQuestions {
 
     /// Stores a question. Returns `false` if there are too many.
     pub(crate) fn insert(&mut self, ticket: Ticket, asker: Asker) -> bool {
-        let fits = self.0.len() < Self::MAX;
+        let fits = self.0.len() < list_limit(Self::MAX, 2);
         if fits {
             self.0.insert(ticket, asker);
         }

@@ -17,6 +17,7 @@ use core::time::Duration;
 use super::awaited::{Awaited, Waiting};
 use super::level::{ReadLevel, ReadOptions, ReadStamp};
 use super::question::{OpenQuestions, Question, ReadFrom};
+use crate::parts::list_limit;
 use crate::replica::{ReplicaConfig, RequestError};
 use crate::time::{earlier, earliest, pop_due};
 use crate::{Epoch, Instant, Position, Rejection, Serial, Ticket, Timestamp};
@@ -217,7 +218,7 @@ impl Reads {
     }
 
     fn begin(&mut self, now: Instant, lease: bool) {
-        if self.rounds.len() >= Self::ROUNDS_MAX {
+        if self.rounds.len() >= list_limit(Self::ROUNDS_MAX, 2) {
             // A round whose reads have all been rejected makes room.
             let empty = self.rounds.iter().position(|round| round.reads.is_empty());
             let Some(empty) = empty else { return };

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::parts::list_limit;
 use crate::replica::ReplicaConfig;
 use crate::{Instant, NodeId, Position, SnapshotMeta};
 
@@ -70,7 +71,7 @@ impl Serving {
     /// Queues a request. It is dropped if there are too many, because the receiver asks again or elsewhere.
     pub(crate) fn ask(&mut self, now: Instant, asked: Asked) {
         self.receivers.retain(|_, to| to.asked + HELD > now);
-        if self.is_crowded(now, asked.to) || self.waiting.len() >= WAITING_MAX {
+        if self.is_crowded(now, asked.to) || self.waiting.len() >= list_limit(WAITING_MAX, 2) {
             return;
         }
         let receiver = Receiver {

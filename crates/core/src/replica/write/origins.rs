@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::parts::list_limit;
 use crate::replica::digest::mix;
 use crate::{Life, NodeId, Ranges};
 
@@ -105,7 +106,7 @@ impl Run {
         }
         self.applied.insert(start, end);
         let mut floor = self.applied.gap(self.floor);
-        if self.applied.runs().len() > Origins::GAPS_MAX {
+        if self.applied.runs().len() > list_limit(Origins::GAPS_MAX, 2) {
             floor = floor.max(self.applied.runs()[0].1);
         }
         if floor > self.floor {
