@@ -30,7 +30,8 @@ pub enum DiskFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnsyncedPart {
-    /// Creations, renames and removals. The first one that is lost takes all later ones with it.
+    /// Creations, renames and removals. One that is lost takes all later ones with it, unless
+    /// [names are unordered](MemDisk::set_unordered_names).
     Directory,
     /// Lengths and sectors of one file.
     File,
@@ -77,6 +78,12 @@ impl MemDisk {
     /// failure can then leave zeros at the end.
     pub fn set_separate_lengths(&self, separate: bool) {
         self.lock().separate_lengths = separate;
+    }
+
+    /// Lets a creation, rename or removal survive a power failure although an earlier one of other
+    /// names is lost, as POSIX allows.
+    pub fn set_unordered_names(&self, unordered: bool) {
+        self.lock().unordered_names = unordered;
     }
 
     /// Makes reads return fewer bytes than requested.

@@ -62,6 +62,9 @@ struct Arguments {
     /// Corrupt more disks than a cluster can survive. It may then stop, but not violate a guarantee.
     #[arg(long)]
     unsafe_disks: bool,
+    /// Limit bounded lists to a few items, so that they overflow.
+    #[arg(long)]
+    short_lists: bool,
     /// Stop after this number of failures.
     #[arg(long, default_value_t = 5)]
     failures: usize,
@@ -119,6 +122,9 @@ enum Log {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.short_lists {
+        quorate_core::parts::shorten_lists();
+    }
     if arguments.differential {
         return differential(&arguments);
     }
@@ -300,6 +306,7 @@ fn flags(arguments: &Arguments, kept: Option<&str>) -> String {
         arguments
             .minutes
             .map(|minutes| format!(" --minutes {minutes}")),
+        arguments.short_lists.then(|| " --short-lists".to_owned()),
         arguments.unsafe_disks.then(|| " --unsafe-disks".to_owned()),
     ];
     flags.into_iter().flatten().collect()

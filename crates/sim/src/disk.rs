@@ -24,7 +24,7 @@ pub enum Survival {
     Everything,
     /// The first writes, up to a random one.
     Prefix,
-    /// Random sectors, as after torn writes.
+    /// Random sectors, as after torn writes, and random changes of names.
     Sectors,
 }
 
@@ -39,8 +39,8 @@ impl Survival {
             *survives = match self {
                 Self::Nothing => false,
                 Self::Everything => true,
-                Self::Sectors if is_file => rng.one_in(2),
-                Self::Prefix | Self::Sectors => Some(index) < prefix,
+                Self::Sectors => rng.one_in(2),
+                Self::Prefix => Some(index) < prefix,
             };
         }
     }
@@ -93,8 +93,8 @@ impl Rot {
 /// One data directory of a member, in memory. Clones refer to the same directory.
 ///
 /// A write is visible at once and survives the end of the process. It survives a loss of power only once its file is synced.
-/// Until then, [`Survival`] decides which of its 512-byte sectors survive. Names survive in order: a prefix of the
-/// creations, renames and removals since the last sync of the directory.
+/// Until then, [`Survival`] decides which of its 512-byte sectors survive, and which of the creations, renames and
+/// removals since the last sync of the directory. Only those of one name keep their order.
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     state: Rc<RefCell<State>>,
@@ -146,6 +146,7 @@ impl State {
     fn new(rng: Rng, process: u64) -> Self {
         let files = MemDisk::new();
         files.set_separate_lengths(true);
+        files.set_unordered_names(true);
         Self {
             content: DiskCopy {
                 files,

@@ -13,6 +13,7 @@ pub const RARE: &[&str] = &[
     "a member started from a snapshot",
     "a member started from a snapshot and the entries behind it",
     "a member stopped because its disk failed",
+    "a message of a former epoch was repeated",
     "a message of a past life arrived",
     "a client with a session asked twice at once",
     "a reply of a session was given again",
@@ -28,6 +29,7 @@ pub const RARE: &[&str] = &[
     "another list of founders was refused",
     "power was lost in a call",
     "power was lost in a recovery",
+    "the disk of another member was refused",
     "what was under way was lost with its connection",
 ];
 
@@ -96,4 +98,8 @@ pub(crate) const HISTORIES: &[&str] = &[
     "a former directory was put back",
     "a second cluster was founded",
     "a retired or damaged directory was readmitted",
+    "an empty directory ran for a while, and was then refused",
 ];
+
+/// Rare state of Multi-Paxos.
+pub(crate) const UNEQUAL_READMISSION: &str = "a new disk was readmitted by unequal quorums";

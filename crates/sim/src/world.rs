@@ -11,7 +11,7 @@
 //! | `engine.rs`, `io.rs`, `turns.rs` | an engine of any protocol, its I/O, and one iteration |
 //! | `process.rs`, `directory.rs` | start and end of processes, and of the logs of a host |
 //! | `journal.rs`, `snapshots.rs` | work of the threads that use the disk |
-//! | `messages.rs`, `connections.rs`, `admission.rs` | the ways of a message, and who may send one |
+//! | `messages.rs`, `stragglers.rs`, `connections.rs`, `admission.rs` | the ways of a message, and who may send one |
 //! | `clients.rs`, `orders.rs`, `operator.rs`, `programs.rs` | clients and operators |
 //! | `cluster/` | keepers that place the logs, with their own faults and invariants |
 //! | `faults.rs`, `phases.rs`, `checks.rs` | faults, their end, and the invariants |
@@ -35,6 +35,7 @@ mod phases;
 mod process;
 mod programs;
 mod snapshots;
+mod stragglers;
 mod turns;
 
 use std::collections::BTreeMap;

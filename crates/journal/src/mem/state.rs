@@ -26,6 +26,8 @@ pub(super) struct State {
     pub(super) copies: bool,
     /// Set if a write that extends a file changes its length first.
     pub(super) separate_lengths: bool,
+    /// Set if changes of different names can become durable in any order.
+    pub(super) unordered_names: bool,
     pub(super) short_reads: bool,
 }
 
@@ -196,9 +198,14 @@ impl State {
             flags
         };
         let flags = survivors(UnsyncedPart::Directory, self.moves.len());
-        let kept = flags.iter().take_while(|survives| **survives).count();
-        for change in self.moves.drain(..).take(kept) {
-            change.apply(&mut self.durable_names);
+        let mut lost = Vec::new();
+        for (change, survives) in self.moves.drain(..).zip(flags) {
+            let precedes = |other: &Move| !self.unordered_names || other.shares_name(&change);
+            if survives && !lost.iter().any(precedes) {
+                change.apply(&mut self.durable_names);
+            } else {
+                lost.push(change);
+            }
         }
         for inode in &mut self.inodes {
             // After a failed sync, the cache differs although no change is left.
@@ -293,6 +300,17 @@ fn sectors(mut offset: u64, mut bytes: &[u8]) -> impl Iterator<Item = Change> {
 }
 
 impl Move {
+    fn names(&self) -> [&str; 2] {
+        match self {
+            Self::Link(name, _) | Self::Unlink(name) => [name, name],
+            Self::Rename(from, to) => [from, to],
+        }
+    }
+
+    fn shares_name(&self, other: &Self) -> bool {
+        self.names().iter().any(|name| other.names().contains(name))
+    }
+
     fn apply(self, names: &mut BTreeMap<String, usize>) {
         match self {
             Self::Link(name, inode) => {

@@ -1,5 +1,6 @@
 //! Checks that the feed of changes shows exactly the applied commands.
 
+use quorate_core::parts::list_limit;
 use quorate_core::{AppliedCommands, Position, Timestamp};
 
 use super::{Checkers, Verdict, Violation, fingerprint};
@@ -19,7 +20,8 @@ impl Checkers {
     ) -> Verdict {
         let member = host + 1;
         let Some(found) = found else {
-            if from <= self.applied.dropped {
+            // A member forgets which commands had no effect, if there are too many.
+            if from <= self.applied.dropped || list_limit(false, true) {
                 return Ok(());
             }
             let what = format!("member {member} has lost {from}, which no log has dropped");

@@ -27,6 +27,9 @@ pub enum HistoryFault {
     Cut(usize, usize),
     /// The member stops, and starts on an empty directory at the end.
     Lose(usize),
+    /// The same, but it starts without `--repair` until it is refused. This needs members that have
+    /// all met it, because others would let it vote.
+    LoseWithoutRepair(usize),
     /// The same for all members, which then found another cluster.
     LoseAll,
     /// The member stops, and starts at the end on a directory that it had before.
@@ -52,12 +55,15 @@ impl Plan {
         !Rng::new(self.seed ^ 0x7265_7061_6972).one_in(5)
     }
 
-    /// Returns the settings of its members. Their quorums are majorities, as those of the server are.
-    pub(crate) fn cluster_of_majorities(&self) -> Cluster {
-        Cluster {
-            changes: true,
-            ..self.cluster()
+    /// Returns the settings of its members. Their quorums are majorities, as those of the server are,
+    /// unless four or more run Multi-Paxos. Those may have unequal quorums that do without one member.
+    pub(crate) fn cluster_with_repairs(&self, protocol: &impl Protocol) -> Cluster {
+        let mut cluster = self.cluster();
+        cluster.changes = self.voters() < 4 || protocol.rules(&cluster).chained;
+        if !cluster.changes {
+            cluster.left = self.voters() - 1;
         }
+        cluster
     }
 }
 
@@ -68,7 +74,7 @@ impl ExtendedPlan {
         let options = options.of(protocol);
         if (seed % 7 == 6 || seed >= HISTORY_SEEDS) && protocol.readmits() {
             let drawn = draw(seed, &options);
-            if protocol.guarantee(&drawn.plan.cluster_of_majorities()) == Guarantee::Kept {
+            if protocol.guarantee(&drawn.plan.cluster_with_repairs(protocol)) == Guarantee::Kept {
                 return drawn;
             }
         }
@@ -171,8 +177,30 @@ fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
         extra
             .extend(faults.map(|(at, it)| ExtraFault::new(at, lasts, ExtraFaultKind::History(it))));
     }
+    if plan.allows_repairs() && rng.one_in(3) {
+        let at = Moment(plan.heals.0 / 8 + rng.below(plan.heals.0 / 2));
+        extra.extend(lonely_start(at, victim, plan.members, rng.one_in(2)));
+    }
     extra.sort_by_key(|fault| fault.at);
     extra
+}
+
+/// Returns faults after which `victim` runs and restarts for a while before it meets its cluster: on
+/// an empty directory, or on an older copy.
+fn lonely_start(
+    at: Moment,
+    victim: usize,
+    members: usize,
+    is_empty: bool,
+) -> impl Iterator<Item = ExtraFault> {
+    let first = if is_empty {
+        (1_450, 100, HistoryFault::LoseWithoutRepair(victim))
+    } else {
+        (0, 1_550, HistoryFault::OlderCopy(victim))
+    };
+    let restarts = [4_000, 4_500].map(|after| (after, 10, HistoryFault::Down(victim)));
+    let cuts = (0..members).map(move |one| (1_500, 4_000, HistoryFault::Cut(victim, one)));
+    from_steps(at, [first].into_iter().chain(restarts).chain(cuts))
 }
 
 /// Returns faults after which a disk of `victim` comes back, and reaches only a member that has
@@ -190,8 +218,15 @@ fn unmet_successor(
     ];
     let rest = (0..members).filter(move |one| *one != other);
     let cuts = rest.map(move |one| (7_900, 2_000, HistoryFault::Cut(victim, one)));
-    let faults = steps.into_iter().chain(cuts);
-    faults.map(move |(after, lasts, fault)| {
+    from_steps(at, steps.into_iter().chain(cuts))
+}
+
+/// Returns faults from their delays after `at` and their durations, in milliseconds.
+fn from_steps(
+    at: Moment,
+    steps: impl Iterator<Item = (u64, u64, HistoryFault)>,
+) -> impl Iterator<Item = ExtraFault> {
+    steps.map(move |(after, lasts, fault)| {
         let [after, lasts] = [after, lasts].map(Duration::from_millis);
         ExtraFault::new(at.after(after), lasts, ExtraFaultKind::History(fault))
     })

@@ -77,6 +77,7 @@ const RARE: &[&str] = &[
     "the other logs served beside a stalled one",
     "the shared journal failed",
     "the shared journal was replaced",
+    "a damaged host was refused without a repair",
     "two histories of a log met",
 ];
 

@@ -219,6 +219,7 @@ impl Protocol for PaxosProtocol {
             FORGOTTEN,
             FILLED,
             CARRIED,
+            crate::rare::UNEQUAL_READMISSION,
         ];
         [&own, STOP_SIGNS].concat()
     }

@@ -172,6 +172,9 @@ impl World<'_> {
         let has_changed = running.state.status.configured > Position::ZERO;
         self.decide(at, None, Admission::tick)?;
         self[at].facts.has_seen_change |= has_changed;
+        let has_room = self.hosts[at.host].full_until < self[at].facts.last_start;
+        let facts = &self[at].facts;
+        self[at].facts.is_alone |= facts.is_voting && has_room && self.is_only_voter(at);
         self.set_wake(at);
         Ok(())
     }

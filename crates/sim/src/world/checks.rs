@@ -84,7 +84,10 @@ impl World<'_> {
             what,
         )?;
         self.check_reserve(at)?;
-        self.follow_switch(at);
+        self.follow_switch(at)?;
+        self.follow_stragglers(at)?;
+        self.note_voters(at);
+        self.check_memory(at)?;
         let (status, facts) = (self.running(at).state.status, &mut self[at].facts);
         (facts.configured, facts.durable) = (status.configured, status.durable);
         let Some(history) = self[at].facts.history else {

@@ -85,6 +85,13 @@ impl World<'_> {
                     self.line(at, |_| format!("repaired with {keep:?}: {moved:?}"));
                     self.mark_if_dead(at.host, "a repair was cut off");
                     moved?;
+                    let what = || "its only copy was repaired".to_owned();
+                    self.ensure(
+                        !self[at].facts.is_alone,
+                        at,
+                        "no copy is given up (H6)",
+                        what,
+                    )?;
                     self[at].repair = None;
                 }
                 self.open(at, &directory)?;

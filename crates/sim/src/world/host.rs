@@ -16,6 +16,7 @@ use super::directory::Task;
 use super::engine::{AnyEngine, State};
 use super::journal::Process;
 use super::messages::{Message, Origin};
+use super::stragglers::Stragglers;
 use super::{Family, World};
 use crate::clock::MemberClock;
 use crate::disk::{DiskCopy, SimDisk};
@@ -62,6 +63,7 @@ pub(super) struct Host<'a> {
     pub(super) last_frames: [[Moment; 2]; PLACES_MAX],
     /// Latest process of each member whose frame has arrived.
     pub(super) heard: [u64; PLACES_MAX],
+    pub(super) stragglers: Stragglers,
 }
 
 /// Fate of the disk of a member whose peers do not check its directory.
@@ -88,6 +90,8 @@ pub(super) struct Losses {
     pub(super) put_back: Option<Moment>,
     /// `true` if the disk lost data that it should have kept, and an operator has repaired it.
     pub(super) is_repaired: bool,
+    /// `true` if it starts without `--repair` until it is refused, unlike the other members.
+    pub(super) lacks_repair: bool,
 }
 
 /// Place of a log on a host.
@@ -216,6 +220,7 @@ impl World<'_> {
             incoming: BTreeMap::new(),
             last_frames: [[Moment::START; 2]; PLACES_MAX],
             heard: [0; PLACES_MAX],
+            stragglers: Stragglers::default(),
         });
         for history in &mut self.histories {
             history.checkers.add_host(member);

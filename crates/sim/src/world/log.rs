@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::{Epoch, Incarnation, NodeId, Position, Rng};
+use quorate_core::{Epoch, Incarnation, Life, NodeId, Position, Rng};
 use quorate_host::{HistoryId, LogName};
 
 use super::directory::Task;
@@ -52,7 +52,7 @@ impl<'a> LogPlan<'a> {
             kind: protocol.for_log(),
             workload: Box::new(Typed::new(workload)),
             cluster: if extended.has_histories() {
-                extended.plan.cluster_of_majorities()
+                extended.plan.cluster_with_repairs(protocol)
             } else {
                 extended.cluster()
             },
@@ -77,6 +77,10 @@ pub(super) struct Log<'a> {
     pub(super) has_replied: bool,
     /// `true` once a member has switched the version of commands.
     pub(super) has_switched: bool,
+    /// First start of each member in each history, if the log is in memory.
+    pub(super) first_starts: BTreeMap<(HistoryId, usize), Life>,
+    /// First log index at which an old program has halted.
+    pub(super) halted_at: Option<Position>,
     /// `true` once one of its directories was lost, damaged or removed.
     pub(super) has_lost: bool,
     /// `true` once an operator has tried to change its members.
@@ -100,6 +104,8 @@ impl<'a> Log<'a> {
             load: log.load,
             has_replied: false,
             has_switched: false,
+            halted_at: None,
+            first_starts: BTreeMap::new(),
             has_lost: false,
             may_have_changed: false,
             is_ordered: false,

@@ -36,7 +36,7 @@ pub(super) struct Message {
     /// `true` if it came from a voter whose disk was retired by then.
     pub(super) is_retired: bool,
     is_bulk: bool,
-    is_order: bool,
+    pub(super) is_order: bool,
     text: Option<String>,
     bytes: Bytes,
 }
@@ -57,6 +57,7 @@ impl World<'_> {
         self.running_mut(at).has_asked |= about.asks_for_read_index;
         let mut message = self.message(at, to, bytes);
         (message.is_bulk, message.is_order, message.text) = (is_bulk, about.is_order, about.text);
+        self.note_straggler(index(to), &message, &about.claims);
         match self.family {
             Family::Faults => self.send_directly(index(to), &message),
             Family::Histories => self.send_packet(at.host, (to, is_bulk), Packet::Message(message)),

@@ -36,6 +36,8 @@ pub(super) enum Exit {
     /// The content of the disk is corrupt, missing or outdated. The member does not start again,
     /// unless a repair keeps this part.
     Refused(String, Option<Keep>),
+    /// The program cannot read a whole snapshot.
+    Unreadable(String),
     /// The member has learned its founders or a higher start number.
     Restart,
     /// The state machine cannot go on.
@@ -60,6 +62,7 @@ impl From<RecoveryError> for Exit {
             RecoveryError::Snapshots(SnapshotError::Io { .. } | SnapshotError::Full { .. }) => {
                 Self::Disk(error.to_string())
             }
+            RecoveryError::MalformedSnapshot(..) => Self::Unreadable(error.to_string()),
             error => Self::Refused(error.to_string(), error.keep()),
         }
     }
@@ -103,7 +106,7 @@ impl<'a> World<'a> {
         };
         let mut settings = Settings::new(ClusterId(0x51), id(self.hosts[host].member), journal);
         settings.chunk_bytes = self.plan.around.chunk_bytes;
-        settings.repairs = self.allows_repairs();
+        settings.repairs = self.allows_repairs() && !self.hosts[host].losses.lacks_repair;
         settings
     }
 
@@ -120,6 +123,7 @@ impl<'a> World<'a> {
 
     pub(super) fn on_start(&mut self, host: usize) -> Verdict {
         let (one, at) = (&self.hosts[host], At::only(host));
+        let is_refused = one.losses.is_refused;
         if one.process.is_some()
             || !one.is_mounted
             || one.down_until > self.now
@@ -127,9 +131,10 @@ impl<'a> World<'a> {
         {
             return Ok(());
         }
+        self.check_foreign_start(host)?;
         let done = if self.family == Family::Hosts {
             self.start_host(host)
-        } else if matches!(self[at].task, Task::Nothing) || one.losses.is_refused {
+        } else if matches!(self[at].task, Task::Nothing) || is_refused {
             Ok(())
         } else {
             self.attempt(at, |this| this.start_member(at))
@@ -142,7 +147,10 @@ impl<'a> World<'a> {
     fn start_host(&mut self, host: usize) -> Verdict {
         self.aim(host, 60);
         let (disk, environment) = (self.hosts[host].disk.clone(), self.environment(host));
-        let opened = LogDirectory::open(disk.clone(), &self.settings(host), environment);
+        let mut settings = self.settings(host);
+        settings.repairs = !self.hosts[host].is_journal_damaged || !self.rng.one_in(3);
+        self.note_start(host, settings.repairs);
+        let opened = LogDirectory::open(disk.clone(), &settings, environment);
         self.line(At::only(host), |_| {
             format!("host starts: {:?}", opened.as_ref().map(drop))
         });
@@ -151,6 +159,13 @@ impl<'a> World<'a> {
             Ok(opened) => opened,
             Err(JournalError::Io { .. } | JournalError::NoRoom { .. }) => {
                 self.crash(host, None);
+                return Ok(());
+            }
+            // The operator starts it again with `--repair`.
+            Err(_) if !settings.repairs => {
+                self.trace
+                    .mark("a damaged host was refused without a repair");
+                self.within(10, Event::Start(host));
                 return Ok(());
             }
             Err(error) => {
@@ -499,8 +514,8 @@ impl<'a> World<'a> {
         match (exit, self.family) {
             (Exit::Halted(halted), _) => return self.on_halted(at, &halted),
             (Exit::Disproved(by), _) => return self.on_disproved(at, by),
-            (Exit::Refused(why, _), _)
-                if is_unreadable(&why) && self.replace_old_program(at, &why) => {}
+            (Exit::Unreadable(_), _) if self.replace_old_program(at, None) => {}
+            (Exit::Unreadable(why), _) => return self.on_stop(at, Exit::Refused(why, None).into()),
             (Exit::Refused(why, keep), Family::Faults) => {
                 return self.on_refused_disk(at, &why, keep);
             }
@@ -543,6 +558,10 @@ impl<'a> World<'a> {
         self.check_refusal(at, why)?;
         self.kill(at.host);
         let (allowed, host) = (self.allows_repairs(), &mut self.hosts[at.host]);
+        if std::mem::take(&mut host.losses.lacks_repair) {
+            self.trace
+                .mark("an empty directory ran for a while, and was then refused");
+        }
         let now = host.clock.monotonic(self.now);
         let Some(keep) = keep.filter(|keep| host.repairs.permit(now, *keep).is_ok()) else {
             host.repairs = Repairs::new(allowed);
@@ -561,9 +580,4 @@ impl<'a> World<'a> {
         let disk = &self.hosts[at.host].disk;
         Ok(quorate_host::repair(disk, &settings, environment, keep)?)
     }
-}
-
-/// Returns `true` if this is the error for a whole snapshot that the program cannot read.
-fn is_unreadable(why: &str) -> bool {
-    why.contains("malformed snapshot")
 }

@@ -1,7 +1,7 @@
 //! An operator who installs other [programs](crate::Workload::programs), member by member, and
 //! switches the version. The operator is careless: old programs also return after the switch.
 
-use quorate_core::Ticket;
+use quorate_core::{Position, Ticket};
 use quorate_host::engine::Request;
 
 use super::engine::Input;
@@ -57,22 +57,30 @@ impl World<'_> {
         }
     }
 
-    /// Notes if the member has switched its version.
-    pub(super) fn follow_switch(&mut self, at: At) {
-        if self.running(at).state.has_switched {
+    /// Notes if the member has switched its version. It must have where an old program has halted.
+    pub(super) fn follow_switch(&mut self, at: At) -> Verdict {
+        let (state, halted) = (&self.running(at).state, self.logs[at.log].halted_at);
+        if state.has_switched {
             self.logs[at.log].has_switched = true;
             self.trace.mark("the version was switched");
+            return Ok(());
         }
+        let is_lossy = || self.history(at).is_some_and(|it| it.checkers.is_lossy());
+        let holds = halted.is_none_or(|it| state.applied < it || is_lossy());
+        let what = || format!("an old program has halted at {halted:?}");
+        self.ensure(holds, at, "an old program runs until the switch", what)
     }
 
-    /// Replaces an old program that has ended because of the switch. Returns `false` if the end needs
-    /// another reason: before the switch, the operator must be able to go back.
-    pub(super) fn replace_old_program(&mut self, at: At, why: &str) -> bool {
-        let is_due =
-            self.logs[at.log].has_switched || why.contains("the cluster switches to version");
+    /// Replaces an old program that has ended because of the switch, at the start or `halted_at` an
+    /// entry. Returns `false` if the end needs another reason: before the switch, the operator must be
+    /// able to go back.
+    pub(super) fn replace_old_program(&mut self, at: At, halted_at: Option<Position>) -> bool {
+        let is_due = self.logs[at.log].has_switched || halted_at.is_some();
         if !is_due || self.hosts[at.host].program == self.latest_program() {
             return false;
         }
+        let first = &mut self.logs[at.log].halted_at;
+        *first = halted_at.into_iter().chain(*first).min();
         self.trace.mark("an old program was refused");
         self.kill(at.host);
         self.hosts[at.host].program = self.latest_program();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{Incarnation, Life, Mark, NodeId, Position};
-use quorate_host::Store;
+use quorate_host::{LogDirectory, Store};
 use quorate_journal::{JournalError, SharedHead};
 
 use crate::Moment;
@@ -47,6 +47,11 @@ pub(in crate::world) struct Facts {
     pub is_hit: bool,
     /// `true` if its records prove that the damage to the shared journal has taken none.
     pub must_be_kept: bool,
+    /// `true` once a start has had the permission to set its records aside.
+    pub may_lose_records: bool,
+    /// `true` if it has stored that it is the only voter, and if it has ever been that.
+    pub is_alone: bool,
+    pub was_alone: bool,
     /// `true` once its admission has seen a change of members, or accepted one that is no founder.
     pub has_seen_change: bool,
     pub has_met_joiner: bool,
@@ -180,14 +185,69 @@ impl World<'_> {
         host: usize,
         error: &JournalError,
     ) -> Verdict {
-        let why = error.to_string();
-        let is_excused = self.hosts[host].is_journal_damaged && why.contains("the only voter");
-        self.ensure(
-            is_excused,
-            At::only(host),
-            "a whole log is not refused (M4)",
-            || why,
-        )
+        // Without its own files, a log cannot show that it has other voters.
+        let may_be_alone = |at: At| self[at].facts.was_alone || self[at].facts.is_damaged;
+        let is_excused = self.hosts[host].is_journal_damaged
+            && matches!(error, JournalError::Config(_))
+            && self.logs_of(host).any(may_be_alone);
+        let invariant = "a whole log is not refused (M4)";
+        self.ensure(is_excused, At::only(host), invariant, || error.to_string())
+    }
+
+    pub(in crate::world) fn is_only_voter(&self, at: At) -> bool {
+        let members = self.running(at).engine.configuration();
+        members.votes(self.id_of(at)) && members.voters().len() == 1 && !members.is_joint()
+    }
+
+    /// Notes after a turn whether a log has other voters.
+    pub(in crate::world) fn note_voters(&mut self, at: At) {
+        let (configured, facts) = (self.running(at).state.status.configured, &self[at].facts);
+        if configured != facts.configured || facts.last_start == self.now {
+            let (is_alone, facts) = (self.is_only_voter(at), &mut self[at].facts);
+            facts.was_alone |= is_alone;
+            facts.is_alone &= is_alone;
+        }
+    }
+
+    /// Notes the logs whose records a start may set aside, if it `repairs`.
+    pub(in crate::world) fn note_start(&mut self, host: usize, repairs: bool) {
+        let may_repair = repairs && self.hosts[host].is_journal_damaged;
+        for slot in &mut self.hosts[host].slots {
+            slot.facts.may_lose_records |= may_repair && !slot.facts.is_alone;
+        }
+    }
+
+    /// Sometimes checks that another member refuses a copy of this disk, if that is whole.
+    pub(in crate::world) fn check_foreign_start(&mut self, host: usize) -> Verdict {
+        let one = &self.hosts[host];
+        let has_owner = match self.family {
+            Family::Faults => {
+                one.losses.has_founders && !one.losses.is_spoilt && one.losses.loss.is_none()
+            }
+            Family::Histories => one.slots[0].facts.is_intact,
+            Family::Hosts => one.journal_id.is_some() && !one.is_journal_damaged,
+        };
+        if !has_owner || !self.rng.one_in(16) {
+            return Ok(());
+        }
+        let copy = SimDisk::new(self.rng.fork());
+        copy.go_back(self.hosts[host].disk.image());
+        let (mut settings, environment) = (self.settings(host), self.environment(host));
+        if self.rng.one_in(2) {
+            settings.id.0 += 1;
+        } else {
+            settings.cluster.0 += 1;
+        }
+        let starts = if self.family == Family::Hosts {
+            LogDirectory::open(copy, &settings, environment).is_ok()
+        } else {
+            Store::open(copy, &settings, environment).is_ok()
+        };
+        self.trace.mark("the disk of another member was refused");
+        let invariant = "a disk serves only its own member (C7)";
+        self.ensure(!starts, At::only(host), invariant, || {
+            format!("{settings:?}")
+        })
     }
 
     /// Checks a directory that is refused or retired.
@@ -203,7 +263,7 @@ impl World<'_> {
                 .is_some_and(|it| Some(it) != facts.history)
         };
         let gives_way =
-            why.contains("founded a cluster alone") && self.all_of(at.log).any(has_former);
+            facts.was_alone && facts.met.is_empty() && self.all_of(at.log).any(has_former);
         let invariant = match self.family {
             Family::Hosts => "a whole log is not refused (M4)",
             Family::Faults | Family::Histories => "a whole disk is not retired (H5)",
@@ -279,6 +339,20 @@ impl World<'_> {
             self.trace
                 .mark("a log kept its records in a damaged journal");
         }
+        let facts = &self[at].facts;
+        let is_changing = facts.may_be_new || facts.may_be_gone || !facts.is_begun;
+        let holds = is_kept
+            || facts.may_lose_records
+            || facts.is_damaged
+            || is_changing
+            || self.is_in_memory(at.log);
+        let what = || "it starts without the records of this log".to_owned();
+        self.ensure(
+            holds,
+            at,
+            "a host that may not repair is refused (M4)",
+            what,
+        )?;
         let invariant = "damage costs only the logs that it may have hit (M4)";
         self.ensure(is_kept || !must_be_kept, at, invariant, || {
             "it was given up".to_owned()
@@ -328,6 +402,7 @@ impl World<'_> {
         }
         if is_new {
             (facts.records, facts.is_damaged, facts.is_hit) = (Records::default(), false, false);
+            (facts.may_lose_records, facts.is_alone) = (false, false);
         }
         let found = store.shared_records();
         self.check_records(at, found)?;

@@ -219,8 +219,10 @@ impl World<'_> {
         );
         let most = if log.may_have_changed {
             usize::MAX
-        } else {
+        } else if log.rules.chained {
             log.cluster.members.len() / 2
+        } else {
+            log.rules.electing - 1
         };
         let facts = &mut self[from].facts;
         let Some(takers) = facts.retired.as_mut().filter(|_| message.is_retired) else {
@@ -281,6 +283,26 @@ impl World<'_> {
         )
     }
 
+    /// Checks that a later start of a member in memory votes for nobody before it has caught up.
+    pub(super) fn check_memory(&mut self, at: At) -> Verdict {
+        let running = Some(self.running(at)).filter(|_| self.is_in_memory(at.log));
+        let Some((running, history)) = running.and_then(|it| Some((it, it.admission.status().id?)))
+        else {
+            return Ok(());
+        };
+        let (life, status) = (running.life, running.state.status);
+        let is_full = running.state.participation == Participation::Full;
+        let is_follower = status.leader.is_some_and(|it| it != self.id_of(at));
+        let member = self.hosts[at.host].member;
+        let first = *self.logs[at.log]
+            .first_starts
+            .entry((history, member))
+            .or_insert(life);
+        let holds = first == life || !is_full || !is_follower || status.committed > Position::ZERO;
+        let invariant = "a member that has lost its memory is readmitted (H3)";
+        self.ensure(holds, at, invariant, || format!("{status:?}"))
+    }
+
     /// Notes that a directory has begun to vote, when it had `committed` this much.
     fn retire_rivals(&mut self, at: At, committed: Position) {
         let facts = &mut self[at].facts;
@@ -288,6 +310,10 @@ impl World<'_> {
         if std::mem::replace(&mut facts.has_voted, true) {
             self.trace
                 .mark("a retired or damaged directory was readmitted");
+        }
+        let rules = &self.logs[at.log].rules;
+        if rules.electing != rules.choosing && !rules.chained && !self.rivals(at).is_empty() {
+            self.trace.mark(crate::rare::UNEQUAL_READMISSION);
         }
         self.line(at, |_| "votes".to_owned());
         self.change_rivals(at, |rival| {

@@ -160,11 +160,15 @@ impl World<'_> {
         if let Some(closed) = whole.clone().find(|at| self[*at].running.is_none()) {
             return vec![closed];
         }
+        let rules = &self.logs[self.histories[history].log].rules;
+        let is_unequal = !rules.chained && rules.electing != rules.choosing;
+        let is_enough = !is_unequal || whole.clone().count() >= rules.electing.max(rules.choosing);
         let whole = whole.map(|at| self.running(at));
-        let has_quorum = whole.clone().all(|running| {
-            let quorum = running.engine.configuration().quorum();
-            quorum.is_ok_and(|quorum| quorum.reached(|voter| is_whole(&places[index(voter)])))
-        });
+        let has_quorum = is_enough
+            && whole.clone().all(|running| {
+                let quorum = running.engine.configuration().quorum();
+                quorum.is_ok_and(|quorum| quorum.reached(|voter| is_whole(&places[index(voter)])))
+            });
         let Some(newest) = whole.max_by_key(|running| running.state.status.configured) else {
             return Vec::new();
         };

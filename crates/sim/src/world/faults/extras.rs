@@ -85,7 +85,7 @@ impl World<'_> {
     /// Handles a member that cannot go on. Only a wrong snapshot may cause that, and the member
     /// stays down.
     pub(in crate::world) fn on_halted(&mut self, at: At, halted: &Halted) -> Verdict {
-        if !halted.differs && self.replace_old_program(at, &halted.reason) {
+        if !halted.differs && self.replace_old_program(at, Some(halted.position)) {
             return Ok(());
         }
         let is_excused = halted.differs && self.running(at).engine.machine().is_lost();

@@ -35,6 +35,7 @@ impl World<'_> {
             // Only the handshake of the transport tells two processes with one id apart, and the
             // logs of a host have faults of their own for the rest.
             _ if self.family == Family::Hosts => {}
+            HistoryFault::LoseWithoutRepair(member) => self.lose_without_repair(member),
             HistoryFault::Freeze(member) => self.duplicate(member, Some(lasts)),
             HistoryFault::Duplicate(member) => self.duplicate(member, None),
             HistoryFault::Damage(member, rot) => {
@@ -66,6 +67,7 @@ impl World<'_> {
         match fault {
             HistoryFault::Down(member)
             | HistoryFault::Lose(member)
+            | HistoryFault::LoseWithoutRepair(member)
             | HistoryFault::Damage(member, _) => self.mount(self.places[member]),
             HistoryFault::LoseAll => self
                 .places
@@ -125,6 +127,22 @@ impl World<'_> {
     pub(in crate::world) fn lose(&mut self, member: usize) {
         self.unmount(member);
         self.places[member] = self.add_successor(member);
+    }
+
+    /// Does the same for a start without `--repair`, if all others will refuse the empty disk.
+    fn lose_without_repair(&mut self, member: usize) {
+        let own = self.place(member, 0);
+        let knows = |at: At| {
+            let facts = &self[at].facts;
+            facts.is_whole()
+                && facts.history == self[own].facts.history
+                && (at == own || facts.met.contains_key(&self.id_of(own)))
+        };
+        if self.places.len() > 2 && self.places_of(0).into_iter().all(knows) && !self.has_outdated()
+        {
+            self.lose(member);
+            self.hosts[self.places[member]].losses.lacks_repair = true;
+        }
     }
 
     /// Adds a host with an empty disk, whose program wants the logs that the member's present one does.

@@ -140,6 +140,12 @@ impl World<'_> {
         for _ in 0..if goes_on { 12 } else { 1 } {
             if let Some(what) = self.hosts[at.host].disk.rot_in(&prefix, rot, &mut self.rng) {
                 self.line(at, |_| what);
+                for slot in &mut self.hosts[at.host].slots {
+                    // As if the journal were lost, which may have had only this file.
+                    slot.facts.may_lose_records |= rot == Rot::Lost;
+                }
+                // The damage may have taken the note of that.
+                self[at].facts.is_alone &= fault != HostFault::DamageLog;
                 self.note_damage(at.host, (fault == HostFault::DamageLog).then_some(at.log));
             }
         }
@@ -229,7 +235,8 @@ impl World<'_> {
         disk.sync_dir().expect("the disk works");
         self.note_damage(host, None);
         for at in self.logs_of(host) {
-            self[at].facts.must_be_kept = false;
+            // The host starts with a new journal, and each log is refused by itself.
+            (self[at].facts.must_be_kept, self[at].facts.may_lose_records) = (false, true);
         }
     }
 }
