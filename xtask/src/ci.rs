@@ -81,13 +81,17 @@ const SIMULATED: [(&str, u64, u64); 7] = [
 const MODES: &str = "raft-push,raft-pull,raft-mixed,paxos-push,paxos-pull,paxos-mixed,primary-backup-push,primary-backup-pull,\
     primary-backup-mixed";
 /// Hosts with several logs, on seeds that reach every rare state.
-const HOSTS: &str = "xtask sim --log hosts --seeds 350 --coverage";
+const HOSTS: u64 = 350;
 /// New seeds of hosts.
 const FRESH_HOSTS: u64 = 120;
 /// Clusters, on seeds that reach every rare state.
-const CLUSTERS: &str = "xtask sim --log cluster --seeds 300 --coverage";
+const CLUSTERS: u64 = 300;
 /// New seeds of clusters.
 const FRESH_CLUSTERS: u64 = 50;
+/// Shards, on seeds that reach every rare state.
+const SHARD_SEEDS: u64 = 150;
+/// Logs that also run with short lists, and the number of seeds for each.
+const SHORT_LISTS: ([&str; 5], u64) = (["raft", "paxos", "primary-backup", "hosts", "cluster"], 50);
 /// First of the seeds that all lose directories, and the number of new ones for each log.
 const LOST_DIRECTORIES: (u64, u64) = (1_000_000_000_000, 40);
 /// The logs whose traces are compared between builds.
@@ -95,6 +99,21 @@ const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
 /// The version of clippy under which the code has no warning.
 const LINTED_WITH: &str = "clippy 0.1.95 ";
+
+/// Returns the numbers of the fixed seeds, for the scoreboard of mutants.
+pub(crate) fn fixed_seeds() -> String {
+    let others = [
+        ("hosts", HOSTS),
+        ("cluster", CLUSTERS),
+        ("shards", SHARD_SEEDS),
+    ];
+    let usual = SIMULATED.iter().map(|it| (it.0, it.1)).chain(others);
+    let usual = usual.map(|(log, seeds)| format!("{log}={seeds}"));
+    let short = SHORT_LISTS
+        .0
+        .map(|log| format!("{log} --short-lists={}", SHORT_LISTS.1));
+    usual.chain(short).collect::<Vec<_>>().join(",")
+}
 
 fn is_ci() -> bool {
     std::env::var_os("CI").is_some_and(|ci| ci == "true")
@@ -122,6 +141,7 @@ fn checks(seed: u32) -> Vec<Step> {
         .is_some_and(|version| version.starts_with(LINTED_WITH));
     let deny = if linted || is_ci() { "-D warnings" } else { "" };
     let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
+    let fixed = format!("--seeds {SHARD_SEEDS} --coverage");
     let fresh = format!("--from {seed} --seeds 20");
     let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
     vec![
@@ -137,7 +157,7 @@ fn checks(seed: u32) -> Vec<Step> {
             .slow(),
         step("examples", EXAMPLES),
         built("example embed", "examples/embed", ""),
-        built("simulation of shards", SHARDS, "--seeds 150 --coverage"),
+        built("simulation of shards", SHARDS, &fixed),
         built("simulation of shards, fresh", SHARDS, &fresh).needs(&[needs::COMMIT]),
         built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
         step("documentation", DOCS).env("RUSTDOCFLAGS", deny),
@@ -151,11 +171,16 @@ fn simulations(seed: u32) -> Vec<Step> {
     let modes = format!("xtask sim --log {MODES} --seeds 40");
     // The linked logs draw all modes.
     let damaged = format!("xtask sim --log {all} --seeds 40 --unsafe-disks");
+    let (logs, seeds) = (SHORT_LISTS.0.join(","), SHORT_LISTS.1);
+    let short = format!("xtask sim --log {logs} --seeds {seeds} --short-lists");
+    let hosts = format!("xtask sim --log hosts --seeds {HOSTS} --coverage");
+    let clusters = format!("xtask sim --log cluster --seeds {CLUSTERS} --coverage");
     let others = [
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
-        ("simulation of hosts", HOSTS),
-        ("simulation of clusters", CLUSTERS),
+        ("simulation with short lists", &short),
+        ("simulation of hosts", &hosts),
+        ("simulation of clusters", &clusters),
         ("logs and a model", "xtask sim --differential --seeds 40"),
     ];
     let (first, count) = LOST_DIRECTORIES;

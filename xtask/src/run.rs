@@ -53,6 +53,8 @@ pub(crate) fn mutants(arguments: &[OsString]) -> Result<bool> {
         arguments.push("--scratch".into());
         arguments.push(root().join("target").join("mutants").into());
     }
+    #[cfg(unix)]
+    arguments.extend(["--ci".into(), crate::ci::fixed_seeds().into()]);
     example("mutants", &arguments)
 }
 

@@ -4,21 +4,19 @@
 //! cargo xtask mutants --only paxos --write
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Mutex;
-use std::thread;
 use std::time::Instant;
 
 use clap::Parser;
-use quorate_sim::mutants::{Fate, Mutant, Workshop, renewed};
+use quorate_sim::mutants::{Fate, Mutant, Workshop, renewed_with_ci};
 
 /// Runs the mutants of this crate.
 #[derive(Parser)]
 struct Arguments {
-    /// Directory for a copy and a build of the workspace for each job. The next run is faster if it still exists.
+    /// Directory for a copy and a build of the workspace. The next run is faster if it still exists.
     #[arg(long)]
     scratch: PathBuf,
     /// Number of seeds after which a mutant counts as not found.
@@ -27,26 +25,18 @@ struct Arguments {
     /// Run only mutants whose names contain one of these.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Number of mutants to run in parallel.
-    #[arg(long, default_value_t = 1)]
-    jobs: usize,
+    /// Without effect: the seeds of each mutant use all cores.
+    #[arg(long, hide = true)]
+    jobs: Option<usize>,
+    /// Numbers of the fixed seeds of CI, as in `raft=800`. `cargo xtask` passes them.
+    #[arg(long, hide = true, value_delimiter = ',')]
+    ci: Vec<String>,
     /// Write each result to the table in crates/sim/mutants/README.md. Other rows stay.
     #[arg(long)]
     write: bool,
     /// Only check that every patch applies.
     #[arg(long)]
     check: bool,
-}
-
-/// State that all jobs share.
-struct Board<'a> {
-    all: &'a [Mutant],
-    /// Mutants that no job has started, the next one last.
-    waiting: Vec<&'a Mutant>,
-    wanted: usize,
-    fates: BTreeMap<String, Fate>,
-    /// File with the table of results, if they are written.
-    document: Option<PathBuf>,
 }
 
 fn main() -> io::Result<ExitCode> {
@@ -59,78 +49,45 @@ fn main() -> io::Result<ExitCode> {
     };
     // Cargo runs in another directory, where a relative path would be wrong.
     let scratch = std::path::absolute(&arguments.scratch)?;
-    let workshop = |job: usize| Workshop {
+    let workshop = Workshop {
         source: here.join("../.."),
-        scratch: scratch.join(job.to_string()),
+        scratch: scratch.join("0"),
         seeds: arguments.seeds,
     };
-    let waiting: Vec<&Mutant> = all.iter().rev().filter(is_wanted).collect();
+    let mut wanted: Vec<&Mutant> = all.iter().filter(is_wanted).collect();
     if arguments.check {
-        return check(&workshop(0), &waiting);
+        return check(&workshop, &wanted);
     }
-    let document = here.join("mutants/README.md");
-    let board = Mutex::new(Board {
-        all: &all,
-        wanted: waiting.len(),
-        waiting,
-        fates: BTreeMap::new(),
-        document: arguments.write.then_some(document),
-    });
-    thread::scope(|scope| {
-        let jobs = (0..arguments.jobs.max(1)).map(workshop);
-        let jobs = jobs.map(|workshop| {
-            scope.spawn({
-                let board = &board;
-                move || work(&workshop, board)
-            })
-        });
-        let jobs: Vec<_> = jobs.collect();
-        jobs.into_iter()
-            .try_for_each(|job| job.join().expect("a job that panics has said why"))
-    })?;
-    let board = board.into_inner().expect("no job has panicked");
-    let killed = |fate: &Fate| matches!(fate, Fate::Killed { .. });
-    let found = board.fates.values().filter(|fate| killed(fate)).count();
-    println!("{found} of {} found", board.wanted);
-    Ok(ExitCode::from(u8::from(found < board.wanted)))
-}
-
-/// Runs mutants until none is left.
-fn work(workshop: &Workshop, board: &Mutex<Board<'_>>) -> io::Result<()> {
-    workshop.set_up()?;
-    let mut logs = BTreeSet::new();
-    let lock = || board.lock().expect("no job has panicked");
-    loop {
-        let Some(mutant) = lock().waiting.pop() else {
-            return Ok(());
-        };
-        if logs.insert(&mutant.log) {
-            workshop.keep_original(&mutant.log)?;
-        }
-        let began = Instant::now();
-        let fate = workshop.judge(mutant)?;
-        lock().put(mutant, fate, began)?;
-    }
-}
-
-impl Board<'_> {
-    fn put(&mut self, mutant: &Mutant, fate: Fate, began: Instant) -> io::Result<()> {
-        let (done, wanted) = (self.fates.len() + 1, self.wanted);
-        let seconds = began.elapsed().as_secs();
+    let ci = arguments.ci.iter().filter_map(|it| it.split_once('='));
+    let ci = ci.filter_map(|(log, seeds)| Some((log.to_owned(), seeds.parse().ok()?)));
+    let (ci, document, mut fates) = (
+        ci.collect(),
+        here.join("mutants/README.md"),
+        BTreeMap::new(),
+    );
+    workshop.insert(&wanted)?;
+    // One that needs a build of its own takes the others out of the copy.
+    wanted.sort_by_cached_key(|mutant| workshop.number_of(mutant).is_none());
+    for (done, mutant) in (1..).zip(&wanted) {
+        let (began, name) = (Instant::now(), &mutant.name);
+        let (fate, seconds) = (workshop.judge(mutant)?, began.elapsed().as_secs());
         println!(
-            "{done:>3}/{wanted} {seconds:>4} s  {:<52} {fate:?}",
-            mutant.name
+            "{done:>3}/{} {seconds:>4} s  {name:<52} {fate:?}",
+            wanted.len()
         );
-        self.fates.insert(mutant.name.clone(), fate);
-        let Some(document) = &self.document else {
-            return Ok(());
-        };
-        let text = std::fs::read_to_string(document)?;
-        let text = renewed(&text, self.all, &self.fates).ok_or_else(|| {
-            io::Error::other("crates/sim/mutants/README.md has no marks of a scoreboard")
-        })?;
-        std::fs::write(document, text)
+        fates.insert(name.clone(), fate);
+        if arguments.write {
+            let text = renewed_with_ci(&std::fs::read_to_string(&document)?, &all, &fates, &ci);
+            let why = "crates/sim/mutants/README.md has no marks of a scoreboard";
+            std::fs::write(&document, text.ok_or_else(|| io::Error::other(why))?)?;
+        }
     }
+    let found = fates
+        .values()
+        .filter(|it| matches!(it, Fate::Killed { .. }))
+        .count();
+    println!("{found} of {} found", wanted.len());
+    Ok(ExitCode::from(u8::from(found < wanted.len())))
 }
 
 fn check(workshop: &Workshop, mutants: &[&Mutant]) -> io::Result<ExitCode> {

@@ -1,17 +1,18 @@
 //! Mutation tests: known bugs, reintroduced to measure how quickly the simulator finds them.
 //!
 //! Each mutant is a patch whose head has lines like `Name: value`: the number of the bug, the system that had it, and the
-//! invariant that should catch it. [`Workshop`] applies each patch to a copy of the workspace, builds the simulator, runs it
-//! until a seed fails, and reverts the patch. [`renewed`] writes the results to a document.
+//! invariant that should catch it. [`Workshop`] puts all patches into a copy of the workspace, builds the simulator, and runs it
+//! with one after the other until a seed fails. [`renewed`] writes the results to a document.
 
 mod scoreboard;
+mod switch;
 mod workshop;
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use scoreboard::renewed;
+pub use scoreboard::{renewed, renewed_with_ci};
 pub use workshop::{Fate, Workshop};
 
 /// One bug.
@@ -25,7 +26,7 @@ pub struct Mutant {
     pub reference: String,
     /// Invariant that should catch it.
     pub caught_by: String,
-    /// Protocol to run, as named by the simulator's `--log`.
+    /// Protocol to run, as named by the simulator's `--log`, with further flags. Or `explore` or `test`, with their arguments.
     pub log: String,
     /// Path of the patch.
     pub patch: PathBuf,

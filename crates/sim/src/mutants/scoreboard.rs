@@ -6,20 +6,30 @@ use super::{Fate, Mutant};
 
 const BEGINS: &str = "<!-- scoreboard: written by `cargo xtask mutants --write` -->\n";
 const ENDS: &str = "<!-- end of the scoreboard -->";
-const HEAD: &str = "| mutant | log | bug | reference | expected | killed by | after seeds |\n\
-                    |---|---|---|---|---|---|---|\n";
+const HEAD: &str = "| mutant | log | bug | reference | expected | killed by | after seeds | in CI |\n\
+                    |---|---|---|---|---|---|---|---|\n";
 
 /// Returns `document` with a renewed table of `all` mutants. `None` if it has no marks for the table.
 ///
 /// Mutants without an entry in `fates` keep their rows.
 pub fn renewed(document: &str, all: &[Mutant], fates: &BTreeMap<String, Fate>) -> Option<String> {
+    renewed_with_ci(document, all, fates, &BTreeMap::new())
+}
+
+/// Does the same as [`renewed`]. `ci` has the number of fixed seeds that CI runs for each line `Log`.
+pub fn renewed_with_ci(
+    document: &str,
+    all: &[Mutant],
+    fates: &BTreeMap<String, Fate>,
+    ci: &BTreeMap<String, u64>,
+) -> Option<String> {
     let (before, rest) = document.split_once(BEGINS)?;
     let (old, after) = rest.split_once(ENDS)?;
     let rows = all.iter().map(|mutant| {
         let known = || old.lines().find(|row| name(row) == Some(&*mutant.name));
         match fates.get(&mutant.name) {
-            Some(fate) => row(mutant, Some(fate)),
-            None => known().map_or_else(|| row(mutant, None), |row| format!("{row}\n")),
+            Some(fate) => row(mutant, Some(fate), ci),
+            None => known().map_or_else(|| row(mutant, None, ci), |row| format!("{row}\n")),
         }
     });
     let table: String = rows.collect();
@@ -31,7 +41,13 @@ fn name(row: &str) -> Option<&str> {
     row.strip_prefix("| ")?.split(" |").next()
 }
 
-fn row(mutant: &Mutant, fate: Option<&Fate>) -> String {
+fn row(mutant: &Mutant, fate: Option<&Fate>, ci: &BTreeMap<String, u64>) -> String {
+    let in_ci = match (fate, mutant.log.split(' ').next(), ci.get(&mutant.log)) {
+        (Some(Fate::Killed { .. }), Some("test"), _) => "by a test",
+        (Some(Fate::Killed { .. }), Some("explore"), _) => "with `--all`",
+        (Some(Fate::Killed { after, .. }), _, Some(seeds)) if after <= seeds => "yes",
+        _ => "no",
+    };
     let (by, after) = match fate {
         Some(Fate::Killed {
             after, invariant, ..
@@ -51,7 +67,8 @@ fn row(mutant: &Mutant, fate: Option<&Fate>) -> String {
         log,
         ..
     } = mutant;
-    format!("| {name} | {log} | {bug} | {reference} | {caught_by} | {by} | {after} |\n")
+    let log = log.split(" -p ").next().unwrap_or_default();
+    format!("| {name} | {log} | {bug} | {reference} | {caught_by} | {by} | {after} | {in_ci} |\n")
 }
 
 #[cfg(test)]
@@ -79,13 +96,27 @@ mod tests {
         );
         let fates = BTreeMap::from([("judged".to_owned(), Fate::Survived)]);
         let renewed = renewed(&document, &all, &fates).expect("it has its marks");
-        let expected = "| judged | raft | B1 | none | R5 | **survived** |  |\n\
+        let expected = "| judged | raft | B1 | none | R5 | **survived** |  | no |\n\
                         | known | 3 |\n\
-                        | new | raft | B1 | none | R5 | **not run** |  |\n";
+                        | new | raft | B1 | none | R5 | **not run** |  | no |\n";
         assert_eq!(
             renewed,
             format!("before\n{BEGINS}{HEAD}{expected}{ENDS}\nafter\n")
         );
         assert_eq!(super::renewed("no marks", &all, &fates), None);
+    }
+
+    #[test]
+    fn ci_finds_a_mutant_if_it_runs_enough_seeds() {
+        let ci = BTreeMap::from([("raft".to_owned(), 8)]);
+        for (after, end) in [(8, "| 8 | yes |\n"), (9, "| 9 | no |\n")] {
+            let (seed, invariant) = (after - 1, String::new());
+            let fate = Fate::Killed {
+                seed,
+                after,
+                invariant,
+            };
+            assert!(row(&mutant("one"), Some(&fate), &ci).ends_with(end));
+        }
     }
 }

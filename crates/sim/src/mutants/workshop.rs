@@ -1,18 +1,17 @@
 //! Builds and runs mutants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::Mutant;
+use super::{Mutant, switch};
 
 /// Builds and runs mutants in a copy of the workspace.
 ///
-/// The build directory is kept between mutants and between runs. So only the crates that a patch touches and their
-/// dependents are compiled again.
+/// The copy gets all mutants at once, each behind a switch, so it is built only once. The build directory is kept between runs.
 #[derive(Clone, Debug)]
 pub struct Workshop {
     /// Workspace to copy.
@@ -26,7 +25,7 @@ pub struct Workshop {
 /// Result of a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// A seed failed.
+    /// A seed failed, or else a search or a test, which count as seed 0.
     Killed {
         /// Seed.
         seed: u64,
@@ -51,31 +50,13 @@ const COPIED: [&str; 5] = ["Cargo.toml", "Cargo.lock", "crates", "benches", "xta
 /// Names to skip in all directories.
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
-/// Log that has a simulator of its own, because that needs `quorate-kv`.
-const SHARDS: &str = "shards";
-/// Package and program of that simulator.
-const SHARD_SIM: &str = "quorate-shard-sim";
+/// File in the copy of `crates` with the names of the mutants that are behind the switch, in the order of their numbers.
+const INSERTED: &str = "crates/inserted-mutants";
+/// Root of the crate that gets the switch.
+const CORE: &str = "crates/core/src/lib.rs";
 
-/// Program that runs the first seeds of the protocol `PROTOCOL` until one fails, and reports it as the simulator does.
-///
-/// The simulator itself contains all protocols, so it takes several times as long to build.
-const SEARCH: &str = r#"
-use quorate_sim::protocols::{AnyProtocol, PROTOCOL};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() {
-    std::panic::set_hook(Box::new(|_| {}));
-    let seeds = std::env::args().nth(1).and_then(|seeds| seeds.parse().ok());
-    for seed in 0..seeds.expect("a number of seeds") {
-        let report = PROTOCOL.run(&PROTOCOL.draw(seed, &Default::default()), false);
-        if let Some(violation) = report.violation {
-            return println!("FAILED seed {seed} after {} s: {violation}", report.simulated.as_secs());
-        }
-    }
-}
-"#;
+/// File that a patch changes, by its path in the workspace, with its text before and after.
+type Edit = (String, [String; 2]);
 
 impl Workshop {
     /// Updates the copy. Equal files are not touched, so cargo does not build them again.
@@ -92,31 +73,103 @@ impl Workshop {
         self.patch(mutant, &["--dry-run"])
     }
 
-    /// Builds the unpatched simulator of a log and keeps the program. A seed that finds a mutant must pass with it.
+    /// Builds the simulator of a log.
     ///
     /// # Errors
-    /// If the code does not build, or the program cannot be copied.
+    /// If the code does not build.
+    #[deprecated(note = "`judge` needs no preparation")]
     pub fn keep_original(&self, log: &str) -> io::Result<()> {
-        let program = self.build(simulator(log))?.map_err(io::Error::other)?;
-        fs::copy(program, self.original(log)).map(drop)
+        self.build(log)?.map(drop).map_err(io::Error::other)
     }
 
-    /// Applies the patch, runs seeds until one fails, and reverts the patch.
-    ///
-    /// [`keep_original`](Self::keep_original) must be called first, for the log of the mutant.
+    /// Renews the copy, and puts these mutants behind the switch. Leaves out those that do not apply, or that change more than
+    /// bodies of functions: [`judge`](Self::judge) needs builds of their own for them.
+    pub fn insert(&self, mutants: &[&Mutant]) -> io::Result<()> {
+        self.set_up()?;
+        let (mut files, mut names) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for mutant in mutants {
+            let is_switchable = |(_, [old, new]): &Edit| switch::is_switchable(old, new);
+            if let Some(edits) = self
+                .edits(mutant)?
+                .filter(|it| it.iter().all(is_switchable))
+            {
+                for (file, [_, new]) in edits {
+                    files.entry(file).or_default().push((names.len(), new));
+                }
+                names.push(&*mutant.name);
+            }
+        }
+        for (file, versions) in files {
+            let is_core = file.starts_with("crates/core/");
+            let (path, core) = (
+                self.scratch.join(file),
+                if is_core { "crate" } else { "quorate_core" },
+            );
+            fs::write(
+                &path,
+                switch::combine(&fs::read_to_string(&path)?, &versions, core),
+            )?;
+        }
+        let core = self.scratch.join(CORE);
+        fs::write(&core, fs::read_to_string(&core)? + switch::FUNCTION)?;
+        fs::write(self.scratch.join(INSERTED), names.join("\n"))
+    }
+
+    /// Returns the number of a mutant that is behind the switch.
+    pub fn number_of(&self, mutant: &Mutant) -> Option<usize> {
+        let names = fs::read_to_string(self.scratch.join(INSERTED)).ok()?;
+        names.lines().position(|name| name == mutant.name)
+    }
+
+    /// Runs seeds with a mutant until one fails, which has to pass without it. Renews the copy for one that is not
+    /// [inserted](Self::insert).
     pub fn judge(&self, mutant: &Mutant) -> io::Result<Fate> {
-        if let Err(why) = self.patch(mutant, &[])? {
-            return Ok(Fate::DoesNotApply(why));
+        let number = self.number_of(mutant);
+        if number.is_none() {
+            self.set_up()?;
+            if let Err(why) = self.patch(mutant, &[])? {
+                return Ok(Fate::DoesNotApply(why));
+            }
         }
-        let fate = self.build_and_run(mutant);
-        let fate = fate.and_then(|fate| self.unless_it_fails_anyway(mutant, fate));
-        if let Err(why) = self.patch(mutant, &["--reverse"])? {
-            return Err(io::Error::other(format!(
-                "{} cannot be taken back: {why}",
-                mutant.name
-            )));
+        let fate = self.run(&mutant.log, number, 0, self.seeds)?;
+        if number.is_none() {
+            self.set_up()?;
         }
-        fate
+        Ok(match fate {
+            Fate::Killed { seed, .. }
+                if self.run(&mutant.log, None, seed, 1)? != Fate::Survived =>
+            {
+                Fate::FailsAnyway(seed)
+            }
+            fate => fate,
+        })
+    }
+
+    /// Returns the changes of a mutant, or `None` if it does not apply. Leaves the copy as it was.
+    fn edits(&self, mutant: &Mutant) -> io::Result<Option<Vec<Edit>>> {
+        if self.fits(mutant)?.is_err() {
+            return Ok(None);
+        }
+        let patch = fs::read_to_string(&mutant.patch)?;
+        let files = patch
+            .lines()
+            .filter_map(|line| line.strip_prefix("+++ b/")?.split_whitespace().next());
+        self.patch(mutant, &[])?.map_err(io::Error::other)?;
+        let edit = |file: &str| {
+            let (old, copy) = (
+                fs::read_to_string(self.source.join(file))?,
+                self.scratch.join(file),
+            );
+            let new = fs::read_to_string(&copy)?;
+            fs::write(copy, &old)?;
+            Ok((file.to_owned(), [old, new]))
+        };
+        let edits: io::Result<_> = files
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(edit)
+            .collect();
+        edits.map(Some)
     }
 
     fn patch(&self, mutant: &Mutant, more: &[&str]) -> io::Result<Result<(), String>> {
@@ -143,99 +196,76 @@ impl Workshop {
         })
     }
 
-    fn build_and_run(&self, mutant: &Mutant) -> io::Result<Fate> {
-        let (name, flags) = if mutant.log == SHARDS {
-            (SHARD_SIM.to_owned(), &["--failures", "1", "--seeds"][..])
-        } else {
-            (self.write_search(mutant)?, &[][..])
+    /// Runs what the line `Log` of a mutant names, with the mutant of this number.
+    fn run(&self, log: &str, number: Option<usize>, from: u64, seeds: u64) -> io::Result<Fate> {
+        let mut command = match self.build(log)? {
+            Ok(command) => command,
+            Err(why) => return Ok(Fate::DoesNotBuild(why)),
         };
-        match self.build(&name)? {
-            Ok(program) => simulate(
-                Command::new(program)
-                    .args(flags)
-                    .arg(self.seeds.to_string()),
-            ),
-            Err(why) => Ok(Fate::DoesNotBuild(why)),
+        command.env(
+            switch::VARIABLE,
+            number.map_or_else(String::new, |it| it.to_string()),
+        );
+        if let Some(("explore" | "test", _)) = log.split_once(' ') {
+            let (seed, after, invariant) = (0, 1, format!("`{log}`"));
+            let has_passed = command.output()?.status.success();
+            return Ok(if has_passed {
+                Fate::Survived
+            } else {
+                Fate::Killed {
+                    seed,
+                    after,
+                    invariant,
+                }
+            });
         }
+        command.args([
+            "--failures=1".to_owned(),
+            format!("--from={from}"),
+            format!("--seeds={seeds}"),
+        ]);
+        Ok(fate(&String::from_utf8_lossy(&command.output()?.stdout)))
     }
 
-    /// Writes the example that runs the protocol of a mutant, and returns its name.
-    fn write_search(&self, mutant: &Mutant) -> io::Result<String> {
-        let protocol = match &*mutant.log {
-            "raft" => "RaftProtocol".to_owned(),
-            "paxos" => "PaxosProtocol".to_owned(),
-            other => other.to_uppercase().replace('-', "_"),
+    /// Builds the program for a line `Log`. Returns the command that runs it, or the first line of an error.
+    fn build(&self, log: &str) -> io::Result<Result<Command, String>> {
+        let (build, run) = match log.split_once(' ').unwrap_or((log, "")) {
+            ("test", rest) => (format!("test --no-run {rest}"), log.to_owned()),
+            (first, rest) => {
+                let (program, arguments) = match first {
+                    "explore" => ("quorate-sim --example explore", rest.to_owned()),
+                    // It has a program of its own, because it needs `quorate-kv`.
+                    "shards" => ("quorate-shard-sim", rest.to_owned()),
+                    _ => ("quorate-sim --example sim", format!("--log {log}")),
+                };
+                let selection = format!("--release -p {program}");
+                (
+                    format!("build {selection}"),
+                    format!("run {selection} -- {arguments}"),
+                )
+            }
         };
-        let name = format!("search-{}", mutant.log);
-        let source = self.scratch.join(format!("crates/sim/examples/{name}.rs"));
-        fs::write(source, SEARCH.replace("PROTOCOL", &protocol))?;
-        Ok(name)
-    }
-
-    fn unless_it_fails_anyway(&self, mutant: &Mutant, fate: Fate) -> io::Result<Fate> {
-        let Fate::Killed { seed, .. } = fate else {
-            return Ok(fate);
-        };
-        let original = simulate(
-            Command::new(self.original(&mutant.log))
-                .args(["--log", &mutant.log, "--seeds", "1"])
-                .args(["--from", &seed.to_string()]),
-        )?;
-        Ok(if original == Fate::Survived {
-            fate
-        } else {
-            Fate::FailsAnyway(seed)
-        })
-    }
-
-    fn target(&self) -> PathBuf {
-        self.scratch.join("target")
-    }
-
-    fn original(&self, log: &str) -> PathBuf {
-        self.target().join(format!("original-{}", simulator(log)))
-    }
-
-    /// Builds the simulator of shards or an example of this crate. Returns its path, or the first error line.
-    fn build(&self, name: &str) -> io::Result<Result<PathBuf, String>> {
-        let (selection, directory) = match name {
-            SHARD_SIM => (["-p", name, "--bin", name], "release"),
-            _ => (["-p", "quorate-sim", "--example", name], "release/examples"),
-        };
-        let built = Command::new("cargo")
-            .current_dir(&self.scratch)
-            .args(["build", "--release", "--quiet"])
-            .args(selection)
-            .env("CARGO_TARGET_DIR", self.target())
-            // With small compilation units, a patch takes seconds to build instead of minutes. Seeds take half as long
-            // again, which costs less in total.
-            .envs([
-                ("CARGO_INCREMENTAL", "1"),
-                ("CARGO_PROFILE_RELEASE_LTO", "off"),
-                ("CARGO_PROFILE_RELEASE_DEBUG", "0"),
-                ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3"),
-                ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256"),
-            ])
-            .output()?;
+        let built = self.cargo(&build).output()?;
         if built.status.success() {
-            return Ok(Ok(self.target().join(directory).join(name)));
+            return Ok(Ok(self.cargo(&run)));
         }
         let why = String::from_utf8_lossy(&built.stderr);
-        let mut lines = why.lines();
-        let line = lines.find(|line| line.starts_with("error"));
+        let line = why.lines().find(|line| line.starts_with("error"));
         Ok(Err(line.unwrap_or_default().to_owned()))
     }
-}
 
-/// Returns the name of the program that simulates a log.
-fn simulator(log: &str) -> &'static str {
-    if log == SHARDS { SHARD_SIM } else { "sim" }
-}
-
-/// Runs seeds until one fails.
-fn simulate(simulator: &mut Command) -> io::Result<Fate> {
-    let run = simulator.output()?;
-    Ok(fate(&String::from_utf8_lossy(&run.stdout)))
+    fn cargo(&self, line: &str) -> Command {
+        let mut command = Command::new("cargo");
+        command
+            .current_dir(&self.scratch)
+            .args(line.split_whitespace());
+        command.env("CARGO_TARGET_DIR", self.scratch.join("target"));
+        command.envs([
+            ("CARGO_PROFILE_RELEASE_LTO", "off"),
+            ("CARGO_PROFILE_RELEASE_DEBUG", "0"),
+        ]);
+        command
+    }
 }
 
 /// Parses the output of the simulator.
