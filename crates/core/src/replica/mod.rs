@@ -324,6 +324,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (commands, bytes, self.reads.open())
     }
 
+    /// Returns the state of writes, reads and readmission, by which the explorer of `quorate-sim`
+    /// tells replicas apart.
+    #[doc(hidden)]
+    pub fn request_state(&self) -> impl Debug {
+        let requests = (&self.writes, &self.reads, &self.time, &self.notices);
+        (
+            requests,
+            &self.leading,
+            &self.early_commits,
+            &self.returning,
+        )
+    }
+
     fn step_log(&mut self, now: Instant, input: Input<L::Message>, out: &mut Effects<L, S>) {
         let rejected = self.feed(now, input, out);
         debug_assert!(rejected.is_none(), "only proposals and reads are rejected");
