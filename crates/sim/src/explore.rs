@@ -13,13 +13,29 @@
 //!
 //! Every step advances the clock beyond all timeouts. So no member refuses a vote because it has just heard a leader; a lost
 //! message has the same effect. Only a campaign uses a timer. States that differ only in [irrelevant](Model::irrelevant)
-//! fields count as one. Reads, snapshots, compaction, full disks and learners are not covered. Retransmissions are not
-//! needed, because every message can arrive late anyway.
+//! fields count as one. Snapshots, compaction, full disks and leases are not covered.
+//! Retransmissions are not needed, because every message can arrive late anyway.
+//!
+//! Each [`Rule`] has bounds that add a read, a lost disk, a change of members or unequal quorums.
+//! Where the rule is in the [`Replica`](quorate_core::Replica), every member runs one. These
+//! bounds check more:
+//! - A read sees all that any member had committed before the read began.
+//! - The votes of a lost disk still count. Those of its successor count unless they break its
+//!   promise.
+//! - A readmitted member has the chosen values of its lost disk on the new one.
+//! - A leader has all that earlier epochs have chosen, unless members change.
+//! - The voters that decide a position are those of the configurations that were chosen before it.
 //!
 //! A state is a few numbers, because members, messages and steps are stored once and steps are cached. The crate
 //! `stateright` cannot do this: its states are whole values with their own hashes.
 
+mod bare_log;
 mod cast;
+mod choice;
+mod fingerprint;
+mod replica;
+mod rules;
+mod sets;
 mod space;
 
 use std::fmt::Debug;
@@ -27,7 +43,8 @@ use std::time::Duration;
 
 use quorate_core::{Epoch, NodeId, Position, ReplicatedLog, Status};
 
-pub use cast::values;
+pub use choice::values;
+pub use rules::{Rule, Scenario};
 pub use space::explore;
 
 /// Protocol for the explorer.
@@ -37,6 +54,19 @@ pub trait Model {
 
     /// Returns the config of one member.
     fn config(&self, id: NodeId, members: &[NodeId]) -> <Self::Log as ReplicatedLog>::Config;
+
+    /// Returns the config of one member, with learners and with the sizes of the quorums of phase 1
+    /// and phase 2. The default returns `None`: the protocol has no such settings.
+    fn config_with(
+        &self,
+        id: NodeId,
+        voters: &[NodeId],
+        learners: &[NodeId],
+        quorums: Option<(usize, usize)>,
+    ) -> Option<<Self::Log as ReplicatedLog>::Config> {
+        let _ = (id, voters, learners, quorums);
+        None
+    }
 
     /// Returns messages that a member has received before it campaigns. They must not promise anything.
     fn before_bid(&self, id: NodeId, members: &[NodeId]) -> Heard<Self::Log>;
@@ -75,7 +105,7 @@ pub struct Vote {
 pub struct Value {
     /// Epoch that first proposed it.
     pub born: Epoch,
-    /// Number of the proposal, from 1 on. Zero is a no-op.
+    /// Number of the proposal, from 1 on. Zero is a no-op. A configuration has the highest bit set.
     pub proposal: u64,
 }
 

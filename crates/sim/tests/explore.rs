@@ -5,7 +5,7 @@ use quorate_core::{
     ByteBudget, Input, Instant, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
     RestoreError, Status, forward_log,
 };
-use quorate_sim::explore::{Bound, Heard, Model, Vote, explore};
+use quorate_sim::explore::{Bound, Heard, Model, Rule, Vote, explore};
 use quorate_sim::protocols::{PaxosModel, RaftModel};
 
 fn bound(bids: &[u64], proposals: u32, crashes: u32) -> Bound {
@@ -43,6 +43,30 @@ fn raft_holds_in_every_order_of_a_bid_a_proposal_and_a_crash() {
 fn multi_paxos_holds_in_every_order_of_two_bids_a_proposal_and_a_crash() {
     let model = PaxosModel { refusals: true };
     holds(&model, &bound(&[1, 2], 1, 1));
+}
+
+/// `cargo xtask ci --all` runs the other bounds.
+#[test]
+fn smallest_bounds_of_early_commit_and_members_hold() {
+    for rule in [Rule::EarlyCommit, Rule::Members] {
+        let scenario = &rule.scenarios(100_000)[0];
+        scenario.explore(&RaftModel::default(), |_| {}).unwrap();
+        scenario.explore(&PaxosModel::default(), |_| {}).unwrap();
+    }
+}
+
+#[test]
+fn search_of_a_rule_fails_if_it_is_cut() {
+    let scenario = &Rule::EarlyCommit.scenarios(10)[0];
+    let found = scenario.explore(&RaftModel::default(), |_| {}).unwrap_err();
+    assert_eq!(found.what, "the search was cut after 10 states");
+}
+
+#[test]
+fn search_of_a_rule_fails_if_the_protocol_lacks_it() {
+    let scenario = &Rule::UnequalQuorums.scenarios(10)[0];
+    let found = scenario.explore(&RaftModel::default(), |_| {}).unwrap_err();
+    assert!(found.what.contains("quorum sizes"), "{found:#?}");
 }
 
 /// A log that treats every write as durable at once.

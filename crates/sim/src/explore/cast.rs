@@ -1,22 +1,20 @@
 //! Store of all distinct members and messages, and of the steps between them.
 
-use std::collections::HashMap;
-use std::fmt::{Debug, Write};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use bytes::Bytes;
 use quorate_core::{
-    Batch, CommandId, Committed, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
-    Position, ReplicatedLog, RoleKind, Ticket,
+    Committed, Epoch, Instant, Life, Mark, NodeId, PersistedState, Position, ReplicaMessage,
+    ReplicatedLog, Retention, RoleKind, SenderInfo, Status,
 };
 
-use super::{LEAP, Model, Value, Vote};
+use super::fingerprint::{map_numbers, print, readmissions, without};
+use super::replica::{self, History};
+use super::{LEAP, Model, Rule, Scenario, Value, Vote, values};
 
 type Record<M> = <<M as Model>::Log as ReplicatedLog>::Record;
-type Outputs<M> = Vec<Output<Message<M>, Record<M>>>;
-type Message<M> = <<M as Model>::Log as ReplicatedLog>::Message;
+type Message<M> = ReplicaMessage<<<M as Model>::Log as ReplicatedLog>::Message>;
 
 /// Event for one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,6 +29,37 @@ pub(super) enum Cause {
     Crash(u32),
     /// This message arrives.
     Deliver(u32),
+    /// It receives a linearizable read.
+    Read,
+    /// It starts again with an empty disk.
+    LoseDisk,
+    /// It is asked to change the members.
+    Change,
+}
+
+/// All that a member does in a step.
+pub(super) struct Outcome<M: Model> {
+    pub(super) records: Vec<Record<M>>,
+    pub(super) sent: Vec<(NodeId, Message<M>, SenderInfo)>,
+    pub(super) commits: Vec<Committed>,
+    /// Log index of the state with which it answers the read.
+    pub(super) read: Option<Position>,
+    pub(super) readmitted: bool,
+    /// State of its replica after the step. Empty if it has none.
+    pub(super) replica: String,
+}
+
+impl<M: Model> Default for Outcome<M> {
+    fn default() -> Self {
+        Self {
+            records: Vec::new(),
+            sent: Vec::new(),
+            commits: Vec::new(),
+            read: None,
+            readmitted: false,
+            replica: String::new(),
+        }
+    }
 }
 
 /// Result of a step.
@@ -38,11 +67,18 @@ pub(super) struct Effect {
     pub(super) member: u32,
     pub(super) sent: Vec<u32>,
     pub(super) handed_out: Vec<(Position, Value)>,
+    pub(super) read: Option<Position>,
+    /// If the member is readmitted, the votes of its lost disk whose values its new one lacks.
+    pub(super) readmitted: Option<Vec<Vote>>,
 }
 
 pub(super) struct Member<M: Model> {
     pub(super) id: NodeId,
-    log: M::Log,
+    pub(super) log: M::Log,
+    /// Events of its replica. `None` if it has none.
+    pub(super) history: Option<History<M::Log>>,
+    /// Number of the list of votes on its lost disk, and the epoch that this disk had promised.
+    lost: Option<(u32, Epoch)>,
     journal: Vec<Record<M>>,
     pub(super) synced: u32,
     /// Number of steps, each of which advances the clock.
@@ -57,6 +93,7 @@ impl<M: Model> Clone for Member<M> {
     fn clone(&self) -> Self {
         Self {
             log: self.log.clone(),
+            history: self.history.clone(),
             journal: self.journal.clone(),
             ..*self
         }
@@ -68,6 +105,10 @@ impl<M: Model> Member<M> {
         number(self.journal.len())
     }
 
+    pub(super) fn status(&self) -> Status {
+        self.log.status()
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.log.status().role == RoleKind::Leader
     }
@@ -76,13 +117,24 @@ impl<M: Model> Member<M> {
 pub(super) struct Flight<M: Model> {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    message: Message<M>,
+    pub(super) message: Message<M>,
+    pub(super) info: SenderInfo,
+}
+
+impl<M: Model> Flight<M> {
+    /// Returns `true` if it asks for a read index.
+    pub(super) fn is_question(&self) -> bool {
+        matches!(self.message, ReplicaMessage::ReadAt { .. })
+    }
 }
 
 /// All members, messages and votes seen so far, by number.
 pub(super) struct Cast<'a, M: Model> {
-    model: &'a M,
-    ids: Vec<NodeId>,
+    pub(super) model: &'a M,
+    pub(super) scenario: &'a Scenario,
+    pub(super) ids: Vec<NodeId>,
+    /// `true` while heartbeats and their answers are delivered.
+    heartbeats: bool,
     pub(super) members: Vec<Member<M>>,
     pub(super) flights: Vec<Flight<M>>,
     pub(super) votes: Vec<Vec<Vote>>,
@@ -93,10 +145,12 @@ pub(super) struct Cast<'a, M: Model> {
 }
 
 impl<'a, M: Model> Cast<'a, M> {
-    pub(super) fn new(model: &'a M, ids: Vec<NodeId>) -> Self {
+    pub(super) fn new(model: &'a M, scenario: &'a Scenario) -> Self {
         Self {
             model,
-            ids,
+            scenario,
+            ids: (1..=scenario.bound.members).map(NodeId).collect(),
+            heartbeats: scenario.heartbeats,
             members: Vec::new(),
             flights: Vec::new(),
             votes: Vec::new(),
@@ -107,18 +161,55 @@ impl<'a, M: Model> Cast<'a, M> {
         }
     }
 
+    /// Returns the members with which the search begins.
+    pub(super) fn begin(&mut self) -> Result<Vec<u32>, String> {
+        let ids = self.ids.clone().into_iter();
+        let members: Result<Vec<u32>, String> = ids.map(|id| self.newcomer(id)).collect();
+        let mut members = members?;
+        if self.scenario.led {
+            // The answers to heartbeats tell a leader what its followers have and can do.
+            self.heartbeats = true;
+            self.elect(&mut members)?;
+            self.heartbeats = self.scenario.heartbeats;
+            self.steps.clear();
+        }
+        Ok(members)
+    }
+
+    /// Lets member 1 campaign, with prompt disks, until every message has arrived once.
+    fn elect(&mut self, members: &mut [u32]) -> Result<(), String> {
+        let mut causes = VecDeque::from([(0, Cause::Bid)]);
+        while let Some((index, cause)) = causes.pop_front() {
+            let effect = self.step(members[index], cause)?;
+            members[index] = effect.member;
+            let member = &self.members[effect.member as usize];
+            if member.synced < member.written() {
+                causes.push_front((index, Cause::Sync(member.written())));
+            }
+            for flight in &effect.sent {
+                let to = self.flights[*flight as usize].to;
+                causes.push_back((to.get() as usize - 1, Cause::Deliver(*flight)));
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a member that starts for the first time.
-    pub(super) fn newcomer(&mut self, id: NodeId) -> Result<u32, String> {
+    fn newcomer(&mut self, id: NodeId) -> Result<u32, String> {
         let log = self.restore(id, Instant::ZERO, &[])?;
-        self.keep(Member {
+        let history = |_| History::new(log.clone(), Life(1), Retention::Complete);
+        let member = Member {
             id,
+            history: self.scenario.writer.map(history),
             log,
+            lost: None,
             journal: Vec::new(),
             synced: 0,
             leaps: 0,
             told: Position::ZERO,
             votes: 0,
-        })
+        };
+        self.keep(member, "")
     }
 
     /// Returns the result of `cause` for `member`, from the cache if the step was made before.
@@ -129,30 +220,65 @@ impl<'a, M: Model> Cast<'a, M> {
         }
         let mut next = self.members[member as usize].clone();
         let made = catch_unwind(AssertUnwindSafe(|| self.make(&mut next, cause)));
-        let outputs = made.map_err(|panic| {
+        let outcome = made.map_err(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
             let fixed = || panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
             text.or_else(fixed)
                 .unwrap_or_else(|| "an assertion failed".to_owned())
         })??;
-        let (mut sent, mut handed_out) = (Vec::new(), Vec::new());
-        for output in outputs {
-            match output {
-                Output::Persist { record, .. } => next.journal.push(record),
-                Output::Send { to, message } if self.model.carries(&message) => {
-                    sent.push(self.keep_flight(next.id, to, message));
-                }
-                Output::Commit(run) => hand_out(&mut next, &run, &mut handed_out)?,
-                _ => {}
+        next.journal.extend(outcome.records);
+        let (from, mut sent, mut handed_out) = (next.id, Vec::new(), Vec::new());
+        for (to, message, info) in outcome.sent {
+            if self.carries(&message) {
+                sent.push(self.keep_flight(Flight {
+                    from,
+                    to,
+                    message,
+                    info,
+                }));
             }
         }
+        for run in &outcome.commits {
+            hand_out(&mut next, run, &mut handed_out)?;
+        }
+        let readmitted = outcome.readmitted.then(|| self.still_lost(&next));
         let effect = Rc::new(Effect {
-            member: self.keep(next)?,
+            member: self.keep(next, &outcome.replica)?,
             sent,
             handed_out,
+            read: outcome.read,
+            readmitted: readmitted.transpose()?,
         });
         self.steps.insert(key, Rc::clone(&effect));
         Ok(effect)
+    }
+
+    /// Returns the votes of a member's lost disk whose values would be missing after a crash.
+    fn still_lost(&self, member: &Member<M>) -> Result<Vec<Vote>, String> {
+        let synced = &member.journal[..member.synced as usize];
+        let log = self.restore(member.id, Instant::ZERO, synced)?;
+        let lost = member
+            .lost
+            .iter()
+            .flat_map(|(votes, _)| &self.votes[*votes as usize]);
+        Ok(lost.filter(|vote| !holds(&log, vote)).copied().collect())
+    }
+
+    fn carries(&self, message: &Message<M>) -> bool {
+        match message {
+            ReplicaMessage::Log(of_log) => {
+                // Heartbeats of other kinds only trigger campaigns.
+                self.model.carries(of_log) || self.heartbeats && message.heartbeat_kind() == Some(0)
+            }
+            // The next leader would propose the command again, which only multiplies the states.
+            ReplicaMessage::Forward { batch, .. }
+                if self.scenario.rule == Some(Rule::Readmission) =>
+            {
+                batch.is_noop()
+            }
+            ReplicaMessage::Health { .. } => false,
+            _ => true,
+        }
     }
 
     /// Describes an event for a violation's path.
@@ -164,54 +290,57 @@ impl<'a, M: Model> Cast<'a, M> {
             Cause::Crash(kept) => format!("{id} crashes and keeps {kept} records"),
             Cause::Deliver(flight) => {
                 let flight = &self.flights[flight as usize];
-                format!("{} → {id}  {:?}", flight.from, flight.message)
+                match &flight.message {
+                    ReplicaMessage::Log(message) => format!("{} → {id}  {message:?}", flight.from),
+                    message => format!("{} → {id}  {message:?}", flight.from),
+                }
             }
+            Cause::Read => format!("{id} is asked to read"),
+            Cause::LoseDisk => format!("{id} loses its disk"),
+            Cause::Change => format!("{id} is asked for the voters {:?}", self.scenario.change),
         }
     }
 
-    fn make(&self, member: &mut Member<M>, cause: Cause) -> Result<Outputs<M>, String> {
-        member.leaps += 1;
+    fn make(&self, member: &mut Member<M>, cause: Cause) -> Result<Outcome<M>, String> {
+        // The bound of a rule cannot afford states that differ only in what a leader has timed or
+        // sent again. Only a follower needs time to pass, so that it grants its vote.
+        let waits = matches!(member.status().role, RoleKind::Follower | RoleKind::Learner);
+        member.leaps += u32::from(waits || cause == Cause::Bid || self.scenario.rule.is_none());
         let now = Instant::ZERO + LEAP.saturating_mul(member.leaps);
-        let (id, ids, model) = (member.id, &self.ids[..], self.model);
-        let mut out = Outbox::new();
-        let mut step = |log: &mut M::Log, input| log.step(now, input, &mut out);
         match cause {
-            Cause::Bid => {
-                for (from, message) in model.before_bid(id, ids) {
-                    step(&mut member.log, Input::Receive { from, message });
-                }
-                step(&mut member.log, Input::Tick);
-                for (from, message) in model.after_bid(id, ids, member.log.status()) {
-                    step(&mut member.log, Input::Receive { from, message });
-                }
+            Cause::Crash(kept) => return self.restart(member, now, kept, Retention::Complete),
+            Cause::LoseDisk => {
+                let synced = &member.journal[..member.synced as usize];
+                let promised = self.restore(member.id, now, synced)?.status().epoch;
+                member.lost = Some((member.votes, promised));
+                return self.restart(member, now, 0, Retention::Repaired);
             }
-            Cause::Propose(number) => {
-                let sequence = u64::from(number);
-                let label = CommandId {
-                    sequence,
-                    ..CommandId::default()
-                };
-                let batch = Batch::one(label, Bytes::new());
-                let ticket = Ticket(sequence);
-                step(&mut member.log, Input::Propose { ticket, batch });
-            }
-            Cause::Sync(upto) => {
-                member.synced = upto;
-                let upto = Mark(u64::from(upto));
-                step(&mut member.log, Input::Durable { upto });
-            }
-            Cause::Crash(kept) => {
-                member.journal.truncate(kept as usize);
-                (member.synced, member.told) = (kept, Position::ZERO);
-                member.log = self.restore(id, now, &member.journal)?;
-            }
-            Cause::Deliver(flight) => {
-                let flight = &self.flights[flight as usize];
-                let (from, message) = (flight.from, flight.message.clone());
-                step(&mut member.log, Input::Receive { from, message });
-            }
+            Cause::Sync(upto) => member.synced = upto,
+            _ => {}
         }
-        Ok(out.drain().collect())
+        Ok(if member.history.is_some() {
+            self.step_replica(member, now, Some(cause))
+        } else {
+            self.step_log(member, now, cause)
+        })
+    }
+
+    /// Starts a member again with its first `kept` records.
+    fn restart(
+        &self,
+        member: &mut Member<M>,
+        now: Instant,
+        kept: u32,
+        retention: Retention,
+    ) -> Result<Outcome<M>, String> {
+        member.journal.truncate(kept as usize);
+        (member.synced, member.told) = (kept, Position::ZERO);
+        member.log = self.restore(member.id, now, &member.journal)?;
+        let Some(history) = &mut member.history else {
+            return Ok(Outcome::default());
+        };
+        *history = History::new(member.log.clone(), Life(history.life.0 + 1), retention);
+        Ok(self.step_replica(member, now, None))
     }
 
     fn restore(&self, id: NodeId, now: Instant, records: &[Record<M>]) -> Result<M::Log, String> {
@@ -221,7 +350,16 @@ impl<'a, M: Model> Cast<'a, M> {
             snapshot: None,
             configuration: None,
         };
-        let config = self.model.config(id, &self.ids);
+        let Scenario {
+            learners, quorums, ..
+        } = *self.scenario;
+        let (voters, learners) = self.ids.split_at(self.ids.len() - learners as usize);
+        let config = if learners.is_empty() && quorums.is_none() {
+            self.model.config(id, voters)
+        } else {
+            let config = self.model.config_with(id, voters, learners, quorums);
+            config.ok_or("the protocol lacks the learners or quorum sizes of this bound")?
+        };
         M::Log::restore(config, now, memory)
             .map_err(|error| format!("{id} refuses its own journal: {error}"))
     }
@@ -230,16 +368,22 @@ impl<'a, M: Model> Cast<'a, M> {
     ///
     /// Members are equal if they cast the same votes, would start alike after a crash, and differ in no field that matters.
     /// Instants do not matter, because all are long past at the next step. Durable marks do not differ.
-    fn keep(&mut self, mut member: Member<M>) -> Result<u32, String> {
+    fn keep(&mut self, mut member: Member<M>, replica: &str) -> Result<u32, String> {
         let (safe, rest) = member.journal.split_at(member.synced as usize);
-        member.votes = self.keep_votes(safe);
+        member.votes = self.keep_votes(safe, member.lost);
         let restored = self.restore(member.id, Instant::ZERO, safe)?;
         let text = format!("{:?} {restored:?} {rest:?}", member.log);
         let text = without(&text, self.model.irrelevant());
         let text = map_numbers(&text, "Instant(", |_| 0);
+        // The clock of a replica stands still, so its instants do matter.
+        let text = text + &without(replica, replica::IRRELEVANT);
         let synced = u64::from(member.synced);
         let text = map_numbers(&text, "Mark(", |mark| mark.saturating_sub(synced));
-        let print = print(&(text, member.id, member.votes, member.told));
+        let replica = member.history.as_ref().map(|history| {
+            let proofs: Vec<_> = member.journal.iter().flat_map(readmissions).collect();
+            (history.life, &history.questions, member.lost, proofs)
+        });
+        let print = print(&(text, member.id, member.votes, member.told, replica));
         if let Some(known) = self.known_members.get(&print) {
             return Ok(*known);
         }
@@ -249,8 +393,13 @@ impl<'a, M: Model> Cast<'a, M> {
         Ok(number)
     }
 
-    fn keep_votes(&mut self, records: &[Record<M>]) -> u32 {
+    fn keep_votes(&mut self, records: &[Record<M>], lost: Option<(u32, Epoch)>) -> u32 {
         let mut votes = self.model.votes(records);
+        if let Some((forgotten, promised)) = lost {
+            // Others rely on the votes and on the promise, although this member knows neither.
+            votes.retain(|vote| vote.epoch >= promised);
+            votes.extend(&self.votes[forgotten as usize]);
+        }
         votes.sort_unstable();
         votes.dedup();
         *self.known_votes.entry(votes).or_insert_with_key(|votes| {
@@ -259,10 +408,11 @@ impl<'a, M: Model> Cast<'a, M> {
         })
     }
 
-    fn keep_flight(&mut self, from: NodeId, to: NodeId, message: Message<M>) -> u32 {
-        let print = print(&format!("{from} {to} {message:?}"));
+    fn keep_flight(&mut self, flight: Flight<M>) -> u32 {
+        let text = format!("{:?} {:?}", flight.message, flight.info);
+        let print = print(&(flight.from, flight.to, text, readmissions(&flight.message)));
         *self.known_flights.entry(print).or_insert_with(|| {
-            self.flights.push(Flight { from, to, message });
+            self.flights.push(flight);
             number(self.flights.len() - 1)
         })
     }
@@ -283,92 +433,12 @@ fn hand_out<M: Model>(
     Ok(())
 }
 
-/// Returns the commands of a batch, as the explorer identifies them.
-pub fn values(born: quorate_core::Epoch, batch: &Batch) -> impl Iterator<Item = Value> {
-    let first = if batch.is_noop() {
-        0
-    } else {
-        batch.label().sequence
-    };
-    (first..first + batch.len()).map(move |proposal| Value { born, proposal })
+/// Returns `true` if `log` has the value of `vote` at its position.
+pub(super) fn holds(log: &impl ReplicatedLog, vote: &Vote) -> bool {
+    let held = log.held(vote.position, 1);
+    held.and_then(|(born, batch)| values(born, &batch).next()) == Some(vote.value)
 }
 
 fn number(count: usize) -> u32 {
     u32::try_from(count).expect("memory ends before that")
-}
-
-/// Returns two 64-bit hashes as one. Among a billion states, a collision is less likely than one in 10²⁰.
-pub(super) fn print(value: &(impl Hash + ?Sized)) -> u128 {
-    let half = |salt: u64| {
-        let mut hasher = DefaultHasher::new();
-        salt.hash(&mut hasher);
-        value.hash(&mut hasher);
-        u128::from(hasher.finish())
-    };
-    half(0x51) << 64 | half(0xa7)
-}
-
-/// Removes the fields called `names` from `Debug` output.
-fn without(text: &str, names: &[&str]) -> String {
-    let mut left = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(colon) = rest.find(": ") {
-        let (before, after) = rest.split_at(colon + 2);
-        left.push_str(before);
-        let name = before[..colon].rsplit([' ', '{', '(']).next();
-        let skipped = name.is_some_and(|name| names.contains(&name));
-        rest = &after[if skipped { value_end(after) } else { 0 }..];
-    }
-    left.write_str(rest).expect("a string takes anything");
-    left
-}
-
-/// Replaces every number that follows `name` in `Debug` output.
-fn map_numbers(text: &str, name: &str, map: impl Fn(u64) -> u64) -> String {
-    let mut parts = text.split(name);
-    let mut left = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (number, rest) = part.split_once(')').expect("one number in parentheses");
-        let number = map(number.parse().expect("one number in parentheses"));
-        write!(left, "{name}{number}){rest}").expect("a string takes anything");
-    }
-    left
-}
-
-/// Returns the end of the first value in `text`.
-fn value_end(text: &str) -> usize {
-    let mut depth = 0u32;
-    for (at, letter) in text.char_indices() {
-        match letter {
-            '{' | '(' | '[' => depth += 1,
-            '}' | ')' | ']' if depth > 0 => depth -= 1,
-            ',' | '}' | ')' | ']' if depth == 0 => return at,
-            _ => {}
-        }
-    }
-    text.len()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_told_apart_only_where_they_matter() {
-        let text = "Mark(3), [Mark(7), Position(7)] Mark(5)";
-        assert_eq!(
-            map_numbers(text, "Mark(", |mark| mark.saturating_sub(5)),
-            "Mark(0), [Mark(2), Position(7)] Mark(0)"
-        );
-    }
-
-    #[test]
-    fn a_field_that_decides_nothing_is_left_out_with_all_it_holds() {
-        let text = "A { rng: Rng { state: [1, 2] }, since: B(3), rngs: 4 }";
-        assert_eq!(without(text, &["rng"]), "A { rng: , since: B(3), rngs: 4 }");
-        assert_eq!(
-            without(text, &["since", "rngs"]),
-            "A { rng: Rng { state: [1, 2] }, since: , rngs: }"
-        );
-    }
 }

@@ -3,13 +3,16 @@
 //! A state with more sent messages covers one with fewer: messages need not be delivered, so everything that can follow the
 //! latter can follow the former. Likewise, a state with more crashes left covers one with fewer.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::rc::Rc;
 
-use quorate_core::{NodeId, Position};
+use quorate_core::{NodeId, Position, ReplicaMessage};
 
-use super::cast::{Cast, Cause, Effect, print};
-use super::{Bound, Found, Model, Seen, Value};
+use super::cast::{Cast, Cause, Effect, holds};
+use super::choice::{Choice, choose};
+use super::fingerprint::print;
+use super::sets::Sets;
+use super::{Bound, Found, Model, Rule, Scenario, Seen, Vote};
 
 /// State of the whole cluster, as numbers of stored items.
 struct World {
@@ -20,12 +23,33 @@ struct World {
     bids: u32,
     proposals: u32,
     crashes: u32,
+    /// `true` once a disk is lost or the change of members has begun. No bound has both.
+    upset: bool,
+    read: Read,
+}
+
+/// Progress of the one read of a bound.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Read {
+    /// It has not begun. Some member has committed this log index.
+    Ahead(Position),
+    /// It has begun, and must see this log index.
+    Open(Position),
+    /// It is answered, or the bound has none.
+    Over,
 }
 
 impl World {
-    /// Hashes the members and the remaining campaigns and proposals. Only such equal states can cover each other.
+    /// Hashes the members and the remaining events but crashes. Only such equal states can cover
+    /// each other.
     fn place(&self) -> u128 {
-        print(&(&self.members, self.bids, self.proposals))
+        print(&(
+            &self.members,
+            self.bids,
+            self.proposals,
+            self.upset,
+            self.read,
+        ))
     }
 }
 
@@ -49,13 +73,8 @@ struct Origin {
     cause: Cause,
 }
 
-/// Values that the disks have chosen.
-struct Choice {
-    chosen: BTreeMap<Position, Value>,
-    carried: bool,
-}
-
 struct Space<'a, M: Model> {
+    scenario: &'a Scenario,
     bound: &'a Bound,
     cast: Cast<'a, M>,
     sets: Sets,
@@ -77,37 +96,51 @@ struct Space<'a, M: Model> {
 pub fn explore<M: Model>(
     model: &M,
     bound: &Bound,
-    mut progress: impl FnMut(&Seen),
+    progress: impl FnMut(&Seen),
 ) -> Result<Seen, Found> {
-    let mut space = Space::new(model, bound)?;
-    let mut looked_at = 0u64;
+    search(model, &Scenario::plain(bound.clone()), progress).map(|(seen, _)| seen)
+}
+
+/// Explores all states of `scenario`. Also returns the number of those in which its rule acted.
+pub(super) fn search<M: Model>(
+    model: &M,
+    scenario: &Scenario,
+    mut progress: impl FnMut(&Seen),
+) -> Result<(Seen, usize), Found> {
+    let mut space = Space::new(model, scenario)?;
+    let (mut looked_at, mut acted) = (0u64, 0);
     while let Some((number, world)) = space.open.pop() {
         if space.kept[number as usize].stale {
             continue;
         }
+        let mut acts = false;
         for (member, cause) in space.causes(&world) {
-            space.follow(number, &world, member, cause)?;
+            acts |= space.follow(number, &world, member, cause)?;
             if space.seen.cut {
-                return Ok(space.seen());
+                return Ok((space.seen(), acted));
             }
         }
+        acted += usize::from(acts);
         looked_at += 1;
         if looked_at.is_multiple_of(1 << 20) {
             progress(&space.seen());
         }
     }
-    Ok(space.seen())
+    Ok((space.seen(), acted))
 }
 
 impl<'a, M: Model> Space<'a, M> {
-    fn new(model: &'a M, bound: &'a Bound) -> Result<Self, Found> {
+    fn new(model: &'a M, scenario: &'a Scenario) -> Result<Self, Found> {
+        let bound = &scenario.bound;
         assert!(bound.bids.len() < 32, "bids are few");
-        let ids: Vec<NodeId> = (1..=bound.members).map(NodeId).collect();
-        let mut cast = Cast::new(model, ids.clone());
-        let members: Result<Vec<u32>, String> =
-            ids.into_iter().map(|id| cast.newcomer(id)).collect();
+        let mut cast = Cast::new(model, scenario);
         let way = Vec::new();
-        let members = members.map_err(|what| Found { what, way })?;
+        let members = cast.begin().map_err(|what| Found { what, way })?;
+        let read = if scenario.readers.is_empty() {
+            Read::Over
+        } else {
+            Read::Ahead(cast.members[members[0] as usize].told)
+        };
         let mut sets = Sets::default();
         let world = World {
             members: members.into(),
@@ -115,8 +148,11 @@ impl<'a, M: Model> Space<'a, M> {
             bids: (1 << bound.bids.len()) - 1,
             proposals: 0,
             crashes: 0,
+            upset: false,
+            read,
         };
         let mut space = Self {
+            scenario,
             bound,
             cast,
             sets,
@@ -133,13 +169,33 @@ impl<'a, M: Model> Space<'a, M> {
     /// Returns all events that can happen next.
     fn causes(&self, world: &World) -> Vec<(usize, Cause)> {
         let mut causes = Vec::new();
+        if world.read == Read::Over && !self.scenario.readers.is_empty() {
+            // The bound is about the read, and the read is answered.
+            return causes;
+        }
         for (index, member) in world.members.iter().enumerate() {
             let member = &self.cast.members[*member as usize];
+            if self.scenario.prompt_disks && member.synced < member.written() {
+                return vec![(index, Cause::Sync(member.written()))];
+            }
             if !member.leads() && self.bid(world, index).is_some() {
                 causes.push((index, Cause::Bid));
             }
-            if member.leads() && world.proposals < self.bound.proposals {
+            let (scenario, id) = (self.scenario, member.id.get());
+            let writes = scenario
+                .writer
+                .map_or(member.leads(), |writer| writer == id);
+            if writes && world.proposals < self.bound.proposals {
                 causes.push((index, Cause::Propose(world.proposals + 1)));
+            }
+            if matches!(world.read, Read::Ahead(_)) && scenario.readers.contains(&id) {
+                causes.push((index, Cause::Read));
+            }
+            if !world.upset && scenario.losers.contains(&id) {
+                causes.push((index, Cause::LoseDisk));
+            }
+            if !world.upset && !scenario.change.is_empty() && member.leads() {
+                causes.push((index, Cause::Change));
             }
             let unsynced = member.synced + 1..=member.written();
             causes.extend(unsynced.map(|upto| (index, Cause::Sync(upto))));
@@ -163,40 +219,119 @@ impl<'a, M: Model> Space<'a, M> {
         own.next().map(|(bit, _)| bit)
     }
 
-    /// Makes one step and stores the new state, unless a known one covers it.
+    /// Makes one step and stores the new state, unless a known one covers it. Returns `true` if the
+    /// rule of the bound acted in the step.
     fn follow(
         &mut self,
         number: u32,
         world: &World,
         index: usize,
         cause: Cause,
-    ) -> Result<(), Found> {
-        let before = world.members[index];
-        let next = self.cast.step(before, cause).and_then(|effect| {
-            let next = self.after(world, index, cause, &effect);
-            let choice = self.choice(&next.members)?;
-            check(&choice, &effect, u64::from(next.proposals))?;
-            Ok(next)
-        });
+    ) -> Result<bool, Found> {
         let origin = Origin {
             from: number,
             member: u8::try_from(index).expect("members are few"),
             cause,
         };
-        let next = next.map_err(|what| Found {
+        let made = self.checked_step(world, index, cause);
+        let made = made.map_err(|what| Found {
             what,
             way: self.way(origin),
         })?;
-        let idle = next.members == world.members && next.sent == world.sent;
-        if idle && next.bids == world.bids {
-            return Ok(());
-        }
+        let Some((next, acted)) = made else {
+            return Ok(false);
+        };
         self.seen.steps += 1;
         if !self.is_covered(&next) {
             let depth = self.kept[number as usize].depth + 1;
             self.keep(next, Some(origin), depth);
         }
-        Ok(())
+        Ok(acted)
+    }
+
+    /// Returns the state after a step, and whether the rule acted in it. `None` if nothing changes.
+    fn checked_step(
+        &mut self,
+        world: &World,
+        index: usize,
+        cause: Cause,
+    ) -> Result<Option<(World, bool)>, String> {
+        let effect = self.cast.step(world.members[index], cause)?;
+        if let (Read::Ahead(committed) | Read::Open(committed), Some(seen)) =
+            (world.read, effect.read)
+            && seen < committed
+        {
+            return Err(format!(
+                "a read sees {seen}, but {committed} was committed before it began"
+            ));
+        }
+        let next = self.after(world, index, cause, &effect);
+        let idle = next.members == world.members && next.sent == world.sent;
+        if idle && next.bids == world.bids {
+            return Ok(None);
+        }
+        let choice = self.choice(&next.members)?;
+        check(&choice, &effect, u64::from(next.proposals))?;
+        self.check_leader(&effect, &choice)?;
+        let acted = self.has_acted(world, cause, &effect, &choice);
+        Ok(Some((next, acted)))
+    }
+
+    /// Checks that a leader has all that earlier epochs have chosen. This shows a wrong election
+    /// without a further command, which the bound of a rule cannot afford.
+    fn check_leader(&self, effect: &Effect, choice: &Choice) -> Result<(), String> {
+        let member = &self.cast.members[effect.member as usize];
+        // A leader of Multi-Paxos looks for nothing behind an open change of members.
+        if self.scenario.rule.is_none_or(|rule| rule == Rule::Members) || !member.leads() {
+            return Ok(());
+        }
+        let (id, epoch) = (member.id, member.status().epoch);
+        let lacks = |vote: &&Vote| vote.epoch < epoch && !holds(&member.log, vote);
+        match choice.quorums.iter().find(lacks) {
+            Some(Vote { position, .. }) => Err(format!(
+                "{id} leads without the value that is chosen at {position}"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `true` if this step from `world` is one that only the rule of the bound allows.
+    fn has_acted(&self, world: &World, cause: Cause, effect: &Effect, choice: &Choice) -> bool {
+        let Some(rule) = self.scenario.rule else {
+            return false;
+        };
+        let member = &self.cast.members[effect.member as usize];
+        let flight = |number: u32| &self.cast.flights[number as usize];
+        let all = world.members.iter();
+        let all = all.map(|other| &self.cast.members[*other as usize]);
+        let epoch = member.status().epoch;
+        let peers = all.filter(|other| other.id != member.id && other.status().epoch >= epoch);
+        let mut commits = effect.handed_out.iter();
+        match rule {
+            // After a restart, a member commits again what it had known.
+            Rule::EarlyCommit if world.crashes > 0 => false,
+            Rule::EarlyCommit => commits.any(|(position, _)| {
+                let leader = peers.clone().find(|peer| peer.leads());
+                leader.is_some_and(|it| it.status().epoch == epoch && it.told < *position)
+            }),
+            Rule::FollowerReads => {
+                let answers = |sent: &u32| {
+                    let message = &flight(*sent).message;
+                    matches!(message, ReplicaMessage::ReadFrom { answer: Ok(_), .. })
+                };
+                matches!(cause, Cause::Deliver(asked) if flight(asked).is_question())
+                    && effect.sent.iter().any(answers)
+            }
+            Rule::Readmission => effect.readmitted.is_some(),
+            Rule::Members => {
+                commits.any(|(_, value)| value.voters().is_some() && !value.is_joint())
+            }
+            Rule::UnequalQuorums => {
+                let promised = peers.count() + 1;
+                commits.len() > 0 && choice.by_minority
+                    || member.leads() && promised * 2 <= world.members.len()
+            }
+        }
     }
 
     fn after(&mut self, world: &World, index: usize, cause: Cause, effect: &Effect) -> World {
@@ -213,8 +348,16 @@ impl<'a, M: Model> Space<'a, M> {
             Cause::Bid => next.bids &= !self.bid(world, index).expect("a bid was to come"),
             Cause::Propose(number) => next.proposals = number,
             Cause::Crash(_) => next.crashes += 1,
-            Cause::Sync(_) | Cause::Deliver(_) => {}
+            Cause::LoseDisk | Cause::Change => next.upset = true,
+            Cause::Sync(_) | Cause::Deliver(_) | Cause::Read => {}
         }
+        let committed = self.cast.members[effect.member as usize].told;
+        next.read = match world.read {
+            _ if effect.read.is_some() => Read::Over,
+            Read::Ahead(before) if cause == Cause::Read => Read::Open(before),
+            Read::Ahead(before) => Read::Ahead(before.max(committed)),
+            read => read,
+        };
         next
     }
 
@@ -285,7 +428,9 @@ impl<'a, M: Model> Space<'a, M> {
         if let Some(known) = self.choices.get(&key) {
             return known.clone();
         }
-        let made = choose(&self.cast, &key).map(Rc::new);
+        let disk = |votes: &u32| &self.cast.votes[*votes as usize][..];
+        let disks: Vec<_> = key.iter().map(disk).collect();
+        let made = choose(self.scenario, &disks).map(Rc::new);
         self.choices.insert(key, made.clone());
         made
     }
@@ -314,85 +459,28 @@ impl<'a, M: Model> Space<'a, M> {
     }
 }
 
-/// Counts votes. Fails if a position has two values in one epoch, or two chosen values.
-fn choose<M: Model>(cast: &Cast<'_, M>, disks: &[u32]) -> Result<Choice, String> {
-    let mut tally = BTreeMap::new();
-    for vote in disks.iter().flat_map(|disk| &cast.votes[*disk as usize]) {
-        let (position, epoch) = (vote.position, vote.epoch);
-        let (value, count) = tally.entry((position, epoch)).or_insert((vote.value, 0));
-        if *value != vote.value {
-            return Err(format!("two values at {position} in {epoch}"));
-        }
-        *count += 1;
-    }
-    let carried = |((_, epoch), (value, _)): (&(_, _), &(Value, _))| value.born < *epoch;
-    let mut choice = Choice {
-        chosen: BTreeMap::new(),
-        carried: tally.iter().any(carried),
-    };
-    for ((position, _), (value, count)) in tally {
-        if count * 2 > disks.len() && *choice.chosen.entry(position).or_insert(value) != value {
-            return Err(format!("two values are chosen at {position}"));
-        }
-    }
-    Ok(choice)
-}
-
-/// Checks that committed values are chosen and were proposed.
+/// Checks that committed values are chosen and were proposed, and that a readmitted member has the
+/// chosen values of its lost disk again.
 fn check(choice: &Choice, effect: &Effect, proposals: u64) -> Result<(), String> {
+    for Vote {
+        position, value, ..
+    } in effect.readmitted.iter().flatten()
+    {
+        if choice.chosen.get(position) == Some(value) {
+            return Err(format!(
+                "a member is readmitted without the chosen {value:?} at {position}"
+            ));
+        }
+    }
     for (position, value) in &effect.handed_out {
         if choice.chosen.get(position) != Some(value) {
             return Err(format!(
                 "{value:?} is committed at {position}, but not chosen"
             ));
         }
-        if value.proposal > proposals {
+        if value.voters().is_none() && value.proposal > proposals {
             return Err(format!("{value:?} at {position} was never proposed"));
         }
     }
     Ok(())
-}
-
-/// Sets of messages. Equal sets are stored once.
-#[derive(Default)]
-struct Sets {
-    all: Vec<Rc<[u32]>>,
-    known: HashMap<Rc<[u32]>, u32>,
-}
-
-impl Sets {
-    /// Returns the messages of a set, ascending.
-    fn get(&self, set: u32) -> &[u32] {
-        &self.all[set as usize]
-    }
-
-    fn keep(&mut self, messages: &[u32]) -> u32 {
-        if let Some(known) = self.known.get(messages) {
-            return *known;
-        }
-        let number = u32::try_from(self.all.len()).expect("memory ends before that");
-        let messages: Rc<[u32]> = messages.into();
-        self.all.push(Rc::clone(&messages));
-        self.known.insert(messages, number);
-        number
-    }
-
-    /// Returns the set with more messages.
-    fn with(&mut self, set: u32, more: &[u32]) -> u32 {
-        let has = |message: &u32| self.get(set).binary_search(message).is_ok();
-        if more.iter().all(has) {
-            return set;
-        }
-        let mut messages = [self.get(set), more].concat();
-        messages.sort_unstable();
-        messages.dedup();
-        self.keep(&messages)
-    }
-
-    /// Returns `true` if the set `more` contains all messages of `less`.
-    fn includes(&self, more: u32, less: u32) -> bool {
-        let (more, less) = (self.get(more), self.get(less));
-        let mut more = more.iter();
-        less.iter().all(|wanted| more.any(|one| one == wanted))
-    }
 }

@@ -2,7 +2,7 @@
 
 use crate::explore::{Heard, Model, Vote, values};
 use quorate_core::{NodeId, Position, Status};
-use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig, Record};
+use quorate_paxos::{Ballot, Message, Paxos, PaxosConfig, Quorums, Record};
 
 /// Multi-Paxos. Gossip makes no promises, so a candidate receives all the gossip it needs before it starts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,6 +16,19 @@ impl Model for PaxosModel {
 
     fn config(&self, id: NodeId, members: &[NodeId]) -> PaxosConfig {
         PaxosConfig::new(id, members)
+    }
+
+    fn config_with(
+        &self,
+        id: NodeId,
+        voters: &[NodeId],
+        learners: &[NodeId],
+        quorums: Option<(usize, usize)>,
+    ) -> Option<PaxosConfig> {
+        let mut config = self.config(id, voters);
+        config.learners = learners.to_vec();
+        config.quorums = quorums.map(|(phase_1, phase_2)| Quorums { phase_1, phase_2 });
+        Some(config)
     }
 
     fn before_bid(&self, id: NodeId, members: &[NodeId]) -> Heard<Paxos> {

@@ -18,6 +18,18 @@ impl Model for RaftModel {
         RaftConfig::new(id, members)
     }
 
+    fn config_with(
+        &self,
+        id: NodeId,
+        voters: &[NodeId],
+        learners: &[NodeId],
+        quorums: Option<(usize, usize)>,
+    ) -> Option<RaftConfig> {
+        let mut config = self.config(id, voters);
+        config.learners = learners.to_vec();
+        quorums.is_none().then_some(config)
+    }
+
     fn before_bid(&self, _id: NodeId, _members: &[NodeId]) -> Heard<Raft> {
         Vec::new()
     }
