@@ -203,10 +203,21 @@ fn simulations(seed: u32) -> Vec<Step> {
 fn serial_checks() -> Vec<Step> {
     // The ballots of the three bids share a round.
     let bids = "xtask explore --log paxos --bids 1,2,3 --proposals 1 --crashes 0 --no-refusals";
-    vec![
+    let mut steps = vec![
         step("loom", "xtask loom").slow(),
         step("every order of three bids", bids).slow(),
-    ]
+    ];
+    for rule in [
+        "early-commit",
+        "follower-reads",
+        "readmission",
+        "members",
+        "unequal-quorums",
+    ] {
+        let command = format!("xtask explore --rule {rule}");
+        steps.push(step(&format!("every order of {rule}"), &command).slow());
+    }
+    steps
 }
 
 /// The simulator on seeds that stay, and on some from `from` on, which are new with each commit.
