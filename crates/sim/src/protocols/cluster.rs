@@ -56,6 +56,7 @@ const RARE: &[&str] = &[
     "a third of the hosts was cut off",
     "all seeds came back empty",
     "an older copy with its own quorum was opened",
+    "an heir stopped before its move was done",
     "an older copy of the catalog waited",
     "an operator promoted a backup in a cluster",
     "hosts stopped right after a move",

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{ChangeState, CopyId, HostState, LogId, Order};
+use quorate_cluster::{ChangeState, CopyId, HostState, Log, LogId, Order};
 use quorate_core::{Epoch, NodeId, Rng};
 
 use super::driver::Awaited;
@@ -45,6 +45,8 @@ enum Cue {
     CopyDisk(NodeId),
     /// Gives the logs that have a single copy more, or moves them from this host.
     Spread(NodeId),
+    /// Stops a host that has just got a vote in a log of which this one had the only copy.
+    StopHeir(NodeId),
     PutBack,
     /// Drops the logs of the seeds, or moves them to other hosts.
     LeaveSeeds,
@@ -209,6 +211,7 @@ impl World<'_> {
             Cue::Fill(host, is_full) => self.fill_disk(index(*host), *is_full),
             Cue::CopyDisk(host) => self.copy_disk(index(*host)),
             Cue::Spread(host) => self.spread_from(*host),
+            Cue::StopHeir(host) => return Ok(self.stop_heir(*host)),
             Cue::PutBack => self.put_back_image(),
             Cue::LeaveSeeds => self.leave_seeds(),
             Cue::PutBackSeeds => self.put_back_seeds(),
@@ -458,6 +461,35 @@ impl World<'_> {
         self.add_cues(cues);
     }
 
+    /// Returns another host that has stored its vote in a log which the catalog has on one host.
+    fn heir_of(&self, (id, log): (LogId, &Log)) -> Option<NodeId> {
+        let index = self.index_of(id, log).filter(|_| !log.is_in_memory())?;
+        let (at, members) = self.cluster().logs[index].committed.as_ref()?;
+        let has_vote = |heir: &NodeId| {
+            let facts = &self[self.place(crate::world::index(*heir), index)].facts;
+            members.votes(*heir) && facts.is_whole() && facts.configured.min(facts.durable) >= *at
+        };
+        log.heirs.iter().copied().find(has_vote)
+    }
+
+    fn stop_heir(&mut self, host: NodeId) -> Result<(), String> {
+        let truth = Arc::clone(&self.cluster().truth);
+        let alone = truth.all_logs().filter(|it| it.1.hosts == [host]);
+        let heirs: Option<Vec<_>> = alone.map(|it| self.heir_of(it)).collect();
+        if heirs.is_none() && self.script().began.after(STILL.0) > self.now {
+            return Err(String::new());
+        } else if let Some([heir, ..]) = heirs.as_deref() {
+            self.trace.mark("an heir stopped before its move was done");
+            self.add_cues(vec![
+                Cue::Stop(*heir),
+                Cue::PutBack,
+                wait(12),
+                Cue::Start(*heir),
+            ]);
+        }
+        Ok(())
+    }
+
     /// Starts a host on the copy of its disk, unless a log has no other voter to tell it from the
     /// present one. That is a stated limit.
     fn put_back_image(&mut self) {
@@ -469,7 +501,8 @@ impl World<'_> {
             [id(member)],
             truth.state_of(id(member)) != HostState::Removed,
         );
-        if is_member && self.voters() != alone && truth.all_logs().all(|it| it.1.hosts != alone) {
+        let is_noticed = |log: (LogId, &Log)| log.1.hosts != alone || self.heir_of(log).is_some();
+        if is_member && self.voters() != alone && truth.all_logs().all(is_noticed) {
             self.note_loss(member);
             self.replace_disk(member, image);
             self.mount(image);
@@ -573,10 +606,20 @@ impl World<'_> {
         let mut logs = cluster.truth.all_logs().map(|it| it.1);
         let alone = logs.find(|it| it.hosts.len() == 1 && !it.is_in_memory());
         let host = copied.or(alone.map(|it| it.hosts[0])).unwrap_or(any);
-        let grown = [Cue::Settle, Cue::Spread(host), Cue::Settle];
-        let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
-        [Cue::CopyDisk(host)]
+        // A sole seed has to give up its place in the catalog, too, which takes longer.
+        let strike = (cluster.seeds > 1).then_some(Cue::StopHeir(host));
+        let grown = [Cue::Settle, Cue::Spread(host)]
             .into_iter()
+            .chain(strike)
+            .chain([Cue::Settle]);
+        let back = [Cue::PutBack, wait(15), Cue::Rescue(host)];
+        let mut logs = cluster.truth.all_logs().filter(|it| !it.1.is_in_memory());
+        let lacks_one = cluster.seeds > 1 && copied.is_none() && alone.is_none();
+        let shrunk = logs.next().filter(|_| lacks_one);
+        shrunk
+            .into_iter()
+            .flat_map(|it| [Cue::Order(Order::Move(it.0, vec![host])), Cue::Settle])
+            .chain([Cue::CopyDisk(host)])
             .chain(joins)
             .chain(grown)
             .chain(back)
