@@ -347,25 +347,22 @@ mod tests {
             }
         }
         assert_eq!(on.len(), 31, "{on:?}");
-        let rare = [
-            "decay",
-            "wipe",
-            "narrow links",
-            "returns with less",
-            "old disk",
-            "all voters replaced",
-            "leader cut off from voters",
-            "damaged state",
-            "damaged records",
-            "damage on most members",
-        ];
-        for (class, seeds) in on {
-            assert!((10..650).contains(&seeds), "{class} in {seeds} of 1000");
+        let floors = BTreeMap::from([
+            ("decay", 250),
+            ("wipe", 90),
+            ("narrow links", 190),
+            ("returns with less", 40),
+            ("old disk", 10),
+            ("all voters replaced", 15),
+            ("leader cut off from voters", 15),
+            ("damaged state", 55),
+            ("damaged records", 20),
+            ("damage on most members", 20),
+        ]);
+        for (class, seeds) in &on {
             // A sequence replaces the usual faults in about a fifth of the runs.
-            assert!(
-                rare.contains(&class) || seeds > 350,
-                "{class} in {seeds} of 1000"
-            );
+            let floor = floors.get(class).copied().unwrap_or(351);
+            assert!((floor..650).contains(seeds), "{class} of 1000 in {on:?}");
         }
     }
 
