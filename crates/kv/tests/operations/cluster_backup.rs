@@ -183,7 +183,11 @@ fn a_cluster_is_restored_onto_fewer_hosts_and_onto_as_many() {
     let [saved, again] = ["saved", "again"].map(|name| path(old.dir.path(), name));
     let host = &old.running[&1];
     fill(host, 0);
-    order(host, "DATABASE 1 CREATE primary-backup SHARDS 2");
+    // Hosts 1 and 2 lead. Nobody would promote a backup in the place of host 3.
+    order(
+        host,
+        "DATABASE 1 CREATE primary-backup SHARDS 2 HOSTS 1 2 3",
+    );
     fill(host, 1);
     for change in [
         "DATABASE 0 CLUSTER",
