@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
-use quorate_core::{Change, Committed, NodeId, RoleKind, WriteAck};
+use quorate_core::{Change, Committed, NodeId, Position, RoleKind, WriteAck};
 use quorate_host::HistoryId;
 
 use crate::checker::{Verdict, Violation};
+use crate::world::checks::Facts;
 use crate::world::{At, World, index};
 use crate::{Fault, Moment};
 
@@ -198,6 +199,13 @@ impl World<'_> {
         self.ensure(holds, at, "an outage moves nothing (G8)", what)
     }
 
+    /// Returns `true` if a copy would use the configuration at `at` after a restart.
+    pub(super) fn keeps_members(&self, log: usize, facts: &Facts, at: Position) -> bool {
+        // If positions are decided one by one, only a later entry stores that this one is chosen.
+        let later = u64::from(!self.logs[log].rules.chained);
+        facts.configured >= at && facts.durable >= at.plus(later)
+    }
+
     /// Checks that a move is called done only once a majority of its hosts would use their
     /// configuration after a restart.
     pub(super) fn check_order(&self, order: &Order) -> Verdict {
@@ -210,15 +218,10 @@ impl World<'_> {
         let log = self
             .index_of(change.log, &truth.logs[&change.log])
             .expect("it has a leader");
-        // If positions are decided one by one, only a later entry stores that this one is chosen.
-        let needed = if self.logs[log].rules.chained {
-            at
-        } else {
-            at.next()
-        };
+
         let has_it = |host: &&NodeId| {
             let mut own = self.all_of(log).filter(|it| self.id_of(*it) == **host);
-            own.any(|it| self[it].facts.configured >= at && self[it].facts.durable >= needed)
+            own.any(|it| self.keeps_members(log, &self[it].facts, at))
         };
         let holds = 2 * change.hosts.iter().filter(has_it).count() > change.hosts.len();
         let what = || format!("{change:?} at {at}");

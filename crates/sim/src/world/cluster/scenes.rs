@@ -467,7 +467,7 @@ impl World<'_> {
         let (at, members) = self.cluster().logs[index].committed.as_ref()?;
         let has_vote = |heir: &NodeId| {
             let facts = &self[self.place(crate::world::index(*heir), index)].facts;
-            members.votes(*heir) && facts.is_whole() && facts.configured.min(facts.durable) >= *at
+            members.votes(*heir) && facts.is_whole() && self.keeps_members(index, facts, *at)
         };
         log.heirs.iter().copied().find(has_vote)
     }
