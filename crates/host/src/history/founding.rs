@@ -172,18 +172,23 @@ impl<D: Disk> Admission<D> {
         }
         let is_missing = |voter: &NodeId| *voter != id && !present.contains(voter);
         let missing: Vec<_> = voters.into_iter().filter(is_missing).collect();
-        Some(match (&missing[..], self.own.founds) {
+        Some(self.describe_wait(&missing))
+    }
+
+    /// Returns what an empty founder waits for, if these others are missing.
+    fn describe_wait(&self, missing: &[NodeId]) -> String {
+        match (missing, self.own.founds) {
             ([], _) => "it founds a new cluster, unless a member with data answers".to_owned(),
             (_, Founds::WithAll) => format!(
                 "its directory is empty, which may be a lost disk, so it waits for {}. If the \
                  cluster is new, `Node::found` goes on with a majority",
-                Founders::new(&missing, &[])
+                Founders::new(missing, &[])
             ),
             _ => format!(
                 "it waits for a majority of the founders, and lacks {}",
-                Founders::new(&missing, &[])
+                Founders::new(missing, &[])
             ),
-        })
+        }
     }
 
     fn complete(&mut self, proposal: Proposal) {

@@ -31,7 +31,9 @@ fn split(source: &str) -> Vec<String> {
             let indent = &line[..line.len() - line.trim_start().len()];
             signature = Some((String::new(), format!("{indent}}}")));
         }
-        signature.iter_mut().for_each(|it| it.0.push_str(line));
+        if let Some((text, _)) = &mut signature {
+            text.push_str(line);
+        }
         let ends = |_: &mut _| line.trim_end().ends_with(['{', '}', ';']);
         if let Some((signature, end)) = signature.take_if(ends)
             && signature.trim_end().ends_with('{')

@@ -229,7 +229,7 @@ impl Workshop {
 
     /// Builds the program for a line `Log`. Returns the command that runs it, or the first line of an error.
     fn build(&self, log: &str) -> io::Result<Result<Command, String>> {
-        let (build, run) = match log.split_once(' ').unwrap_or((log, "")) {
+        let (compile, run) = match log.split_once(' ').unwrap_or((log, "")) {
             ("test", rest) => (format!("test --no-run {rest}"), log.to_owned()),
             (first, rest) => {
                 let (program, arguments) = match first {
@@ -245,7 +245,7 @@ impl Workshop {
                 )
             }
         };
-        let built = self.cargo(&build).output()?;
+        let built = self.cargo(&compile).output()?;
         if built.status.success() {
             return Ok(Ok(self.cargo(&run)));
         }

@@ -167,15 +167,8 @@ fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
         extra.extend(unmet_successor(at, victim, member(&mut rng), plan.members));
     }
     if plan.allows_repairs() && plan.members > 2 && rng.one_in(4) {
-        // A new disk loses a file, perhaps before it is readmitted.
-        let (at, lasts) = (rng.below(plan.heals.0 / 2), Duration::from_millis(10));
-        let later = Moment(at).after(rng.duration(lasts * 20, lasts * 200));
-        let faults = [
-            (Moment(at), HistoryFault::Lose(victim)),
-            (later, HistoryFault::Damage(victim, Rot::Lost)),
-        ];
-        extra
-            .extend(faults.map(|(at, it)| ExtraFault::new(at, lasts, ExtraFaultKind::History(it))));
+        let at = Moment(rng.below(plan.heals.0 / 2));
+        extra.extend(damaged_successor(at, victim, &mut rng));
     }
     if plan.allows_repairs() && rng.one_in(3) {
         let at = Moment(plan.heals.0 / 8 + rng.below(plan.heals.0 / 2));
@@ -183,6 +176,17 @@ fn draw_faults(mut rng: Rng, plan: &Plan) -> Vec<ExtraFault> {
     }
     extra.sort_by_key(|fault| fault.at);
     extra
+}
+
+/// Returns faults by which a new disk of `victim` loses a file, perhaps before it is readmitted.
+fn damaged_successor(at: Moment, victim: usize, rng: &mut Rng) -> [ExtraFault; 2] {
+    let lasts = Duration::from_millis(10);
+    let later = at.after(rng.duration(lasts * 20, lasts * 200));
+    let faults = [
+        (at, HistoryFault::Lose(victim)),
+        (later, HistoryFault::Damage(victim, Rot::Lost)),
+    ];
+    faults.map(|(at, it)| ExtraFault::new(at, lasts, ExtraFaultKind::History(it)))
 }
 
 /// Returns faults after which `victim` runs and restarts for a while before it meets its cluster: on

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::{Incarnation, Life, Mark, NodeId, Position};
-use quorate_host::{LogDirectory, Store};
+use quorate_core::{Incarnation, Life, Mark, NodeId, Position, Rng};
+use quorate_host::{Environment, LogDirectory, Store};
 use quorate_journal::{JournalError, SharedHead};
 
 use crate::Moment;
@@ -227,13 +227,16 @@ impl World<'_> {
             Family::Histories => one.slots[0].facts.is_intact,
             Family::Hosts => one.journal_id.is_some() && !one.is_journal_damaged,
         };
-        if !has_owner || !self.rng.one_in(16) {
+        // The check leaves the run as it is.
+        let mut rng = Rng::new(self.plan.seed ^ self.now.0);
+        if !has_owner || !rng.one_in(16) {
             return Ok(());
         }
-        let copy = SimDisk::new(self.rng.fork());
+        let copy = SimDisk::new(rng.fork());
         copy.go_back(self.hosts[host].disk.image());
-        let (mut settings, environment) = (self.settings(host), self.environment(host));
-        if self.rng.one_in(2) {
+        let environment = Environment::new(self.now.0, Some(1), rng.next());
+        let mut settings = self.settings(host);
+        if rng.one_in(2) {
             settings.id.0 += 1;
         } else {
             settings.cluster.0 += 1;
