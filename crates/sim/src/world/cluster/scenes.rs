@@ -469,7 +469,9 @@ impl World<'_> {
             let facts = &self[self.place(crate::world::index(*heir), index)].facts;
             members.votes(*heir) && facts.is_whole() && self.keeps_members(index, facts, *at)
         };
-        log.heirs.iter().copied().find(has_vote)
+        // Until the joint configuration has ended, the log still has all its votes on one directory.
+        let heir = log.heirs.iter().copied().find(has_vote);
+        heir.filter(|_| !members.is_joint())
     }
 
     fn stop_heir(&mut self, host: NodeId) -> Result<(), String> {
