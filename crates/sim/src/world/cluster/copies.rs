@@ -206,7 +206,8 @@ impl World<'_> {
     pub(in crate::world) fn end_work(&mut self, at: At, failure: Option<String>) {
         let (is_open, is_in_memory) = (self[at].running.is_some(), self.is_in_memory(at.log));
         let is_stored = self.directory(at.host).has(&self.logs[at.log].name);
-        let is_stored = !is_in_memory && is_stored.unwrap_or(true);
+        // As in the node, an error of the disk says nothing about files.
+        let is_stored = !is_in_memory && is_stored.unwrap_or(is_open || self.shown(at).is_stored);
         if !is_open && !is_stored && failure.is_none() {
             self.forget_copy(at);
         } else {
