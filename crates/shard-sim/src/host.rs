@@ -330,12 +330,13 @@ impl Logs for Process {
         let (now, is_soon) = (world.now, world.rng.one_in(2));
         let replica = world.replica(log, self.id).ok_or(RequestError::Stopped)?;
         // The result of a comparison comes with a later entry.
-        let is_agreed = is_soon && replica.wrong_until <= now;
-        Ok(if is_agreed {
-            replica.applied.position
-        } else {
-            Position::ZERO
-        })
+        if is_soon && replica.wrong_until <= now {
+            replica.agreed = replica.applied.order();
+        }
+        let (epoch, position) = replica.agreed;
+        Ok(Some(position)
+            .filter(|_| epoch == replica.applied.epoch)
+            .unwrap_or_default())
     }
 
     fn state(&self, log: ShardId) -> Option<LogState> {

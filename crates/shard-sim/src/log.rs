@@ -97,6 +97,8 @@ pub(crate) struct Replica {
     pub(crate) stalled_until: Duration,
     /// Time until which its state has keys that no other member has.
     pub(crate) wrong_until: Duration,
+    /// Epoch and log index of its last state that a majority has confirmed.
+    pub(crate) agreed: (u64, Position),
     /// Time until which it answers, but has no data yet.
     pub(crate) fetches_until: Duration,
 }
@@ -116,6 +118,7 @@ impl Replica {
             peers: BTreeMap::new(),
             stalled_until: Duration::ZERO,
             wrong_until: Duration::ZERO,
+            agreed: (0, Position::ZERO),
             fetches_until: Duration::ZERO,
         }
     }
