@@ -59,6 +59,16 @@ impl Slots {
         self.start <= slot && slot < self.end
     }
 
+    /// Returns a key of the first slot and one of the last. There must be any.
+    #[cfg(feature = "server")]
+    pub(super) fn outer_keys(self) -> [[u8; 2]; 2] {
+        [self.start, self.end - 1].map(|slot| {
+            let mut keys = (0..=u16::MAX).map(u16::to_le_bytes);
+            keys.find(|key| slot_of(key) == slot)
+                .expect("two bytes give each checksum")
+        })
+    }
+
     /// Returns `true` if the slot of `key` is among them.
     pub fn covers(self, key: &[u8]) -> bool {
         self == Self::ALL || (!self.is_empty() && self.contains(slot_of(key)))

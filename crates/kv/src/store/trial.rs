@@ -34,8 +34,9 @@ pub(crate) struct Trial {
     /// Keys whose value was written, in the order of their first writes.
     written: Vec<Bytes>,
     watched: Vec<(Bytes, u64)>,
-    /// `true` if an answer depends on which keys exist.
-    listed: bool,
+    /// Set if an answer depends on which keys exist: keys of the first and the last slot. As
+    /// conditions, they have the effect refused after a split, which changes no key.
+    listed: Option<[[u8; 2]; 2]>,
     cleared: bool,
     /// Size of the used keys and of the written values, in bytes.
     bytes: usize,
@@ -124,7 +125,7 @@ impl Trial {
             used: BTreeMap::new(),
             written: Vec::new(),
             watched: Vec::new(),
-            listed: false,
+            listed: None,
             cleared: false,
             bytes: 0,
             bytes_max,
@@ -178,7 +179,8 @@ impl Trial {
         if !self.serves(None) {
             return Err(NotTried::NotServed);
         }
-        self.listed = true;
+        let owned = self.base.ownership.owned;
+        self.listed.get_or_insert_with(|| owned.outer_keys());
         Ok(&self.store)
     }
 
@@ -356,16 +358,15 @@ impl Trial {
     /// Returns what must still hold for the answers of this trial to be right.
     pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
         let digest = |key: &[u8]| self.base.live(key).map(Entry::digest);
-        let contents = self
-            .used
-            .keys()
-            .map(|key| Condition::Content(Raw(key), digest(key)));
+        let outer = self.listed.iter().flatten().map(|key| &key[..]);
+        let keys = self.used.keys().map(|key| &key[..]).chain(outer);
+        let contents = keys.map(|key| Condition::Content(Raw(key), digest(key)));
         let watched = self.watched.iter();
         let watched = watched.map(|(key, token)| Condition::Watched(Raw(key), *token));
         let listed = Condition::KeyChanges(self.base.table.key_changes);
         contents
             .chain(watched)
-            .chain(self.listed.then_some(listed))
+            .chain(self.listed.map(|_| listed))
             .collect()
     }
 

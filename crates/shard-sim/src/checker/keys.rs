@@ -207,7 +207,11 @@ impl World {
         // A trial before version 3 fails each command about all keys, and carries out the others.
         let is_older = |it: &(&KvStore, _)| it.0.version_in_use() < Update::VERSION;
         let may_pass = attempt.commands.has_all_keys && trial.as_ref().is_some_and(is_older);
-        if is_refused == attempt.is_served(own) && !may_pass {
+        // A trial that may have listed the keys of other slots has to be repeated.
+        let has_other_slots = |it: &(&KvStore, _)| it.0.ownership().owned != own.owned;
+        let may_refuse =
+            attempt.commands.has_all_keys && trial.as_ref().is_some_and(has_other_slots);
+        if is_refused == attempt.is_served(own) && !may_pass && !(is_refused && may_refuse) {
             self.blame(
                 "a shard takes exactly the keys that it serves (K1)",
                 attempt,

@@ -3,7 +3,7 @@
 use quorate_core::{ApplyContext, Position, Rng, SnapshotSource, StateMachine};
 
 use super::*;
-use crate::store::Outcomes;
+use crate::store::{NOT_SERVED, Outcomes, ShardCommand, Slots};
 
 const KEYS: [&[u8]; 3] = [b"a", b"b", b"c"];
 
@@ -156,6 +156,25 @@ fn ends_watch(present: bool, commands: &[Command<'_>], evaluated: bool) -> bool 
     let exec = Update::new([(Raw(key), token)], Vec::new(), 0).encode();
     let reply = apply(&mut restored.expect("it is whole"), 6, &exec);
     reply == Reply::Nil
+}
+
+#[test]
+fn the_effect_of_a_trial_that_has_listed_the_keys_is_refused_after_a_split() {
+    // `b` is in slot 3300.
+    for slots in [Slots::new(0, Slots::COUNT - 1), Slots::new(1, Slots::COUNT)] {
+        let mut store = store_of(Update::VERSION);
+        let mut trial = trial(&store, 1);
+        trial.list().expect("there are updates");
+        trial.write(Command::set(b"b", b"")).expect("it is served");
+        let (effect, generation) = (effect(&trial).expect("it writes"), 1);
+        assert!(Outcomes::of(&apply(&mut store.clone(), 1, &effect)).is_some());
+        apply(
+            &mut store,
+            1,
+            &ShardCommand::Grant { generation, slots }.encode(),
+        );
+        assert_eq!(apply(&mut store, 1, &effect), NOT_SERVED);
+    }
 }
 
 #[test]
