@@ -485,7 +485,7 @@ impl World<'_> {
             self.add_cues(vec![
                 Cue::Stop(*heir),
                 Cue::PutBack,
-                wait(12),
+                wait(8),
                 Cue::Start(*heir),
             ]);
         }
