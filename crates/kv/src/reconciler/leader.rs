@@ -154,10 +154,13 @@ impl<H: Logs> Work<'_, H> {
     }
 
     /// Passes the lead to a host with a higher priority, which would take it in the middle of a copy.
-    /// Returns `true` if it has.
+    /// Returns `true` if it has, or if another host has taken the lead meanwhile.
     async fn transfer(&self, shard: &Shard) -> bool {
         let (host, id) = (self.host, self.id);
         let (up, state) = (answering(host, id).await, host.state(id));
+        if state.as_ref().is_none_or(|it| it.leads.is_none()) {
+            return true;
+        }
         let priority = |it: NodeId| Some(state.as_ref()?.configuration.member(it)?.priority);
         let hosts = shard.hosts.iter().copied().filter(|it| up.contains(it));
         match hosts.max_by_key(|it| (priority(*it), *it == host.id())) {
