@@ -111,6 +111,8 @@ impl World {
                     // The client may have begun before its data set spoke Redis Cluster.
                     ("KEY", any) if self.rng.one_in(12) => any,
                     ("KEY", any) => commands.first ^ (any % 2),
+                    // `COPY` to the same key fails before it uses it, so a transaction would not depend on it.
+                    _ if commands.is_multi => commands.last ^ 1,
                     (_, any) => commands.last ^ (any % 2),
                 };
                 commands.keys.insert(commands.last);

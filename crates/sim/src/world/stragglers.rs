@@ -21,6 +21,8 @@ const KEPT: (usize, usize) = (8, 24);
 pub(super) struct Stragglers {
     /// Its epoch and its leader after its last turn.
     seen: (Epoch, Option<NodeId>),
+    /// Last epoch in which it has got old messages. They may make it forget its leader again.
+    repeated_in: Epoch,
     recent: VecDeque<Message>,
     former: VecDeque<Message>,
     acknowledged: BTreeMap<Epoch, Position>,
@@ -79,7 +81,8 @@ impl World<'_> {
             own.former.drain(..own.former.len().saturating_sub(KEPT.1));
         }
         let has_time = self.now.after(Duration::from_secs(1)) < self.plan.heals;
-        if before != own.seen && status.leader.is_some() && has_time {
+        if own.repeated_in < status.epoch && status.leader.is_some() && has_time {
+            own.repeated_in = status.epoch;
             let longest = [1, 20, 500][self.rng.below(3) as usize];
             for message in own.former.clone() {
                 self.trace.mark("a message of a former epoch was repeated");
