@@ -330,6 +330,8 @@ impl World<'_> {
         let (facts, rivals) = (&self[at].facts, self.rivals(at));
         let rivals = rivals.iter().map(|rival| &self[*rival].facts);
         let later = rivals.filter(|rival| rival.claimed > facts.claimed);
-        facts.is_contested && later.map(|rival| rival.is_accepted).max().unwrap_or(true)
+        // Of two claims at once, the higher start number wins, and the other directory is retired.
+        let counts = |rival: &Facts| rival.is_accepted && (rival.is_admitted || rival.has_voted);
+        facts.is_contested && later.map(counts).max().unwrap_or(true)
     }
 }
