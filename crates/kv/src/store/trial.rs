@@ -21,7 +21,6 @@ use super::{KvStore, Reply, Step, Transaction, Update};
 /// The copy shares its memory with the state. Only keys that were used and values that were written
 /// take more, and both are limited.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Trial {
     /// Number of the data set, for commands that name it.
     pub(crate) database: u16,
