@@ -91,8 +91,9 @@ impl World<'_> {
         (facts.is_contested, facts.claimed, facts.is_accepted) = (false, now, false);
         // A crash can end the process that has stored its admission before it reports that.
         let stored = facts.last_waiting.filter(|_| facts.last_start == now);
-        let is_overtaken =
-            |rival: &Facts| rival.is_admitted && stored.is_some_and(|at| rival.claimed > at);
+        let is_overtaken = |rival: &Facts| {
+            (rival.is_admitted || rival.has_voted) && stored.is_some_and(|at| rival.claimed > at)
+        };
         if !has_founded && !self.any_rival(at, is_overtaken) {
             return self.check_claim(at);
         }
