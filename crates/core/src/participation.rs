@@ -12,7 +12,7 @@ pub enum Retention {
     /// Nothing. If another member has met it before, everything that it confirmed then is lost.
     Nothing,
     /// Nothing, and it may have confirmed entries although the members that it reaches have never met it. Unless it
-    /// [founds](crate::Replica::found) its cluster or is its first primary, it has to be readmitted.
+    /// [founds](crate::Replica::found) its cluster or is its [first primary](Participation::Unproven), it has to be readmitted.
     NothingUnlessFounder,
     /// Possibly nothing, although its disk should have kept everything: it was damaged, lost or put back to an earlier state.
     ///
@@ -32,4 +32,7 @@ pub enum Participation {
     LastResort,
     /// It stores what it receives, and gives no votes or answers that would count.
     Excluded,
+    /// Like [`Self::Excluded`], for a first primary that cannot know if it has served before. It may begin once so many others
+    /// have answered that the rest is no quorum: one of them would have met its earlier process.
+    Unproven,
 }

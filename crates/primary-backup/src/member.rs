@@ -110,7 +110,10 @@ impl PrimaryBackup {
 
     /// Returns `true` if this member has returned with less than it had confirmed, so that none of its answers counts.
     pub(crate) fn is_excluded(&self) -> bool {
-        self.participation == Participation::Excluded
+        matches!(
+            self.participation,
+            Participation::Excluded | Participation::Unproven
+        )
     }
 
     /// Writes a record and returns its journal sequence number.
@@ -331,7 +334,7 @@ impl ReplicatedLog for PrimaryBackup {
         if self.state.unwritten {
             self.write_installed(out);
         }
-        if self.is_excluded() && !matches!(self.role, Role::Backup(_)) {
+        if self.participation == Participation::Excluded && !matches!(self.role, Role::Backup(_)) {
             self.become_backup(now, LeadershipError::NoVote(self.config.id), out);
         }
         if self.resume.take().is_some() {

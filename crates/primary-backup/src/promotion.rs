@@ -287,12 +287,18 @@ impl PrimaryBackup {
                     out,
                 );
             }
-        } else if agreed && enough {
+        } else if agreed && enough && !self.may_have_served(&campaign) {
             self.proceed(now, &campaign, out);
         } else if overdue && (handed || now.since(campaign.begun) >= longest) {
             // Late answers may still come from far away.
             self.give_up(now, LeadershipError::NoQuorum, out);
         }
+    }
+
+    /// Returns `true` if an earlier process of this member may have committed entries with those that are silent.
+    fn may_have_served(&self, campaign: &Campaign) -> bool {
+        let is_silent = |member| !campaign.has(member);
+        self.participation == Participation::Unproven && self.members.quorum().reached(is_silent)
     }
 
     /// Returns `true` if this member may be primary even if too few answer.

@@ -1,14 +1,14 @@
-//! What a promotion does to the replica around the log.
+//! Promotions that depend on the replica around the log.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, Clock, Effect, Event, Instant, Life, MalformedSnapshot, NodeId, Replica,
-    ReplicaConfig, ReplicaMessage, Restored, RoleKind, SnapshotSource, StateMachine, Ticket,
-    Timestamp,
+    ApplyContext, Clock, Effect, Event, Input, Instant, Life, MalformedSnapshot, Mark, NodeId,
+    Outbox, Output, Participation, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog, Restored,
+    RoleKind, SnapshotSource, StateMachine, Ticket, Timestamp,
 };
-use quorate_primary_backup::{Message, PrimaryBackup, PrimaryBackupConfig, appoint};
+use quorate_primary_backup::{Message, Point, PrimaryBackup, PrimaryBackupConfig, appoint};
 use quorate_test_kit as kit;
 
 struct Empty;
@@ -73,4 +73,30 @@ fn a_member_that_is_promoted_by_force_gives_up_its_fetch() {
         replica.flush(clock, &mut out);
     }
     panic!("not promoted");
+}
+
+/// It may have run before, and have committed entries with the member that is silent.
+#[test]
+fn an_unproven_primary_neither_counts_itself_nor_answers_for_a_promotion() {
+    let ids = [1, 2, 3].map(NodeId);
+    let config = PrimaryBackupConfig::new(ids[0], &ids);
+    let mut primary = kit::start::<PrimaryBackup>(config).unwrap();
+    let (now, mut out) = (Instant::ZERO, Outbox::new());
+    let epoch = appoint(1, ids[0]).unwrap();
+    primary.step(now, Input::Tick, &mut out);
+    primary.step(now, Input::Durable { upto: Mark(1) }, &mut out);
+    primary.participate(now, Participation::Unproven);
+    let mut receive = |from, message| {
+        out.drain().for_each(drop);
+        primary.step(now, Input::Receive { from, message }, &mut out);
+        let sends = out.drain().any(|it| matches!(it, Output::Send { .. }));
+        (primary.status().role, sends)
+    };
+    let (asked, last) = (epoch, Point::START);
+    let answer = Message::Position { epoch, asked, last };
+    let epoch = appoint(2, ids[1]).unwrap();
+    let waits = (RoleKind::Candidate, false);
+    assert_eq!(receive(ids[1], Message::Inquire { epoch }), waits);
+    assert_eq!(receive(ids[1], answer.clone()), waits);
+    assert_eq!(receive(ids[2], answer).0, RoleKind::Leader);
 }

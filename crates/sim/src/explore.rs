@@ -17,8 +17,8 @@
 //! Retransmissions are not needed, because every message can arrive late anyway.
 //!
 //! Each [`Rule`] has bounds that add a read, a lost disk, a change of members or unequal quorums.
-//! Where the rule is in the [`Replica`](quorate_core::Replica), every member runs one. These
-//! bounds check more:
+//! Every member runs a [`Replica`](quorate_core::Replica) if the rule is in there. These bounds
+//! check more:
 //! - A read sees all that any member had committed before the read began.
 //! - The votes of a lost disk still count. Those of its successor count unless they break its
 //!   promise.

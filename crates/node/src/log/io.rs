@@ -279,6 +279,9 @@ impl LogIo {
                 "this member may have lost entries that it had confirmed: \
                  it does not vote or count until it has caught up"
             ),
+            Participation::Unproven => tracing::info!(
+                "this primary has missed the founding: it waits for a majority without itself"
+            ),
             Participation::LastResort => tracing::error!(
                 "too many members lost data at once to leave a quorum: \
                  they continue with what they have, and acknowledged writes may be lost"

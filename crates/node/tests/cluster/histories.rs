@@ -42,7 +42,7 @@ async fn lose(cluster: &mut Cluster, id: NodeId) {
     fs::remove_dir_all(cluster.dir(id)).unwrap();
 }
 
-async fn until_history(member: &Member, what: impl Fn(&HistoryStatus) -> bool) {
+pub(crate) async fn until_history(member: &Member, what: impl Fn(&HistoryStatus) -> bool) {
     within(async {
         while !what(&member.history()) {
             sleep(Duration::from_millis(5)).await;

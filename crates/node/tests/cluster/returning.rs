@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_core::{Durability, NodeId};
-use quorate_node::{NodeConfig, StopReason};
+use quorate_node::{Node, NodeConfig, StopReason};
+use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::RaftConfig;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::harness::{Cluster, increment_surely, status, within};
+use crate::harness::{Cluster, Counters, increment, increment_surely, status, until, within};
+use crate::histories::until_history;
 use crate::power_loss::lose_power;
 
 pub(crate) fn memory(config: &mut NodeConfig, _: &mut RaftConfig) {
@@ -59,6 +61,42 @@ async fn a_member_that_keeps_nothing_catches_up_and_counts_again() {
     cluster.stop_member(returned).await;
     cluster.start_member(returned).await.unwrap();
     counts_without_the_third(cluster, returned).await;
+}
+
+/// Starts a member of primary-backup in memory that is connected only to `peers`.
+async fn start_near(cluster: &mut Cluster, id: u64, peers: &[u64]) {
+    let (id, voters) = (NodeId(id), [1, 2, 3].map(NodeId));
+    let (mut config, _) = cluster.configs(id);
+    config.peers.retain(|peer, _| peers.contains(&peer.0));
+    let log = PrimaryBackupConfig::new(id, &voters);
+    let node = Node::start::<PrimaryBackup>(config, log, Counters::default);
+    let node = node.await.unwrap();
+    for peer in peers {
+        cluster.member(NodeId(*peer)).set_peer(id, node.address());
+    }
+    cluster.members.insert(id, node);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_primary_in_memory_that_missed_the_founding_needs_both_backups() {
+    let mut cluster = Cluster::start_tuned(0, memory).await;
+    start_near(&mut cluster, 2, &[]).await;
+    start_near(&mut cluster, 3, &[2]).await;
+    for backup in cluster.members.values() {
+        until_history(backup, |it| it.id.is_some()).await;
+    }
+    // For all that it knows, it has run before, and committed entries together with member 3.
+    start_near(&mut cluster, 1, &[2]).await;
+    let [primary, near, far] = [1, 2, 3].map(|id| cluster.member(NodeId(id)).clone());
+    until(&near, |it| it.log.epoch.node == NodeId(1)).await;
+    let early = timeout(Duration::from_millis(500), increment(&primary, "early")).await;
+    assert!(!matches!(early, Ok(Ok(_))), "{early:?}");
+
+    primary.set_peer(NodeId(3), far.address());
+    far.set_peer(NodeId(1), primary.address());
+    assert_eq!(increment_surely(&primary, "a").await.reply, 1);
+    cluster.agree().await;
+    cluster.stop().await;
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) {

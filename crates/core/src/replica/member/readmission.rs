@@ -66,7 +66,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Participation::Full => false,
             // Other returning members must count this one until there is a leader.
             Participation::LastResort => self.leading.status.leader.is_none(),
-            Participation::Excluded => true,
+            Participation::Excluded | Participation::Unproven => true,
         };
     }
 
@@ -84,9 +84,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // Handled only once, because the sender repeats this after the readmission.
         let has_lost = match self.returning.retention {
             Retention::Nothing => info.met_former,
-            // Nobody could readmit a first primary that starts after the others.
             Retention::NothingUnlessFounder => {
-                info.met_former || self.log.status().leader != Some(self.config.id)
+                // Nobody could readmit a first primary that starts after the others.
+                let role = self.log.status().role;
+                let is_starting = !L::ELECTS && role == RoleKind::Candidate;
+                if is_starting {
+                    self.take_part(now, Participation::Unproven);
+                }
+                info.met_former || !(is_starting || role == RoleKind::Leader)
             }
             _ => false,
         };
@@ -135,6 +140,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Works towards the readmission of an excluded member.
     pub(crate) fn seek_readmission(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        let is_unproven = self.returning.participation == Participation::Unproven;
+        if is_unproven && self.leading.status.role == RoleKind::Leader {
+            self.take_part(clock.now, Participation::Full);
+        }
         if self.returning.participation != Participation::Excluded {
             if self.leading.status.leader.is_some() {
                 self.returning.salvage = Salvage::default();
