@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, CommandId, Configuration, Input, Instant, NodeId, Outbox, Output, Position,
-    ReplicatedLog, RestoreError,
+    Batch, CommandId, Configuration, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
+    Position, ReplicatedLog, RestoreError,
 };
 use quorate_paxos::{Ballot, Message, Offer, Paxos, PaxosConfig, Record, Value};
 use quorate_test_kit as kit;
@@ -52,7 +52,8 @@ fn restore(first: u64, records: &[Record], snapshot: u64) -> Result<Paxos, Resto
 
 #[test]
 fn records_that_contradict_each_other_are_refused() {
-    let cases: [(&[Record], &str); 8] = [
+    let cases: [(&[Record], &str); 9] = [
+        (&[promise(1), accept(1, 1, 1, u64::MAX)], "more is chosen"),
         (&[promise(2), promise(2)], "does not rise"),
         (&[promise(2), accept(1, 1, 1, 0)], "outside of the promised"),
         (&[accept(1, 1, 1, 0)], "outside of the promised"),
@@ -144,4 +145,17 @@ fn a_start_knows_the_last_configuration_before_it_is_known_to_be_chosen() {
     let paxos = restore(1, &records, 0).unwrap();
     assert_ne!(*paxos.configuration(), members);
     assert_eq!(paxos.last_configuration(), Some(members));
+}
+
+#[test]
+fn a_gap_between_marks_is_refused() {
+    let memory = PersistedState {
+        records: &mut [(Mark(1), promise(1)), (Mark(3), promise(2))].into_iter(),
+        durable: Mark(3),
+        snapshot: None,
+        configuration: None,
+    };
+    let config = PaxosConfig::new(NodeId(1), &[1, 2, 3].map(NodeId));
+    let refused = Paxos::restore(config, Instant::ZERO, memory).unwrap_err();
+    assert!(refused.to_string().contains("a mark is missing"));
 }

@@ -4,15 +4,15 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchKind, CommandId, Configuration, Epoch, Member, NodeId, Output, Position, Rejection,
-    ReplicatedLog, Timestamp, WriteAck,
+    Batch, BatchKind, CommandId, Configuration, Epoch, Input, Life, Member, NodeId, Output,
+    Position, Rejection, ReplicatedLog, SenderInfo, Timestamp, WriteAck,
 };
 use quorate_primary_backup::{
     Append, Configured, Holding, Message, Missing, Point, PrimaryBackup, PrimaryBackupConfig, Run,
     STARTS, appoint,
 };
 use quorate_test_kit::hostile::{self, Event, local_event};
-use quorate_test_kit::{Solo, snapshot};
+use quorate_test_kit::{Out, Solo, snapshot};
 
 fn number() -> impl Strategy<Value = u64> {
     const MAX: u64 = u64::MAX;
@@ -333,4 +333,240 @@ fn a_log_is_not_padded_on_an_absurd_word() {
     victim.receive(2, void(100));
     victim.wait(60);
     assert_eq!(victim.log.status().last, Position(101));
+}
+
+/// Returns a primary at the level `one` that has committed three entries, and its epoch.
+fn primary() -> (Solo<PrimaryBackup>, Epoch) {
+    let mut primary = victim(WriteAck::One);
+    primary.wait(0);
+    primary.sync();
+    for _ in 0..2 {
+        primary.write(4);
+        primary.wait(0);
+        primary.sync();
+    }
+    let status = primary.log.status();
+    assert_eq!(status.committed, Position(3));
+    (primary, status.epoch)
+}
+
+fn having(upto: u64) -> Holding {
+    let (verified, matched, void) = (Position(upto), Position(upto), None);
+    Holding {
+        verified,
+        matched,
+        void,
+    }
+}
+
+fn missing(epoch: Epoch, prev: u64, hint: Point, floor: u64) -> Message {
+    let (prev, base, floor) = (Position(prev), Position::ZERO, Position(floor));
+    Message::Missing(Missing {
+        epoch,
+        prev,
+        hint,
+        base,
+        floor,
+    })
+}
+
+/// Returns the messages for member 2.
+fn sent(outputs: Vec<Out<PrimaryBackup>>) -> Vec<Message> {
+    let for_2 = |output| match output {
+        Output::Send {
+            to: NodeId(2),
+            message,
+        } => Some(message),
+        _ => None,
+    };
+    outputs.into_iter().filter_map(for_2).collect()
+}
+
+/// Tells the primary the start number of member 2, and the last entry on its disk.
+fn describe(primary: &mut Solo<PrimaryBackup>, life: u64, durable: u64) {
+    let mut info = SenderInfo::default();
+    (info.life, info.durable) = (Some(Life(life)), Some(Position(durable)));
+    primary.log.on_sender(primary.now, NodeId(2), &info);
+}
+
+#[test]
+fn answers_to_what_was_never_sent_are_counted() {
+    let (mut primary, epoch) = primary();
+    let (round, holding) = (9, having(3));
+    primary.receive(
+        2,
+        Message::HeartbeatReply {
+            epoch,
+            round,
+            holding,
+        },
+    );
+    primary.receive(2, missing(epoch, 0, Point::START, 1 << 41));
+    assert_eq!(primary.log.anomalies(), 2);
+}
+
+#[test]
+fn a_backup_that_restarts_with_fewer_entries_is_told_and_does_not_count() {
+    let (mut primary, epoch) = primary();
+    let accepted = |upto| Message::Accepted {
+        epoch,
+        holding: having(upto),
+    };
+    describe(&mut primary, 1, 2);
+    primary.receive(2, accepted(2));
+    describe(&mut primary, 2, 1);
+    let refusal = missing(epoch, 2, Point::START, 0);
+    assert_eq!(sent(primary.receive(2, accepted(3))), [refusal]);
+    assert_eq!(primary.log.peers()[0].matched, Position(2));
+}
+
+/// Returns a primary that has offered member 2 a snapshot of its three entries.
+fn offering() -> (Solo<PrimaryBackup>, Epoch) {
+    let (mut primary, epoch) = primary();
+    describe(&mut primary, 1, 1);
+    primary.receive(
+        2,
+        Message::Accepted {
+            epoch,
+            holding: having(1),
+        },
+    );
+    let (upto, snapshot) = (Position(3), snapshot(3, epoch));
+    primary.step(Input::Compact { upto, snapshot });
+    let hint = Point {
+        position: Position(1),
+        epoch,
+    };
+    let mut told = sent(primary.receive(2, missing(epoch, 2, hint, 1)));
+    told.extend(sent(primary.time_out()));
+    assert!(
+        told.iter().any(|it| matches!(it, Message::Snapshot { .. })),
+        "{told:?}"
+    );
+    (primary, epoch)
+}
+
+#[test]
+fn a_backup_that_restarts_with_fewer_entries_gets_no_snapshot_that_would_hide_it() {
+    let (mut primary, epoch) = offering();
+    describe(&mut primary, 2, 0);
+    let mut told = sent(primary.wait(5_000));
+    told.retain(|it| !matches!(it, Message::Heartbeat { .. }));
+    assert_eq!(told, [missing(epoch, 1, Point::START, 0)]);
+}
+
+#[test]
+fn a_backup_with_a_later_snapshot_of_another_log_waits_for_one_beyond_it() {
+    let (mut primary, epoch) = offering();
+    let hint = Point {
+        position: Position(5),
+        epoch,
+    };
+    primary.receive(2, missing(epoch, 3, hint, 1));
+    let told = sent(primary.wait(5_000));
+    assert!(
+        !told.iter().any(|it| matches!(it, Message::Snapshot { .. })),
+        "{told:?}"
+    );
+}
+
+/// Returns an append of `count` no-ops of `of` from the start, by the primary of `epoch`.
+fn noops(epoch: Epoch, of: Epoch, count: usize, commit: u64) -> Message {
+    let batch = Batch::noop(Timestamp::ZERO);
+    Message::Append(Append {
+        epoch,
+        prev: Point::START,
+        commit: Position(commit),
+        runs: vec![Run { epoch: of, batch }; count].into_iter().collect(),
+    })
+}
+
+fn offer(epoch: Epoch, position: u64) -> Message {
+    let (meta, lost, configured) = (snapshot(position, epoch), false, None);
+    Message::Snapshot {
+        epoch,
+        meta,
+        lost,
+        configured,
+    }
+}
+
+#[test]
+fn a_primary_that_contradicts_itself_replaces_no_entry() {
+    let mut backup = victim(WriteAck::Quorum);
+    let [former, epoch] = [2, 3].map(|round| appoint(round, NodeId(2)).unwrap());
+    backup.receive(2, noops(epoch, epoch, 2, 0));
+    backup.receive(2, noops(epoch, former, 1, 0));
+    assert_eq!(backup.log.anomalies(), 1);
+    assert_eq!(backup.log.status().last, Position(2));
+}
+
+#[test]
+fn a_snapshot_that_arrives_after_its_entries_does_not_replace_the_state() {
+    for commit in [0, 3] {
+        let (mut backup, epoch) = (victim(WriteAck::Quorum), appoint(2, NodeId(2)).unwrap());
+        backup.receive(2, offer(epoch, 2));
+        backup.receive(2, noops(epoch, epoch, 3, commit));
+        let outputs = backup.fetch();
+        assert!(
+            !outputs
+                .iter()
+                .any(|it| matches!(it, Output::Install { .. }))
+        );
+        assert_eq!(backup.log.status().committed, Position(commit.max(2)));
+    }
+}
+
+#[test]
+fn a_snapshot_that_would_take_the_state_back_is_not_fetched() {
+    let mut backup = victim(WriteAck::One);
+    let [former, epoch] = [2, 3].map(|round| appoint(round, NodeId(2)).unwrap());
+    backup.receive(2, noops(former, former, 3, 3));
+    let mut outputs = backup.receive(2, offer(epoch, 3));
+    assert!(!outputs.iter().any(|it| matches!(it, Output::Fetch { .. })));
+    outputs.extend(backup.sync());
+    let told = sent(outputs);
+    assert!(
+        told.iter()
+            .any(|it| matches!(it, Message::Missing(it) if it.floor == Position(3)))
+    );
+}
+
+#[test]
+fn a_full_disk_takes_only_the_part_of_a_batch_that_it_has() {
+    let (mut backup, epoch) = (victim(WriteAck::Quorum), appoint(2, NodeId(2)).unwrap());
+    let mut builder = quorate_core::BatchBuilder::new();
+    builder.push(b"a");
+    builder.push(b"b");
+    let whole = builder.finish(CommandId::default()).unwrap();
+    let append = |batch, commit| {
+        let (prev, runs) = (Point::START, [Run { epoch, batch }].into_iter().collect());
+        Message::Append(Append {
+            epoch,
+            prev,
+            commit,
+            runs,
+        })
+    };
+    backup.receive(2, append(whole.slice(0, 1), Position::ZERO));
+    backup.step(Input::Room { available: false });
+    backup.receive(2, append(whole, Position(2)));
+    let status = backup.log.status();
+    assert_eq!((status.committed, status.last), (Position(1), Position(1)));
+}
+
+#[test]
+fn a_primary_takes_nothing_from_another_process_with_its_id() {
+    let (mut primary, epoch) = primary();
+    let (before, at) = (primary.log.status(), Position(4));
+    let heartbeat = Message::Heartbeat {
+        epoch,
+        commit: at,
+        last: at,
+        round: 0,
+    };
+    for message in [noops(epoch, epoch, 4, 4), heartbeat, offer(epoch, 9)] {
+        assert!(primary.receive(1, message).is_empty());
+    }
+    assert_eq!((primary.log.status(), primary.log.anomalies()), (before, 3));
 }

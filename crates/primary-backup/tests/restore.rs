@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_core::{
     Batch, BatchKind, CommandId, Configuration, Epoch, Input, Instant, Mark, NodeId, Outbox,
-    Output, Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
+    Output, Participation, Position, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta,
+    SurvivingLog,
 };
 use quorate_primary_backup::{
     Configured, Point, PrimaryBackup, PrimaryBackupConfig, Record, Run, Standing, appoint,
@@ -167,7 +168,17 @@ fn records_that_contradict_one_another_are_refused() {
             configuration: members(0),
         }),
     };
-    let cases: [(&[Record], &str); 9] = [
+    let (position, epoch) = (Position::ZERO, epoch(1));
+    let nowhere = Point { position, epoch };
+    let installed = Record::Installed {
+        standing: standing(1),
+        base: nowhere,
+        configured: None,
+    };
+    let cases: [(&[Record], &str); 12] = [
+        (&[installed], "no member can have"),
+        (&[compacted(1, nowhere)], "never there"),
+        (&[agreed(1), append(nowhere, 1)], "no member writes"),
         (&[agreed(2), agreed(1)], "the epoch goes back"),
         (&[foreign.clone(), agreed(1)], "taken back"),
         (&[foreign], "of another member"),
@@ -360,4 +371,64 @@ fn a_damaged_journal_shows_its_log_if_epoch_and_end_stand_behind_the_damage() {
     // Another epoch could have been promised, or entries appended, in the damaged record.
     assert_eq!(surviving(&[1, 2, 3, 4, 6]), None);
     assert_eq!(surviving(&[1, 2, 3, 5]), None);
+}
+
+#[test]
+fn the_first_primary_of_a_restored_cluster_begins_a_later_epoch() {
+    let alone = PrimaryBackupConfig::new(NodeId(1), &[NodeId(1)]);
+    let (epoch, record) = PrimaryBackup::first_record(&alone, Position(9)).unwrap();
+    let snapshot = Some(kit::snapshot(9, epoch));
+    let mut log: PrimaryBackup = kit::restore(alone, 1, &[record], snapshot, None).unwrap();
+    log.step(Instant::ZERO, Input::Tick, &mut Outbox::new());
+    log.step(
+        Instant::ZERO,
+        Input::Durable { upto: Mark(2) },
+        &mut Outbox::new(),
+    );
+    let status = log.status();
+    assert_eq!(status.role, RoleKind::Leader);
+    assert!(status.epoch > epoch && status.committed >= Position(9));
+}
+
+#[test]
+fn a_repaired_member_without_a_primary_installs_only_the_snapshot_that_it_expects() {
+    let (mut log, mut out) = (
+        restore(1, &[], Some(snapshot(3, 1))).unwrap(),
+        Outbox::new(),
+    );
+    log.participate(Instant::ZERO, Participation::Excluded);
+    let promises = SurvivingLog {
+        epoch: epoch(2),
+        vote: None,
+        after: (Position(9), epoch(2)),
+        runs: Vec::new(),
+    };
+    assert!(
+        !log.take_back(Instant::ZERO, promises, &mut out),
+        "entries are missing"
+    );
+    let first = out.drain().next();
+    assert!(matches!(
+        first,
+        Some(Output::Persist {
+            record: Record::Installed { .. } | Record::Epoch(_),
+            ..
+        })
+    ));
+    let snapshot = snapshot(9, 2);
+    log.step(Instant::ZERO, Input::Fetched { snapshot }, &mut out);
+    assert_eq!(log.status().last, Position(3));
+    log.expect_snapshot(snapshot, None);
+    log.step(Instant::ZERO, Input::Fetched { snapshot }, &mut out);
+    assert_eq!(log.status().committed, Position(9));
+}
+
+#[test]
+fn a_primary_that_has_lost_data_resumes_only_as_the_last_resort() {
+    let (epoch, appointed) = (appoint(4, NodeId(1)).unwrap(), true);
+    let mut log = restore(1, &[Record::Epoch(Standing { epoch, appointed })], None).unwrap();
+    log.participate(Instant::ZERO, Participation::Excluded);
+    assert_eq!(log.deadline(), None);
+    log.participate(Instant::ZERO, Participation::LastResort);
+    assert_eq!(log.deadline(), Some(Instant::ZERO));
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchKind, CommandId, Configuration, Epoch, NodeId, Position, Rejection, ReplicatedLog,
-    RoleKind, Timestamp,
+    Batch, BatchKind, CommandId, Configuration, Epoch, Input, NodeId, Output, Participation,
+    Position, Rejection, ReplicatedLog, RoleKind, Ticket, Timestamp,
 };
 use quorate_raft::{Append, Configured, Lease, Message, Point, Raft, RaftConfig, Run, Term};
 use quorate_test_kit::hostile::{self, Event, local_event};
@@ -287,9 +287,8 @@ fn members_are_changed_by_order_only() {
     assert_eq!(why, Some(Rejection::Unsupported));
 }
 
-/// R2: a leader only appends. A term has one leader, so a message of a second one is counted as invalid and ignored.
-#[test]
-fn a_leader_takes_nothing_from_another_of_its_term() {
+/// Returns the leader of term 1, with a no-op and a command that are not committed.
+fn leader() -> Solo<Raft> {
     let mut victim = victim();
     let (term, granted) = (Term(1), true);
     victim.wait(700);
@@ -303,6 +302,13 @@ fn a_leader_takes_nothing_from_another_of_its_term() {
     victim.receive(2, Message::VoteReply { term, granted });
     victim.write(4);
     victim.wait(0);
+    victim
+}
+
+/// R2: a leader only appends. A term has one leader, so a message of a second one is counted as invalid and ignored.
+#[test]
+fn a_leader_takes_nothing_from_another_of_its_term() {
+    let (mut victim, term) = (leader(), Term(1));
     let before = victim.log.status();
     assert_eq!(
         (before.role, before.last),
@@ -326,6 +332,126 @@ fn a_leader_takes_nothing_from_another_of_its_term() {
         ..shorter
     };
     victim.receive(3, Message::Append(other));
-    assert_eq!(victim.log.anomalies(), 2);
+    victim.receive(3, heartbeat(term));
+    let (meta, configured) = (kit::snapshot(2, term.epoch()), None);
+    victim.receive(
+        3,
+        Message::Snapshot {
+            term,
+            meta,
+            configured,
+        },
+    );
+    assert_eq!(victim.log.anomalies(), 4);
+    victim.step(Input::Fetched { snapshot: meta });
+    let last = Point::from(meta);
+    victim.receive(3, Message::TimeoutNow { term, last });
     assert_eq!(victim.log.status(), before);
+}
+
+#[test]
+fn answers_to_what_was_never_sent_commit_nothing_and_confirm_no_read() {
+    let (mut victim, term) = (leader(), Term(1));
+    let reply = |round, upto| Message::HeartbeatReply {
+        term,
+        round,
+        verified: Position(upto),
+        matched: Position(upto),
+    };
+    victim.sync();
+    victim.receive(2, reply(0, 3));
+    assert_eq!(victim.log.status().committed, Position::ZERO);
+    victim.receive(2, reply(0, 2));
+    victim.step(Input::Read { ticket: Ticket(7) });
+    victim.wait(0);
+    let is_ready = |output: &_| matches!(output, Output::ReadReady { .. });
+    assert!(!victim.receive(2, reply(9, 2)).iter().any(is_ready));
+    assert_eq!(victim.log.anomalies(), 2);
+    assert!(victim.receive(2, reply(1, 2)).iter().any(is_ready));
+}
+
+/// A rejection would make the leader send other entries in their place.
+#[test]
+fn an_append_that_denies_a_committed_entry_gets_no_answer() {
+    let mut victim = victim();
+    let append = |term, prev| {
+        let (term, batch) = (Term(term), Batch::noop(Timestamp::ZERO));
+        let (commit, runs) = (Position(1), [Run { term, batch }].into_iter().collect());
+        Message::Append(Append {
+            term,
+            prev,
+            commit,
+            runs,
+        })
+    };
+    victim.receive(2, append(1, Point::START));
+    victim.receive(3, heartbeat(Term(2)));
+    victim.sync();
+    let (position, term) = (Position(1), Term(2));
+    assert!(
+        victim
+            .receive(3, append(2, Point { position, term }))
+            .is_empty()
+    );
+    assert_eq!(victim.log.anomalies(), 1);
+}
+
+/// Only the offer of the leader names the members in a snapshot.
+#[test]
+fn a_snapshot_that_no_leader_has_offered_is_not_fetched() {
+    let mut victim = victim();
+    victim.receive(2, heartbeat(Term(1)));
+    let held = Input::Held {
+        by: NodeId(3),
+        snapshot: kit::snapshot(9, Term(1).epoch()),
+        configured: Position::ZERO,
+    };
+    assert!(victim.step(held).is_empty());
+}
+
+#[test]
+fn a_promotion_is_rejected_and_free_room_costs_no_leadership() {
+    let mut victim = leader();
+    let (ticket, round, force) = (Ticket(7), None, true);
+    let outputs = victim.step(Input::Promote {
+        ticket,
+        round,
+        force,
+    });
+    assert_eq!(rejection(&outputs), Some(Rejection::Unsupported));
+    victim.step(Input::Room { available: true });
+    assert_eq!(victim.log.status().role, RoleKind::Leader);
+}
+
+#[test]
+fn a_last_resort_leaves_members_with_their_data_four_timeouts_to_campaign() {
+    let mut victim = victim();
+    victim
+        .log
+        .participate(victim.now, Participation::LastResort);
+    let timeout = RaftConfig::for_voters(&[]).election_timeout;
+    assert!(victim.log.deadline().unwrap() >= victim.now + 4 * timeout);
+}
+
+#[test]
+fn a_full_disk_takes_only_the_part_of_a_batch_that_it_has() {
+    let (mut victim, term) = (victim(), Term(1));
+    let mut builder = quorate_core::BatchBuilder::new();
+    builder.push(b"a");
+    builder.push(b"b");
+    let whole = builder.finish(CommandId::default()).unwrap();
+    let append = |batch, commit| {
+        let (prev, runs) = (Point::START, [Run { term, batch }].into_iter().collect());
+        Message::Append(Append {
+            term,
+            prev,
+            commit,
+            runs,
+        })
+    };
+    victim.receive(2, append(whole.slice(0, 1), Position::ZERO));
+    victim.step(Input::Room { available: false });
+    victim.receive(2, append(whole, Position(2)));
+    let status = victim.log.status();
+    assert_eq!((status.committed, status.last), (Position(1), Position(1)));
 }

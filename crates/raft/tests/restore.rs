@@ -93,7 +93,21 @@ fn an_empty_memory_is_a_first_start() {
 #[test]
 fn records_that_contradict_one_another_are_refused() {
     let start = point(0, 0);
-    let cases: [(&[Record], &str); 6] = [
+    let installed = |base| Record::Installed {
+        term: Term(1),
+        voted_for: None,
+        base,
+        configured: None,
+    };
+    let cases: [(&[Record], &str); 11] = [
+        (&[installed(point(4, 0))], "no member can have"),
+        (
+            &[installed(point(4, 1)), installed(point(4, 1))],
+            "adds nothing",
+        ),
+        (&[installed(point(4, 2))], "never entered"),
+        (&[vote(1, 1), append(point(3, 0), 1)], "no member writes"),
+        (&[compacted(1, point(0, 1))], "never there"),
         (&[vote(2, 1), vote(1, 1)], "the term goes back"),
         (&[vote(1, 1), vote(1, 2)], "a second vote"),
         (&[vote(1, 1), append(point(3, 1), 1)], "not there"),
@@ -307,4 +321,22 @@ fn an_excluded_member_takes_back_vote_and_entries() {
     };
     assert_eq!(written, [vote(3, 3), entries]);
     assert_eq!(raft.status().last, Position(2));
+}
+
+#[test]
+fn a_snapshot_whose_members_lie_behind_its_end_is_refused() {
+    let start = |at| {
+        let (snapshot, named) = (Some(snapshot(3, 1)), Some(members(named(at))));
+        kit::restore::<Raft>(config(), 1, &[vote(1, 1)], snapshot, named)
+    };
+    assert_eq!(start(3).unwrap().status().configured, Position(3));
+    assert!(start(4).unwrap_err().to_string().contains("cannot be"));
+}
+
+#[test]
+fn a_restored_member_begins_behind_its_snapshot() {
+    let (epoch, record) = Raft::first_record(&config(), Position(9)).unwrap();
+    let raft = restore(1, &[record], Some(kit::snapshot(9, epoch))).unwrap();
+    let status = raft.status();
+    assert_eq!((status.committed, status.last), (Position(9), Position(9)));
 }
