@@ -428,6 +428,8 @@ mod tests {
         let set = |members: Vec<Member>| Change::Set(members);
         let long = "x".repeat(Configuration::ADDRESS_MAX + 1);
         let many = (1..=65).map(|id| Member::voter(NodeId(id), "")).collect();
+        let mut leaving = Member::voter(NodeId(1), "");
+        leaving.standing = VotingRole::Leaving;
         let refused = [
             (Change::Promote(NodeId(9)), ChangeError::Unknown(NodeId(9))),
             (
@@ -451,6 +453,7 @@ mod tests {
                 ChangeError::Address(NodeId(7)),
             ),
             (set(many), ChangeError::TooMany),
+            (set([leaving].into()), ChangeError::NotVoter(NodeId(1))),
         ];
         for (change, error) in refused {
             assert_eq!(three().changed(&change), Err(error), "{change:?}");

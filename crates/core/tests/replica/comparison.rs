@@ -149,3 +149,25 @@ fn a_leader_tells_what_the_majority_has_and_who_cannot_agree() {
     assert_eq!((agreed, disputed.is_some()), (Some(own), true));
     assert_eq!(bench.replica.differs_since(), None, "nobody is overruled");
 }
+
+#[test]
+fn a_wrong_state_that_cannot_be_rebuilt_ends_the_member() {
+    // One state is on disk. The log of the other has dropped its entries.
+    for (mut bench, dropped) in [(crate::saves::on_disk(), 0), (Bench::new(), 2)] {
+        bench
+            .order(Order::Follow(1, 2))
+            .order(Order::Commit(foreign(2, 0, &[b"a", b"b"])));
+        let own = bench
+            .pass(1000)
+            .order(Order::Forget(dropped))
+            .digest()
+            .unwrap();
+        bench.hear_digest(|info| info.agreed = Some(wrong(own)));
+        let reason = &bench.replica.halted().unwrap().reason;
+        assert_eq!(
+            reason.contains("not have all entries"),
+            dropped > 0,
+            "{reason}"
+        );
+    }
+}

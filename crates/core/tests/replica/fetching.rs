@@ -363,3 +363,29 @@ fn the_log_stays_behind_an_offer_as_long_as_a_member_fetches_elsewhere_what_stan
     bench.order(Order::Matched(4));
     assert_eq!(next(&mut bench), 4);
 }
+
+#[test]
+fn a_fetch_that_nobody_answers_is_given_up() {
+    let mut bench = fetching();
+    for _ in 0..20 {
+        bench.after(1000).out.clear();
+    }
+    assert_eq!(asked(bench.after(1000)), []);
+}
+
+#[test]
+fn a_member_that_loads_a_snapshot_fetches_no_other_and_takes_no_other_state() {
+    let mut bench = fetching();
+    for number in 0..3 {
+        piece(&mut bench, 2, Some(number));
+    }
+    bench
+        .event(Event::Fetched {
+            snapshot: snapshot(9),
+        })
+        .seen();
+    assert_eq!(bench.order(Order::Offer(snapshot(12))).seen(), [""; 0]);
+    let other = quorate_core::Restored::empty(crate::scroll::Scroll::default());
+    bench.replica.loaded(other, &mut bench.out);
+    assert_eq!(bench.order(Order::Offer(snapshot(12))).seen(), [""; 0]);
+}

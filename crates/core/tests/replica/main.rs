@@ -14,6 +14,7 @@ mod overload;
 mod panics;
 mod readmission;
 mod reads;
+mod saves;
 mod scroll;
 mod sessions;
 mod space;

@@ -44,6 +44,8 @@ pub(crate) enum Order {
     Resign,
     /// Sets the last log index.
     Last(u64),
+    /// Drops the entries up to this log index.
+    Forget(u64),
 }
 
 /// Information about the commit index in a message of the log.

@@ -154,3 +154,24 @@ fn a_leader_carries_out_what_another_member_hands_it_once_and_in_its_epoch() {
     let Clock { now, .. } = bench.clock;
     assert!(bench.replica.deadline().is_none_or(|at| at > now));
 }
+
+#[test]
+fn the_oldest_of_too_many_orders_ends_as_undecided() {
+    for role in [Order::Follow(1, 2), Order::Lead(1)] {
+        let mut bench = Bench::new();
+        bench.order(role).seen();
+        let add = |ticket| {
+            reconfigure(
+                &mut bench,
+                ticket,
+                Change::Add(Member::learner(NodeId(4), "")),
+            )
+        };
+        let mut seen: Vec<_> = (1..=17).flat_map(add).collect();
+        seen.retain(|it| it.contains("Undecided"));
+        assert_eq!(
+            seen,
+            [format!("{:?}", Report::Undecided { ticket: Ticket(1) })]
+        );
+    }
+}

@@ -2,7 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_core::{Event, Position, ReadLevel, ReadOptions, SnapshotMeta, SnapshotSource};
+use quorate_core::{
+    Event, Position, ReadLevel, ReadOptions, SessionCall, SnapshotMeta, SnapshotSource,
+};
 
 use crate::order::Order;
 use crate::support::{Bench, foreign};
@@ -91,6 +93,14 @@ fn state_is_rebuilt_from_the_newest_snapshot_within_a_batch() {
         foreign(2, 2, &[b"c", b"d", b"panic", b"e"])
     ));
     assert!(bench.replica.is_rebuilding());
+    // The rebuilding needs the entries behind the snapshot that it loads.
+    let (compacted, position) = (bench.replica.log().compacted(), Position(4));
+    let later = SnapshotMeta {
+        position,
+        ..snapshot
+    };
+    bench.event(Event::SnapshotStored { snapshot: later });
+    assert_eq!(bench.replica.log().compacted(), compacted);
     bench.read_at(1, ReadLevel::Local);
     let seen = bench.seen();
     assert_eq!(seen[0], "Load 2");
@@ -118,4 +128,69 @@ fn a_second_panic_ends_the_member() {
     assert!(panicking(&mut bench, foreign(2, 0, &[b"panic"])));
     let now = bench.clock.now;
     assert!(!bench.replica.on_panic(now, "elsewhere", &mut bench.out));
+}
+
+#[test]
+fn a_state_on_disk_is_not_rebuilt_after_a_panic() {
+    let mut bench = crate::saves::on_disk();
+    assert!(panicking(&mut bench, foreign(2, 0, &[b"a", b"panic"])));
+    assert_eq!(bench.replica.halted().unwrap().position, Position(2));
+    assert!(!bench.replica.is_rebuilding());
+}
+
+#[test]
+fn a_command_that_halts_the_machine_gets_no_reply_and_is_the_last() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).submit(7, b"halt");
+    let own = bench.handed()[0].2.clone();
+    bench
+        .order(Order::Commit(own))
+        .order(Order::Commit(foreign(2, 0, &[b"a"])));
+    assert!(!bench.seen().iter().any(|it| it.starts_with("Reply")));
+    assert_eq!(bench.replica.halted().unwrap().position, Position(1));
+    assert_eq!(lines(&bench), [b"halt"]);
+}
+
+#[test]
+fn a_stop_fails_the_writes_that_were_not_proposed_yet() {
+    let mut bench = Bench::new();
+    (bench.replica).submit(
+        bench.clock,
+        quorate_core::Ticket(7),
+        "a".into(),
+        &mut bench.out,
+    );
+    bench.replica.fail_pending(&mut bench.out);
+    assert_eq!(bench.seen(), ["Fail 7: the member has stopped"]);
+}
+
+#[test]
+fn a_command_of_a_session_that_halts_the_machine_gets_no_reply() {
+    let mut bench = Bench::new();
+    let mut commit = |ticket, call, command| {
+        let own = bench
+            .order(Order::Lead(1))
+            .call(ticket, call, command)
+            .handed()
+            .remove(0)
+            .2;
+        bench.order(Order::Commit(own)).out.pop()
+    };
+    let Some(quorate_core::Effect::Opened { session, .. }) =
+        commit(1, SessionCall::Open { ttl_millis: 9_000 }, b"")
+    else {
+        panic!("a session is opened")
+    };
+    let (sequence, received) = (1, 0);
+    let answer = commit(
+        2,
+        SessionCall::Apply {
+            session,
+            sequence,
+            received,
+        },
+        b"halt",
+    );
+    assert!(answer.is_none(), "{answer:?}");
+    assert_eq!(bench.replica.halted().unwrap().position, Position(2));
 }

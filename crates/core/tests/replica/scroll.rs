@@ -1,9 +1,12 @@
 //! State machine that keeps all commands.
 
 use bytes::Bytes;
-use quorate_core::{ApplyContext, MalformedSnapshot, SnapshotSource, StateMachine, Timestamp};
+use quorate_core::{
+    ApplyContext, DiskState, MalformedSnapshot, Restorer, SnapshotSource, StateMachine, Timestamp,
+};
 
-/// Keeps every command. `panic` panics once it is kept, and `wake` sets a deadline a second ahead.
+/// Keeps every command. `panic` panics once it is kept, `halt` halts, `unsavable` fails all saves,
+/// and `wake` sets a deadline a second ahead.
 #[derive(Debug, Default)]
 pub(crate) struct Scroll {
     pub(crate) lines: Vec<(u64, Vec<u8>)>,
@@ -11,6 +14,32 @@ pub(crate) struct Scroll {
     pub(crate) wakeup: Option<u64>,
     /// Latest version of commands that this program knows. `two` is a command of version 2.
     pub(crate) version: u16,
+    /// Note of the last save, if the state is on disk. It is empty before the first.
+    pub(crate) note: Option<Bytes>,
+}
+
+impl Scroll {
+    fn has(&self, command: &[u8]) -> bool {
+        self.lines.iter().any(|(_, line)| line == command)
+    }
+}
+
+impl DiskState<Self> for Scroll {
+    fn note(&self) -> Option<Bytes> {
+        self.note.clone().filter(|note| !note.is_empty())
+    }
+
+    fn save(&mut self, note: &[u8]) -> Result<(), String> {
+        if self.has(b"unsavable") {
+            return Err("the disk has failed".to_owned());
+        }
+        self.note = Some(Bytes::copy_from_slice(note));
+        Ok(())
+    }
+
+    fn restorer(&self) -> Restorer<Self> {
+        std::sync::Arc::new(Self::restore)
+    }
 }
 
 pub(crate) struct Lines(Vec<Bytes>);
@@ -32,6 +61,15 @@ impl StateMachine for Scroll {
         }
         assert!(command != b"panic", "a slip");
         self.lines.len() as u64
+    }
+
+    fn halted(&self) -> Option<&str> {
+        let last = self.lines.last();
+        last.filter(|(_, line)| line == b"halt").map(|_| "as told")
+    }
+
+    fn disk_state(&mut self) -> Option<&mut dyn DiskState<Self>> {
+        self.note.is_some().then_some(self)
     }
 
     fn adds_data(&self, command: &[u8]) -> bool {

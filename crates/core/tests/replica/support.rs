@@ -7,8 +7,8 @@ use quorate_core::{
     Batch, BatchBuilder, ByteBudget, Clock, CommandId, Committed, Configuration, Effect, Effects,
     Epoch, Event, Input, Instant, Life, Mark, NodeId, Outbox, Output, PeerStatus, PersistedState,
     Position, ReadLevel, ReadOptions, Record, Rejection, Replica, ReplicaConfig, ReplicaMessage,
-    ReplicatedLog, Report, RestoreError, Restored, RoleKind, Serial, SessionCall, Status, Ticket,
-    Timestamp, VisitBatches,
+    ReplicatedLog, Report, RestoreError, Restored, RoleKind, Serial, SessionCall, Status,
+    SurvivingLog, Ticket, Timestamp, VisitBatches,
 };
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub(crate) struct Scripted {
     /// End of the lease.
     lease: Option<Instant>,
     entries: Vec<Committed>,
+    /// Last log that it has taken back.
+    pub(crate) taken_back: Option<SurvivingLog>,
 }
 
 impl Scripted {
@@ -53,6 +55,11 @@ impl Scripted {
     fn append(&mut self, batch: Batch, out: &mut Outbox<Self>) {
         self.status.last = self.status.last.plus(batch.len());
         out.send(NodeId(99), Order::Proposed(batch));
+    }
+
+    fn forget(&mut self, upto: Position) {
+        self.status.compacted = upto;
+        self.entries.retain(|entry| entry.last() > upto);
     }
 
     /// Handles inputs about members.
@@ -182,6 +189,7 @@ impl ReplicatedLog for Scripted {
             handing: Ticket(0),
             lease: None,
             entries: Vec::new(),
+            taken_back: None,
         })
     }
 
@@ -290,8 +298,17 @@ impl ReplicatedLog for Scripted {
                 self.status.committed = snapshot.position;
                 out.push(Output::Install { snapshot });
             }
+            Input::Receive {
+                message: Order::Forget(upto),
+                ..
+            } => self.forget(Position(upto)),
             other => self.on_members(now, other, out),
         }
+    }
+
+    fn take_back(&mut self, _: Instant, log: SurvivingLog, _: &mut Outbox<Self>) -> bool {
+        self.taken_back = Some(log);
+        true
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -315,7 +332,7 @@ impl ReplicatedLog for Scripted {
 
     fn held(&self, at: Position, _: u64) -> Option<(Epoch, Batch)> {
         let entry = self.entries.iter().find(|entry| entry.last() >= at)?;
-        let batch = entry.batch.slice(at.0 - entry.first.0, entry.batch.len());
+        let batch = (entry.batch).slice(at.0.checked_sub(entry.first.0)?, entry.batch.len());
         Some((entry.epoch, batch))
     }
 

@@ -167,3 +167,11 @@ fn there_are_so_many_sessions_and_no_more() {
     sessions.expire(Timestamp(101));
     assert_eq!(open(&mut sessions, one_more, 100), Ok(SessionId(1 << 40)));
 }
+
+#[test]
+fn a_snapshot_with_a_session_twice_is_refused() {
+    let mut sessions = Sessions::default();
+    open(&mut sessions, at(1, 0), 1_000).expect("there is room");
+    let session = sessions.all().next().expect("it is open");
+    assert!(!rebuilt(&sessions).restore(Session::clone(&session)));
+}
