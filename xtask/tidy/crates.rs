@@ -40,8 +40,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),
-        // It decides for the node and for the simulator, so it knows no runtime.
-        "quorate-host" => (&["quorate-core", "quorate-journal"], &[]),
+        // It decides for the node and for the simulator, so it knows no runtime. Its tests start real logs.
+        "quorate-host" => (&["quorate-core", "quorate-journal"], PROTOCOLS),
         // Only the choice by a policy knows the protocols.
         "quorate-node" => (RUNTIME, LOGS),
         // The simulated disk lies below the real journal, and all protocols can be run.

@@ -142,3 +142,34 @@ pub(crate) fn check<L: ReplicatedLog>(
     };
     Err(JournalError::Config(why))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{Batch, Instant, Mark, NodeId, PersistedState, Timestamp};
+    use quorate_primary_backup::{
+        Point, PrimaryBackup, PrimaryBackupConfig, Record, Run, Standing, appoint,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_state_on_disk_is_refused_if_the_journal_lacks_or_has_replaced_its_last_entry() {
+        let [former, epoch] = [1, 2].map(|round| appoint(round, NodeId(2)).expect("a valid round"));
+        let (batch, appointed) = (Batch::noop(Timestamp::ZERO), false);
+        let (prev, runs) = (Point::START, [Run { epoch, batch }].into_iter().collect());
+        let records = [
+            Record::Epoch(Standing { epoch, appointed }),
+            Record::Append { prev, runs },
+        ];
+        let memory = PersistedState {
+            records: &mut (1..).map(Mark).zip(records),
+            durable: Mark(2),
+            snapshot: None,
+            configuration: None,
+        };
+        let config = PrimaryBackupConfig::new(NodeId(1), &[1, 2].map(NodeId));
+        let log = PrimaryBackup::restore(config, Instant::ZERO, memory).expect("a valid journal");
+        let fits = |position, epoch| check(&log, Some((Position(position), epoch))).is_ok();
+        assert!(fits(1, epoch) && !fits(1, former) && !fits(2, epoch));
+    }
+}

@@ -86,6 +86,20 @@ mod tests {
     }
 
     #[test]
+    fn logs_keep_their_number_while_the_first_log_has_yet_to_learn_it() {
+        let (first, logs, environment) =
+            (MemDisk::new(), MemDisk::new(), Environment::new(1, None, 1));
+        let open = |settings| {
+            open_beside_first_log(logs.clone(), &first, &settings, environment).map(|it| it.1)
+        };
+        open(settings(7)).unwrap();
+        let mut learning = settings(1);
+        assert!(open(learning).is_err());
+        learning.learns_cluster = true;
+        assert_eq!(open(learning).unwrap(), ClusterId(7));
+    }
+
+    #[test]
     fn logs_that_were_made_before_the_number_was_learned_follow_it() {
         let (first, logs, name) = (MemDisk::new(), MemDisk::new(), "a".parse().unwrap());
         let environment = Environment::new(1, None, 1);

@@ -371,3 +371,93 @@ fn an_export_that_is_cut_off_is_refused_or_whole() {
     });
     assert!(imports.get() >= 2);
 }
+
+#[test]
+fn a_damaged_history_or_head_proves_neither_other_voters_nor_a_whole_log() {
+    let mut host = Host::start(&MemDisk::new());
+    let victim = host.write("hit", 10);
+    host.write("whole", 10);
+    note_changed_members(&host.directory.disk(&name("whole"))).expect("the disk works");
+    let damaged = host.stop_and_damage(victim);
+
+    let disk = damaged.fork();
+    disk.set_contents("hit.history", vec![7; 8192]);
+    assert!(matches!(
+        Host::try_start(&disk),
+        Err(JournalError::Config(_))
+    ));
+
+    let head = damaged.contents("whole.head").expect("it is there");
+    damaged.set_contents("whole.head", vec![7; head.len()]);
+    assert_eq!(Host::start(&damaged).open("whole"), None);
+}
+
+#[test]
+fn a_record_of_a_later_version_stops_the_host() {
+    let mut host = Host::start(&MemDisk::new());
+    let mut record = host.record("a", 10);
+    record.head = Bytes::from_static(&[255; 40]);
+    assert!(host.store(&record));
+    assert!(matches!(
+        Host::try_start(&host.disk),
+        Err(JournalError::Config(_))
+    ));
+}
+
+#[test]
+fn a_removal_with_a_mark_works_without_files_and_on_a_full_disk() {
+    let mut host = Host::start(&MemDisk::new());
+    host.write("a", 10);
+    for log in ["a", "absent"].map(name) {
+        host.disk.fail_call(1, DiskFault::Full);
+        host.directory
+            .remove_and_mark(&log)
+            .expect("the disk works");
+        assert!(
+            host.directory
+                .refuses_founding(&log)
+                .expect("the disk works")
+        );
+    }
+}
+
+#[test]
+fn a_removal_leaves_the_mark_although_only_its_reason_was_left() {
+    let (host, log) = (Host::start(&MemDisk::new()), name("a"));
+    note_changed_members(&host.directory.disk(&log)).expect("the disk works");
+    host.directory.remove(&log).expect("the disk works");
+    assert!(
+        host.directory
+            .refuses_founding(&log)
+            .expect("the disk works")
+    );
+}
+
+#[test]
+fn a_log_with_a_damaged_history_can_be_removed() {
+    let (mut host, log) = (Host::start(&MemDisk::new()), name("a"));
+    host.write("a", 10);
+    host.disk.set_contents("a.history", vec![7; 8192]);
+    Host::start(&host.disk)
+        .directory
+        .remove(&log)
+        .expect("the disk works");
+    assert_eq!(host.disk.contents("a.history"), None);
+}
+
+#[test]
+fn neither_an_import_nor_an_export_overwrites_anything() {
+    let (mut host, log, copy) = (Host::start(&MemDisk::new()), name("a"), MemDisk::new());
+    host.write("a", 10);
+    let start = (&settings(), host.environment());
+    host.directory
+        .export(&log, &copy, start)
+        .expect("it is empty");
+    let exported = host.directory.export(&log, &copy, start);
+    assert!(matches!(exported, Err(JournalError::Config(_))));
+    let imported = host
+        .directory
+        .import(&log, &copy, start, &mut |_, _| Ok(()));
+    assert!(matches!(imported, Err(JournalError::Config(_))));
+    assert_eq!(host.open("a"), Some(vec![1]));
+}
