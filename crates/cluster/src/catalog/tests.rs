@@ -210,3 +210,91 @@ fn orders_and_catalogs_have_these_bytes() {
     assert_eq!(quorate_core::decode_command(&stored[0]), Some(orders));
     assert_eq!(quorate_core::decode_command(&stored[1]), Some(catalog));
 }
+
+#[test]
+fn late_and_malformed_orders_are_refused() {
+    let mut catalog = with_a_log();
+    let open = [
+        Order::Lead(LOG, host(2)),
+        change(0, [1, 3]),
+        Order::Progress(1, host(1), 5),
+    ];
+    assert!(open.into_iter().all(|it| catalog.order(it).is_ok()));
+    let policy = Policy {
+        durability: Durability::Memory,
+        ..Policy::default()
+    };
+    let restored_in_memory = Order::Create {
+        name: "m".into(),
+        kind: "k".into(),
+        spec: LogSpec::new(policy),
+        restorer: Some(host(1)),
+    };
+    let refused = [
+        (Order::Remove(host(4)), "is not leaving"),
+        (
+            Order::Inherit(CopyId::new(LOG, 1), host(3)),
+            "founded again",
+        ),
+        (Order::Prefer(LOG, host(1)), "named another leader"),
+        (Order::Abandon(1, ChangeState::Waiting), "has gone on"),
+        (Order::Replace(CopyId::new(LOG, 1)), "changed meanwhile"),
+        (Order::Host(host(9), HostState::Active), "no host of this"),
+        (Order::Move(LOG, vec![host(3), host(3)]), "named twice"),
+        (Order::Add(host(0), HostRecord::at("a")), "from 1 on"),
+        (Order::Add(host(9), HostRecord::at("a b")), "an address has"),
+        (restored_in_memory, "cannot begin from a backup"),
+    ];
+    for (order, why) in refused {
+        assert!(
+            catalog.order(order).is_err_and(|it| it.contains(why)),
+            "{why}"
+        );
+    }
+}
+
+#[test]
+fn a_log_is_filled_only_from_one_that_stays_on_its_hosts() {
+    let mut catalog = with_a_log();
+    let (create, target) = (Order::create("t", "k", LogSpec::default()), LogId(2));
+    assert_eq!(catalog.order(create), Ok(2));
+    assert!(catalog.fill(target, LOG).is_err(), "it has other hosts");
+    Arc::make_mut(catalog.logs.get_mut(&target).expect("it exists")).hosts = vec![host(1), host(2)];
+    assert_eq!(catalog.clone().fill(target, LOG), Ok(1));
+    assert_eq!(catalog.order(change(0, [1, 3])), Ok(1));
+    assert!(catalog.fill(target, LOG).is_err(), "it moves");
+}
+
+#[test]
+fn a_log_is_replaced_once_and_serves_after_its_release() {
+    let (mut catalog, next) = (with_a_log(), CopyId::new(LOG, 1));
+    assert_eq!(catalog.order(Order::Replace(next)), Ok(0));
+    assert!(catalog.order(Order::Born(COPY, 7)).is_err());
+    assert_eq!(catalog.order(Order::Born(next, 8)), Ok(0));
+    assert!(catalog.order(Order::Replace(next)).is_err());
+    assert!(catalog.logs[&LOG].is_restoring);
+    assert_eq!(catalog.order(Order::Release(LOG)), Ok(0));
+    let log = &catalog.logs[&LOG];
+    assert_eq!((log.history, log.is_restoring), (Some(8), false));
+}
+
+#[test]
+fn a_catalog_that_knows_too_many_ids_takes_only_former_ones() {
+    let mut catalog = Catalog::default();
+    for id in 1..=Catalog::IDS_MAX as u64 {
+        catalog.inherit_host(host(id), HostRecord::default(), HostState::Removed);
+    }
+    let mut add = |id| catalog.order(Order::Add(host(id), HostRecord::at("a")));
+    assert!(add(u64::MAX).is_err());
+    assert_eq!(add(1), Ok(0));
+}
+
+#[test]
+fn a_copy_has_only_one_name() {
+    for copy in [COPY, CopyId::new(LOG, 2)] {
+        assert_eq!(CopyId::parse(&copy.to_string()), Some(copy));
+    }
+    for other in ["01", "1-0", "+1", "1-", "a"] {
+        assert_eq!(CopyId::parse(other), None, "{other}");
+    }
+}

@@ -14,6 +14,8 @@ mod joining;
 mod leader;
 mod members;
 mod reports;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -214,3 +214,98 @@ fn attempts_take_turns_among_hosts_and_wait_twice_as_long_up_to_a_minute() {
     assert_eq!(pauses, [2, 3, 5, 9, 17, 33, 61, 61]);
     assert!(attempts.windows(2).all(|it| it[0].2 != it[1].2));
 }
+
+impl Bench {
+    /// Returns the orders of one plan, in which only these reports are heard.
+    fn orders(&mut self, reports: &[Report], members: &Configuration) -> Vec<Order> {
+        let settings = Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new());
+        let end = self.millis + 20_000;
+        let mut orders = Vec::new();
+        while self.millis < end {
+            self.millis += 500;
+            let now = Instant::ZERO + Duration::from_millis(self.millis);
+            for report in reports {
+                (self.heard).note(now, self.millis, Arc::new(report.clone()), true);
+            }
+            self.heard.advance(now, self.catalog.serial);
+            let voters = (1..=3).map(NodeId).collect();
+            let survey = Survey::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
+            orders.clear();
+            (self.planner).plan(&survey, members, Timestamp::ZERO, &mut orders);
+        }
+        orders
+    }
+
+    fn reports(&self) -> Vec<Report> {
+        (1..=3).map(|id| self.report(NodeId(id))).collect()
+    }
+}
+
+#[test]
+fn a_log_is_replaced_by_the_copies_of_an_operator_and_released_once_they_run() {
+    let (mut bench, none) = (Bench::new(&[1]), Configuration::default());
+    let (mut reports, next) = (bench.reports(), CopyId::new(LogId::new(1), 1));
+    let whole = reports[0].copies.pop_first().expect("it has the log").1;
+    reports[0].copies.insert(next, whole);
+    let mut step = |expected: Option<Order>| {
+        let orders = bench.orders(&reports, &none);
+        assert_eq!(orders, Vec::from_iter(expected));
+        // The founder reports its history, which no plan does.
+        let order = orders.into_iter().next().unwrap_or(Order::Born(next, 8));
+        assert_eq!(bench.catalog.apply(Timestamp::ZERO, order), Ok(0));
+    };
+    step(Some(Order::Replace(next)));
+    step(None);
+    step(Some(Order::Release(next.log)));
+}
+
+#[test]
+fn a_new_log_is_not_founded_on_a_minority_of_its_copies() {
+    let (mut bench, none) = (Bench::new(&[]), Configuration::default());
+    let create = Order::create("n", "k", LogSpec::default().copies(3));
+    assert_eq!(bench.catalog.apply(Timestamp::ZERO, create), Ok(1));
+    let reports = bench.reports();
+    assert_eq!(bench.orders(&reports[..1], &none), []);
+    let orders = bench.orders(&reports, &none);
+    assert!(matches!(orders[..], [Order::Found { .. }]), "{orders:?}");
+}
+
+#[test]
+fn a_silent_member_of_the_catalog_is_listed_as_a_host() {
+    let mut bench = Bench::new(&[]);
+    let members = Configuration::founding(&[1, 2, 4].map(NodeId), &[]);
+    let admit = Order::Admit(NodeId(4), HostRecord::default());
+    assert_eq!(bench.orders(&bench.reports(), &members), [admit]);
+}
+
+#[test]
+fn a_copy_is_replaced_only_once_its_failure_lasts_and_not_at_the_level_all() {
+    use quorate_core::WriteAck::{All, Quorum};
+    for (is_lasting, level, moves) in [
+        (false, Quorum, false),
+        (true, Quorum, true),
+        (true, All, false),
+    ] {
+        let (mut bench, copy) = (Bench::new(&[1]), CopyId::new(LogId::new(1), 0));
+        let mut reports = bench.reports();
+        let add = Order::Add(NodeId(4), HostRecord::default());
+        assert_eq!(bench.catalog.apply(Timestamp::ZERO, add), Ok(0));
+        reports.push(bench.report(NodeId(4)));
+        let log = Arc::make_mut(bench.catalog.logs.get_mut(&copy.log).expect("it exists"));
+        (log.hosts, log.copies, log.policy.write_ack) = ((1..=3).map(NodeId).collect(), 3, level);
+        let why = String::new();
+        for (at, condition) in [
+            (1, Condition::Whole),
+            (2, Condition::Failed { why, is_lasting }),
+        ] {
+            reports[at].copies.entry(copy).or_default().condition = condition;
+        }
+        for report in &mut reports {
+            report.serial = bench.catalog.serial;
+        }
+        let orders = bench.orders(&reports, &Configuration::default());
+        let is_move =
+            |it: &Order| matches!(it, Order::Change { hosts, .. } if !hosts.contains(&NodeId(3)));
+        assert_eq!(orders.iter().any(is_move), moves, "{orders:?}");
+    }
+}

@@ -1,0 +1,366 @@
+//! Tests of the decisions on copies and reports that simulated runs lack.
+
+use quorate_core::{Durability, Epoch, Position, RoleKind, Status};
+
+use super::*;
+use crate::report::{Call, Condition, CopyReport, Message, Report, Verdict};
+use crate::{CopyState, HostRecord, Log, LogId, LogSpec};
+
+const CLUSTER: u64 = 5;
+const HISTORY: u64 = 7;
+const COPY: CopyId = CopyId::new(LogId::new(1), 0);
+
+/// Keeper of host 1 of three. The catalog has one log, which was founded on that host.
+struct Bench {
+    keeper: Keeper,
+    local: Local,
+    /// Report of host 2, unless that is silent.
+    report: Option<Report>,
+    /// `true` if reads of the catalog succeed.
+    has_quorum: bool,
+    orders: Vec<Order>,
+    millis: u64,
+}
+
+/// Returns an open copy that follows, and whose configuration is at this log index.
+fn running(history: u64, voters: &[u64], configured: u64) -> CopyState {
+    let (voters, at): (Vec<_>, _) = (
+        voters.iter().copied().map(NodeId).collect(),
+        Position(configured),
+    );
+    let status = Status {
+        role: RoleKind::Follower,
+        epoch: Epoch::default(),
+        leader: Some(NodeId(3)),
+        last: at,
+        durable: at,
+        committed: at,
+        compacted: Position::ZERO,
+        bytes: 0,
+        configured: at,
+    };
+    let mut log = LogState::new(status, Arc::new(Configuration::founding(&voters, &[])));
+    log.history = Some(history);
+    CopyState {
+        is_open: true,
+        log: Some(log),
+        ..stored()
+    }
+}
+
+fn stored() -> CopyState {
+    CopyState {
+        is_stored: true,
+        ..CopyState::default()
+    }
+}
+
+/// Returns the report of host 2, whose copy is in this condition.
+fn report(condition: Condition) -> Report {
+    let copy = CopyReport {
+        condition,
+        ..CopyReport::default()
+    };
+    Report {
+        id: NodeId(2),
+        cluster: Some(CLUSTER),
+        is_confirmed: true,
+        copies: [(COPY, copy)].into(),
+        ..Report::default()
+    }
+}
+
+impl Bench {
+    fn new(copy: Option<CopyState>, edit: impl FnOnce(&mut Log)) -> Self {
+        let mut catalog = Catalog::default();
+        let hosts = (1..=3).map(|id| Order::Add(NodeId(id), HostRecord::at("a")));
+        let (lost, founders) = (None, vec![NodeId(1)]);
+        let log = [
+            Order::create("n", "k", LogSpec::default().copies(1)),
+            Order::Found {
+                copy: COPY,
+                lost,
+                founders,
+            },
+            Order::Born(COPY, HISTORY),
+        ];
+        for order in hosts.chain(log) {
+            (catalog.apply(Timestamp::ZERO, order)).expect("a valid order");
+        }
+        edit(Arc::make_mut(
+            catalog.logs.get_mut(&COPY.log).expect("it exists"),
+        ));
+        let mut local = Local {
+            catalog: Some(Arc::new(catalog)),
+            copies: [(CopyId::CATALOG, running(CLUSTER, &[1, 2, 3], 0))].into(),
+            ..Local::default()
+        };
+        local.copies.extend(copy.map(|copy| (COPY, copy)));
+        let mut settings = Settings::new(NodeId(1), HostRecord::at("a"), BTreeMap::new());
+        (settings.listens, settings.trusts_peers) = (false, true);
+        Self {
+            keeper: Keeper::new(settings, Instant::ZERO, 1, None),
+            local,
+            report: None,
+            has_quorum: true,
+            orders: Vec::new(),
+            millis: 0,
+        }
+    }
+
+    fn receive(&mut self, from: u64, message: &Message) {
+        let now = self.keeper.now();
+        self.keeper.receive(now, NodeId(from), &message.encode());
+    }
+
+    /// Takes turns for so many seconds. Returns the tasks of the copy, without repetitions.
+    fn run(&mut self, seconds: u64) -> Vec<Task> {
+        let mut tasks = Vec::new();
+        self.orders.clear();
+        for _ in 0..4 * seconds {
+            self.millis += 250;
+            if let Some(report) = self.report.clone() {
+                self.receive(2, &Message::Report(self.millis, report.into()));
+            }
+            let (now, wall) = (
+                Instant::from_nanos(self.millis * 1_000_000),
+                Timestamp::ZERO,
+            );
+            for action in self.keeper.turn(Clock { now, wall }, &self.local) {
+                match action {
+                    Action::Read => {
+                        let catalog = self.local.catalog.as_ref();
+                        self.keeper.on_read(catalog.filter(|_| self.has_quorum));
+                    }
+                    Action::Propose(orders) => {
+                        self.orders.extend(orders);
+                        self.keeper.on_proposed();
+                    }
+                    Action::Copy(COPY, task) => {
+                        tasks.push(task);
+                        self.keeper.on_done(COPY);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        tasks.dedup();
+        tasks
+    }
+}
+
+#[test]
+fn a_copy_of_another_history_is_set_aside_once_a_quorum_confirms_the_catalog() {
+    // The catalog gives this host the log, or another one.
+    for host in [1, 2] {
+        let mut bench = Bench::new(Some(running(8, &[1, 2], 0)), |log| {
+            log.hosts = vec![NodeId(host)];
+        });
+        bench.has_quorum = false;
+        assert_eq!(bench.run(3), []);
+        bench.has_quorum = true;
+        assert_eq!(bench.run(3), [Task::SetAside]);
+        assert!(!bench.keeper.serves(COPY));
+    }
+    let in_memory = |log: &mut Log| log.policy.durability = Durability::Memory;
+    let mut bench = Bench::new(Some(running(8, &[1], 0)), in_memory);
+    assert_eq!(bench.run(1), [Task::Remove]);
+}
+
+#[test]
+fn a_sole_voter_serves_only_once_the_catalog_and_its_heirs_show_no_successor() {
+    let heirs = |log: &mut Log| log.heirs = vec![NodeId(2)];
+    let (why, is_lasting) = (String::new(), false);
+    let cases = [
+        (false, Some(Condition::CatchingUp), false),
+        (true, None, false),
+        (true, Some(Condition::Closed), false),
+        (true, Some(Condition::Failed { why, is_lasting }), false),
+        (true, Some(Condition::CatchingUp), true),
+    ];
+    for (has_quorum, heir, serves) in cases {
+        let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), heirs);
+        (bench.has_quorum, bench.report) = (has_quorum, heir.clone().map(report));
+        bench.run(1);
+        assert_eq!(bench.run(1) == [Task::Close], !serves, "{heir:?}");
+        assert_eq!(bench.keeper.serves(COPY), serves, "{heir:?}");
+    }
+}
+
+#[test]
+fn a_copy_that_its_log_may_count_on_is_opened_instead_of_deleted() {
+    let moved = |log: &mut Log| (log.hosts, log.settled) = (vec![NodeId(2)], Position(5));
+    let run = |copy| Bench::new(Some(copy), moved).run(3);
+    let closed = |configured| CopyState {
+        is_open: false,
+        ..running(HISTORY, &[1, 2], configured)
+    };
+    for copy in [stored(), closed(6)] {
+        assert!(matches!(run(copy)[..], [Task::Open(ref it)] if !it.founds));
+    }
+    assert_eq!(run(running(HISTORY, &[1, 2], 6)), []);
+    for copy in [CopyState::default(), closed(5)] {
+        assert_eq!(run(copy), [Task::Remove]);
+    }
+}
+
+#[test]
+fn an_empty_log_does_not_take_the_place_of_a_backup() {
+    let restoring = |log: &mut Log| (log.history, log.is_restoring) = (None, true);
+    let mut bench = Bench::new(None, restoring);
+    bench.local.imports.insert("n".to_owned());
+    assert_eq!((bench.run(1), bench.orders.len()), (vec![], 0));
+    bench.local.imports.clear();
+    assert_eq!(bench.run(1), []);
+    assert_eq!(bench.orders.first(), Some(&Order::Drop(COPY.log)));
+
+    // The other founders of a replaced log have the backup.
+    let mut bench = Bench::new(None, |log| {
+        restoring(log);
+        (log.birth, log.founders) = (1, vec![NodeId(1), NodeId(2)]);
+    });
+    bench.run(1);
+    let task = &bench.keeper.copies[&CopyId::new(COPY.log, 1)].last_task;
+    assert!(matches!(task, Some((_, Task::Open(it))) if !it.founds));
+}
+
+#[test]
+fn a_stored_catalog_of_another_cluster_gives_way_to_that_of_the_log() {
+    let mut bench = Bench::new(None, |_| {});
+    let later = Catalog {
+        serial: 99,
+        ..Catalog::default()
+    };
+    let (settings, stored) = (bench.keeper.settings.clone(), (CLUSTER + 1, later.into()));
+    bench.keeper = Keeper::new(settings, Instant::ZERO, 1, Some(stored));
+    bench.run(1);
+    assert_eq!(bench.keeper.cluster(), Some(CLUSTER));
+    assert_eq!(Some(bench.keeper.catalog()), bench.local.catalog.as_ref());
+}
+
+#[test]
+fn only_a_present_catalog_of_the_own_cluster_ends_a_host() {
+    let mut bench = Bench::new(None, |_| {});
+    bench.run(1);
+    let present = bench.keeper.catalog.serial;
+    for (cluster, serial, ends) in [
+        (CLUSTER + 1, present, false),
+        (CLUSTER, present - 1, false),
+        (CLUSTER, present, true),
+    ] {
+        let (name_hash, verdict) = (None, Verdict::Removed);
+        bench.receive(
+            2,
+            &Message::Call(Call {
+                cluster,
+                name_hash,
+                serial,
+                verdict,
+            }),
+        );
+        assert_eq!(matches!(bench.keeper.actions[..], [Action::End]), ends);
+    }
+}
+
+#[test]
+fn a_report_counts_only_from_its_own_host_in_this_cluster() {
+    let mut bench = Bench::new(None, |_| {});
+    bench.run(1);
+    for (from, cluster, counts) in [
+        (3, CLUSTER, false),
+        (2, CLUSTER + 1, false),
+        (2, CLUSTER, true),
+    ] {
+        let mut theirs = report(Condition::Whole);
+        theirs.cluster = Some(cluster);
+        bench.receive(from, &Message::Report(1, theirs.into()));
+        assert_eq!(bench.keeper.hears(NodeId(2)), counts);
+    }
+}
+
+#[test]
+fn a_full_cluster_refuses_a_further_host_and_keeps_few_reports() {
+    let mut bench = Bench::new(None, |_| {});
+    let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it has one"));
+    for id in 1..=Catalog::HOSTS_MAX as u64 {
+        catalog.inherit_host(NodeId(id), HostRecord::at("a"), crate::HostState::Active);
+    }
+    bench.run(1);
+    let of = |id| Report {
+        id: NodeId(id),
+        ..report(Condition::Whole)
+    };
+    assert!(bench.keeper.refusal(&of(2)).is_none());
+    assert!(bench.keeper.refusal(&of(99)).is_some());
+    for id in 2..1_000 {
+        bench.receive(id, &Message::Report(1, of(id).into()));
+    }
+    assert!(bench.keeper.hears(NodeId(2)) && !bench.keeper.hears(NodeId(999)));
+}
+
+/// Returns a leader that moves its log to host 2, which has sent this report.
+fn moving(report: Report) -> Bench {
+    let mut copy = running(HISTORY, &[1], 0);
+    copy.log.as_mut().expect("it runs").status.role = RoleKind::Leader;
+    let mut bench = Bench::new(Some(copy), |_| {});
+    let change = Order::Change {
+        log: COPY.log,
+        after: 0,
+        hosts: vec![NodeId(2)],
+        why: String::new(),
+        evens: false,
+        leader: None,
+    };
+    let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it has one"));
+    assert_eq!(catalog.apply(Timestamp::ZERO, change), Ok(1));
+    bench.report = Some(Report {
+        serial: catalog.serial,
+        ..report
+    });
+    bench
+}
+
+#[test]
+fn a_move_is_undone_if_the_new_host_is_full_or_too_slow_but_not_while_data_arrives() {
+    let fetching = |stored, attempt| Condition::Fetching {
+        stored,
+        size: 9,
+        attempt,
+    };
+    let is_undone = |bench: &mut Bench, seconds| {
+        bench.run(seconds);
+        bench.orders.iter().any(|it| matches!(it, Order::Undo(..)))
+    };
+    let full = Report {
+        is_full: true,
+        ..report(fetching(1, 1))
+    };
+    assert!(is_undone(&mut moving(full), 2));
+    assert!(is_undone(&mut moving(report(fetching(1, 5))), 2));
+    let mut bench = moving(report(fetching(1, 4)));
+    assert!(!is_undone(&mut bench, 50));
+    bench.report.as_mut().expect("it is heard").copies = report(fetching(2, 4)).copies;
+    assert!(!is_undone(&mut bench, 50));
+    assert!(is_undone(&mut bench, 20));
+}
+
+#[test]
+fn a_member_that_the_catalog_does_not_reach_loses_its_priority_in_a_move() {
+    let mut bench = moving(report(Condition::Whole));
+    let log = bench
+        .local
+        .copies
+        .get_mut(&COPY)
+        .and_then(|it| it.log.as_mut());
+    let log = log.expect("it runs");
+    let prefer = quorate_core::Change::Prefer(NodeId(2), 2);
+    let members = Configuration::founding(&[NodeId(1), NodeId(2)], &[]).changed(&prefer);
+    log.configuration = members.expect("a valid change").into();
+    log.peers = vec![crate::Peer::new(NodeId(2), Position::ZERO, Duration::ZERO)];
+    bench.report.as_mut().expect("it is heard").serial = 0;
+    let last = bench.run(10).pop();
+    let Some(Task::Reconfigure(quorate_core::Change::Set(members))) = last else {
+        panic!("{last:?}");
+    };
+    assert_eq!(members[1].priority, 1);
+}
