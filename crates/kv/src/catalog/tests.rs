@@ -186,3 +186,72 @@ fn a_number_of_copies_gives_named_shards_back_to_the_planner() {
     }));
     assert!(!is_pinned_after(ClusterOrder::Copies(1, 2)));
 }
+
+#[test]
+fn a_data_set_needs_a_valid_number_a_free_port_and_slots_in_each_shard() {
+    let mut cluster = Cluster::with_shards(1);
+    let (data_set, port_offset) = (1, 7);
+    cluster
+        .order(Order::Cluster {
+            data_set,
+            port_offset,
+        })
+        .unwrap();
+    let goal = |slots| Goal::new(slots, Policy::default(), ids([1]));
+    let mut create = |data_set, port_offset, slots: &[Slots]| {
+        let (shards, is_cluster) = (slots.iter().copied().map(goal).collect(), true);
+        cluster.order(Order::Create {
+            data_set,
+            shards,
+            port_offset,
+            is_cluster,
+        })
+    };
+    assert!(create(Catalog::DATA_SETS_MAX, 0, &[Slots::ALL]).is_err());
+    assert!(create(2, 7, &[Slots::ALL]).is_err());
+    assert!(create(2, 0, &[Slots::new(0, 0), Slots::ALL]).is_err());
+    assert_eq!(create(2, 8, &[Slots::ALL]), Ok(2));
+}
+
+#[test]
+fn hosts_leave_a_shard_only_by_a_report_on_its_last_move() {
+    let (mut cluster, id) = (Cluster::with_shards(1), ShardId(1));
+    let goal = Goal::new(Slots::ALL, Policy::default(), ids([1, 2, 4]));
+    let change = cluster.open(vec![(id, goal)]).unwrap();
+    cluster.order(Order::Finish(change, Position(1))).unwrap();
+    for (placed, leaving) in [(change - 1, ids([3])), (change, ids([]))] {
+        cluster
+            .order(Order::Settle(id, placed, Position(9)))
+            .unwrap();
+        assert_eq!(cluster.get().shards[&id].leaving, leaving);
+    }
+}
+
+#[test]
+fn without_the_planner_only_a_host_without_shards_is_removed() {
+    let mut cluster = Cluster::with_shards(1);
+    cluster.order(Order::Drain(NodeId(5), true)).unwrap();
+    let mut known = cluster.0.map(ClusterCatalog::inherit);
+    let mut order = |order| ClusterCatalog::apply(&mut known, quorate_core::Timestamp::ZERO, order);
+    let take_over = ClusterOrder::TakeOver {
+        policy: Policy::default(),
+        hosts: (1..=4).map(|id| (NodeId(id), String::new())).collect(),
+        voters: 3,
+        managed: None,
+    };
+    order(take_over).unwrap();
+    let refusal = order(ClusterOrder::Remove(NodeId(1))).unwrap_err();
+    assert!(refusal.contains("has shards"), "{refusal}");
+    order(ClusterOrder::Remove(NodeId(4))).unwrap();
+    // Late orders of older programs bring back neither a host nor an empty catalog.
+    for late in [
+        Order::Drain(NodeId(5), false),
+        Order::Found(Policy::default()),
+    ] {
+        assert_eq!(order(ClusterOrder::Shards(late)), Ok(0));
+    }
+    assert_eq!(
+        known.unwrap().placement.active().collect::<Vec<_>>(),
+        ids(1..=3)
+    );
+}

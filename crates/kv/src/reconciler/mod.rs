@@ -10,6 +10,8 @@
 mod copy;
 mod goals;
 mod leader;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
