@@ -292,12 +292,14 @@ impl Keeper {
             return SoleVoter::Older;
         }
         let is_unknown = |(host, copy): &(NodeId, Option<&CopyReport>)| {
+            // Only a copy that runs in the log shows its vote.
             let is_closed = |it: &&CopyReport| {
-                matches!(it.condition, Condition::Closed | Condition::Failed { .. })
+                use Condition::{CatchingUp, Fetching, Whole};
+                !matches!(it.condition, Whole | CatchingUp | Fetching { .. })
             };
             self.heard.report(*host).is_none() || copy.as_ref().is_some_and(is_closed)
         };
-        match heirs.find(is_unknown) {
+        match heirs.find(|it| it.0 != own && is_unknown(it)) {
             Some((heir, _)) => SoleVoter::Unknown(format!(
                 "it waits for host {heir}, which may have taken the log over"
             )),

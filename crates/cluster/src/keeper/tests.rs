@@ -364,3 +364,18 @@ fn a_member_that_the_catalog_does_not_reach_loses_its_priority_in_a_move() {
     };
     assert_eq!(members[1].priority, 1);
 }
+
+#[test]
+fn a_sole_voter_waits_for_an_heir_whose_copy_is_held() {
+    let heirs = |log: &mut Log| log.heirs = vec![NodeId(2)];
+    let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), heirs);
+    // An heir that has become the only voter says this after a start, and shows no configuration.
+    bench.report = Some(Report {
+        is_confirmed: false,
+        ..report(Condition::Held(
+            "it waits for a quorum of the catalog".to_owned(),
+        ))
+    });
+    bench.run(1);
+    assert!(!bench.keeper.serves(COPY));
+}
