@@ -171,7 +171,7 @@ pub(crate) fn is_sole_voter<D: Disk>(
     }
 }
 
-/// Returns `true` if the journal holds more than a new or a restored directory does.
+/// Returns `true` if the journal may hold more than a new or a restored directory does.
 fn has_own_entries<D: Disk>(disk: &D, record: &Record) -> Result<bool, JournalError> {
     let rows = match inspect(disk.clone()) {
         Ok(rows) => rows,
@@ -181,13 +181,77 @@ fn has_own_entries<D: Disk>(disk: &D, record: &Record) -> Result<bool, JournalEr
         }
         Err(error) => return Err(error),
     };
-    let written = rows.filter(|row| row.what != SegmentItem::Blank);
-    Ok(written.count() as u64 > record.initial_records())
+    let mut records = 0;
+    for row in rows {
+        match row.what {
+            SegmentItem::Record { .. } => records += 1,
+            // A segment that cannot be read is a single row, however many records it holds.
+            SegmentItem::Damaged { .. } => return Ok(true),
+            SegmentItem::Blank => {}
+        }
+    }
+    Ok(records > record.initial_records())
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use quorate_core::{ClusterId, NodeId};
+    use quorate_journal::{DiskFault, Journal, JournalConfig, JournalRecord, MemDisk};
+
     use super::*;
+    use crate::StoredHistory;
+
+    fn journal_with(records: u64, settings: &Settings) -> MemDisk {
+        let disk = MemDisk::new();
+        let identity = Identity {
+            cluster: settings.cluster,
+            member: settings.id,
+            fresh: Some(Incarnation(1)),
+            unix_micros: 1,
+        };
+        let (mut journal, _) = Journal::open(disk.clone(), identity, settings.journal).unwrap();
+        for _ in 0..records {
+            let record = JournalRecord {
+                mark: journal.last().next(),
+                head: "entry".into(),
+                ..JournalRecord::default()
+            };
+            journal.append(&record).unwrap();
+        }
+        journal.sync().unwrap();
+        disk
+    }
+
+    #[test]
+    fn a_failed_read_does_not_hide_the_own_entries_of_a_new_or_restored_directory() {
+        let journal = JournalConfig {
+            segment_bytes: 64 << 10,
+            record_bytes_max: 32 << 10,
+            reserve_bytes: 4096,
+            ..JournalConfig::default()
+        };
+        let settings = Settings::new(ClusterId(1), NodeId(1), journal);
+        let (history, owner) = (MemDisk::new(), (ClusterId(1), NodeId(1), Incarnation(1)));
+        StoredHistory::create_restored(history.clone(), owner, 7).unwrap();
+        let restored = Record::open(&history).unwrap().1.unwrap();
+        for (name, record) in [("new", Record::new(&settings)), ("restored", restored)] {
+            let unused = journal_with(record.initial_records(), &settings);
+            assert!(!has_own_entries(&unused, &record).unwrap());
+            let used = journal_with(record.initial_records() + 1, &settings);
+            for call in 1.. {
+                let planned = used.calls() + call;
+                used.fail_call(call, DiskFault::Io);
+                let found = has_own_entries(&used, &record);
+                assert!(!matches!(found, Ok(false)), "{name}, call {call}");
+                if used.calls() < planned {
+                    assert!(found.unwrap() && call > 5);
+                    break;
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_repair_needs_permission_unless_the_state_is_wrong_and_is_not_repeated_at_once() {
