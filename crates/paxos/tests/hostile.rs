@@ -2,10 +2,11 @@
 
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchBuilder, BatchKind, CommandId, Configuration, NodeId, Position, Timestamp, decode,
+    Batch, BatchBuilder, BatchKind, CommandId, Configuration, NodeId, Output, Position, Timestamp,
+    decode,
 };
 use quorate_paxos::{
-    Accepted, Ballot, Lease, Message, Offer, Paxos, PaxosConfig, Promise, Value, Vote,
+    Accepted, Ballot, Lease, Message, Offer, Paxos, PaxosConfig, Promise, Record, Value, Vote,
 };
 use quorate_test_kit::hostile::{Event, change};
 use quorate_test_kit::{self as kit, Solo};
@@ -267,4 +268,30 @@ fn what_no_member_says_is_counted() {
     };
     victim.receive(2, message);
     assert_eq!(victim.log.anomalies(), 1, "a ballot of another");
+}
+
+/// Peers refuse a round above the highest, and a round that wraps would break the promise.
+#[test]
+fn a_member_bids_in_the_last_round_but_not_beyond_it() {
+    let (ids, last) = ([1, 2, 3].map(NodeId), Ballot::ROUND_MAX);
+    for (round, expected) in [(last - 1, Some(last)), (last, None)] {
+        let mut victim = Solo::<Paxos>::new(PaxosConfig::new(ids[0], &ids));
+        let (ballot, chosen) = (
+            Ballot {
+                round,
+                node: ids[1],
+            },
+            Position::ZERO,
+        );
+        let mut outputs = victim.receive(2, Message::Bid { ballot, chosen });
+        outputs.extend(victim.sync());
+        let own = outputs.iter().find_map(|output| match output {
+            Output::Persist {
+                record: Record::Promise { ballot, .. },
+                ..
+            } if ballot.node == ids[0] => Some(ballot.round),
+            _ => None,
+        });
+        assert_eq!((own, victim.log.anomalies()), (expected, 0));
+    }
 }

@@ -1,12 +1,13 @@
 //! Hostile messages (R30): a member does not panic, does not lose committed entries, and does not use unlimited memory.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
-    Batch, BatchKind, CommandId, Configuration, Epoch, Input, NodeId, Output, Participation,
-    Position, Rejection, ReplicatedLog, RoleKind, Ticket, Timestamp,
+    Batch, BatchKind, Change, CommandId, Configuration, Epoch, Input, NodeId, Output,
+    Participation, Position, Rejection, ReplicatedLog, RoleKind, Ticket, Timestamp,
 };
 use quorate_raft::{Append, Configured, Lease, Message, Point, Raft, RaftConfig, Run, Term};
 use quorate_test_kit::hostile::{self, Event, local_event};
@@ -454,4 +455,47 @@ fn a_full_disk_takes_only_the_part_of_a_batch_that_it_has() {
     victim.receive(2, append(whole, Position(2)));
     let status = victim.log.status();
     assert_eq!((status.committed, status.last), (Position(1), Position(1)));
+}
+
+/// The voter whose answer commits the removal is usually a successor. An answer with an impossible
+/// round commits nothing at once, so the commit can come when all voters are silent.
+#[test]
+fn a_removed_leader_that_hears_no_successor_steps_down_at_once() {
+    let (mut victim, term) = (leader(), Term(1));
+    let reply = |round, upto| Message::HeartbeatReply {
+        term,
+        round,
+        verified: Position(upto),
+        matched: Position(upto),
+    };
+    victim.sync();
+    victim.receive(2, reply(0, 2));
+    let (ticket, change) = (Ticket(7), Change::Remove(NodeId(1)));
+    victim.step(Input::Reconfigure { ticket, change });
+    for (from, round, upto) in [(2, 0, 3), (3, 0, 3), (2, 0, 4), (3, 99, 4)] {
+        victim.wait(0);
+        victim.receive(from, reply(round, upto));
+    }
+    let status = victim.log.status();
+    assert_eq!(
+        (status.role, status.committed),
+        (RoleKind::Leader, Position(3))
+    );
+    victim.now = victim.now + Duration::from_secs(10);
+    let outputs = victim.sync();
+    let status = victim.log.status();
+    assert_eq!(
+        (status.role, status.committed),
+        (RoleKind::Learner, Position(4))
+    );
+    let transfers = |output: &_| {
+        matches!(
+            output,
+            Output::Send {
+                message: Message::TimeoutNow { .. },
+                ..
+            }
+        )
+    };
+    assert!(!outputs.iter().any(transfers));
 }
