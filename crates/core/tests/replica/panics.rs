@@ -3,10 +3,11 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::{
-    Event, Position, ReadLevel, ReadOptions, SessionCall, SnapshotMeta, SnapshotSource,
+    Event, Position, ReadLevel, ReadOptions, Restored, SessionCall, SnapshotMeta, SnapshotSource,
 };
 
 use crate::order::Order;
+use crate::scroll::Scroll;
 use crate::support::{Bench, foreign};
 
 /// Commits a batch with a command that panics, and tells the replica as a driver does.
@@ -106,7 +107,7 @@ fn state_is_rebuilt_from_the_newest_snapshot_within_a_batch() {
     assert_eq!(seen[0], "Load 2");
     assert!(seen[1].starts_with("Fail 1: overloaded"), "{seen:?}");
     let mut chunks = std::iter::from_fn(|| image.next_chunk(1 << 10));
-    let restored = quorate_core::Restored::read(snapshot, &mut chunks).unwrap();
+    let restored = Restored::read(snapshot, &mut chunks).unwrap();
     bench.replica.loaded(restored, &mut bench.out);
     bench.turn();
     assert!(!bench.replica.is_rebuilding());
@@ -128,6 +129,38 @@ fn a_second_panic_ends_the_member() {
     assert!(panicking(&mut bench, foreign(2, 0, &[b"panic"])));
     let now = bench.clock.now;
     assert!(!bench.replica.on_panic(now, "elsewhere", &mut bench.out));
+}
+
+/// Another rebuilding could panic again, without end.
+#[test]
+fn a_command_that_panics_during_the_rebuilding_ends_the_member() {
+    let mut bench = Bench::new();
+    assert!(panicking(&mut bench, foreign(2, 0, &[b"flaky", b"panic"])));
+    assert!(!panicking(&mut bench, foreign(2, 2, &[b"a"])));
+    assert_eq!(
+        bench.replica.failed_command().unwrap().position,
+        Position(2)
+    );
+}
+
+#[test]
+fn a_panic_ends_the_member_if_its_first_state_cannot_be_restored() {
+    for (line, goes_on) in [
+        ("sound", true),
+        ("unwritable", false),
+        ("unreadable", false),
+    ] {
+        let first = Scroll {
+            lines: vec![(0, line.into())],
+            ..Scroll::default()
+        };
+        let mut bench = Bench::from_snapshot(Restored::empty(first));
+        assert_eq!(
+            panicking(&mut bench, foreign(2, 0, &[b"panic"])),
+            goes_on,
+            "{line}"
+        );
+    }
 }
 
 #[test]

@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    ApplyContext, DiskState, MalformedSnapshot, Restorer, SnapshotSource, StateMachine, Timestamp,
+    ApplyContext, DiskState, Encoding, EncodingError, MalformedSnapshot, Restorer, SnapshotSource,
+    StateMachine, Timestamp,
 };
+use serde::{Deserialize, Serialize};
 
 /// Keeps every command. `panic` panics once it is kept, `halt` halts, `unsavable` fails all saves,
-/// and `wake` sets a deadline a second ahead.
+/// and `wake` sets a deadline a second ahead. `flaky` panics only in a restored state. A snapshot
+/// with `unwritable` cannot be prepared, and one with `unreadable` cannot be restored.
 #[derive(Debug, Default)]
 pub(crate) struct Scroll {
     pub(crate) lines: Vec<(u64, Vec<u8>)>,
@@ -16,6 +19,7 @@ pub(crate) struct Scroll {
     pub(crate) version: u16,
     /// Note of the last save, if the state is on disk. It is empty before the first.
     pub(crate) note: Option<Bytes>,
+    pub(crate) is_restored: bool,
 }
 
 impl Scroll {
@@ -44,7 +48,21 @@ impl DiskState<Self> for Scroll {
 
 pub(crate) struct Lines(Vec<Bytes>);
 
+/// Value that cannot be decoded from its own encoding.
+#[derive(Serialize, Deserialize)]
+struct Lossy {
+    #[serde(skip_serializing)]
+    _field: u8,
+}
+
 impl SnapshotSource for Lines {
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        if self.0.iter().any(|line| line == "unwritable") {
+            Encoding::Postcard.encode(&Lossy { _field: 0 })?;
+        }
+        Ok(())
+    }
+
     fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
         self.0.pop()
     }
@@ -60,6 +78,7 @@ impl StateMachine for Scroll {
             self.wakeup = Some(at.time.0 + 1_000);
         }
         assert!(command != b"panic", "a slip");
+        assert!(command != b"flaky" || !self.is_restored, "another slip");
         self.lines.len() as u64
     }
 
@@ -105,10 +124,15 @@ impl StateMachine for Scroll {
 
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
         let lines = chunks.map(|line| (0, line.to_vec())).collect();
-        Ok(Self {
+        let this = Self {
             lines,
+            is_restored: true,
             ..Self::default()
-        })
+        };
+        if this.has(b"unreadable") {
+            return Err(MalformedSnapshot("as told"));
+        }
+        Ok(this)
     }
 
     fn digest(&self) -> u64 {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, BatchKind, CommandId, Effect, Epoch, Life, NodeId, Position, Restored, SessionCall,
-    SessionId, SnapshotMeta, SnapshotSource, Timestamp,
+    Batch, BatchKind, CommandId, Effect, Epoch, Life, MalformedSnapshot, NodeId, Position,
+    Restored, SessionCall, SessionId, SnapshotMeta, SnapshotSource, Timestamp,
 };
 
 use crate::order::Order;
+use crate::scroll::Scroll;
 use crate::support::Bench;
 
 /// Returns a leader with one session, opened at position 1.
@@ -255,4 +256,73 @@ fn a_session_gets_the_id_behind_its_header_once() {
         assert_eq!(batch.command(0), b"\0\x64\x02\x01\0\0\0\0\0\0");
         assert_eq!(bench.order(Order::Commit(batch)).seen(), [outcome]);
     }
+}
+
+#[test]
+fn an_entry_with_a_malformed_header_is_ignored() {
+    let mut bench = opened();
+    let label = foreign_call(0, numbered(1, 1, 0), b"").label();
+    let malformed = Batch::one(label, Bytes::from_static(b"\x7fa")).of_kind(BatchKind::Session);
+    bench.order(Order::Commit(malformed));
+    bench.order(Order::Commit(foreign_call(1, numbered(1, 1, 0), b"b")));
+    assert_eq!(bench.replica.machine().lines, [(5000, b"b".to_vec())]);
+    assert_eq!(
+        bench.call(2, numbered(1, 1, 0), b"b").seen(),
+        ["Reply 2 at 3: 1"]
+    );
+}
+
+/// Reads a snapshot with one session and one reply, after `change` has edited that session.
+fn read_changed(change: fn(&mut Vec<u8>)) -> Result<Restored<Scroll>, MalformedSnapshot> {
+    let (mut bench, open) = (Bench::new(), SessionCall::open(Duration::from_secs(10)));
+    bench.order(Order::Commit(foreign_call(0, open, b"")));
+    bench.order(Order::Want(2));
+    bench.order(Order::Commit(foreign_call(1, numbered(1, 1, 0), b"a")));
+    let Some(Effect::TakeSnapshot {
+        mut image,
+        position,
+        epoch,
+        ..
+    }) = bench.out.pop()
+    else {
+        panic!("a snapshot is wanted")
+    };
+    let mut frames: Vec<_> = std::iter::from_fn(|| image.next_chunk(1)).collect();
+    let mut session = frames[1][4..].to_vec();
+    // The floor, the number of replies, and the number, log index, length and value of the reply.
+    assert!(session.ends_with(&[0, 1, 1, 2, 1, 1]), "{session:?}");
+    change(&mut session);
+    frames[1] = [&(session.len() as u32).to_le_bytes(), &session[..]]
+        .concat()
+        .into();
+    let meta = SnapshotMeta {
+        position,
+        epoch,
+        bytes: 9,
+        checksum: 0,
+    };
+    Restored::read(meta, &mut frames.into_iter())
+}
+
+#[test]
+fn a_snapshot_with_a_malformed_session_is_refused() {
+    let cut_off = read_changed(|session| session.truncate(3));
+    let repeated = read_changed(|session| session.extend_from_within(..));
+    let reply_at_floor = read_changed(|session| *session.iter_mut().nth_back(5).unwrap() = 1);
+    for read in [cut_off, repeated, reply_at_floor] {
+        assert_eq!(read.unwrap_err().0, "sessions");
+    }
+}
+
+#[test]
+fn a_command_whose_stored_reply_is_malformed_is_not_applied_again() {
+    let restored = read_changed(|session| *session.last_mut().unwrap() = 0x80);
+    let mut bench = Bench::from_snapshot(restored.unwrap());
+    bench.order(Order::Lead(1)).call(2, numbered(1, 1, 0), b"a");
+    let batch = bench.handed().remove(0).2;
+    assert_eq!(
+        bench.order(Order::Commit(batch)).seen(),
+        ["Fail 2: the reply under this number is not kept any more"]
+    );
+    assert_eq!(bench.replica.machine().lines.len(), 1);
 }
