@@ -69,7 +69,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use quorate_core::NodeId;
-    use quorate_journal::{JournalConfig, MemDisk};
+    use quorate_journal::{DiskFault, JournalConfig, MemDisk};
 
     use super::*;
 
@@ -121,6 +121,39 @@ mod tests {
         for _ in 0..2 {
             let record = Record::open(&open(7).unwrap()).unwrap().1.unwrap();
             assert_eq!((record.owner, record.cluster), (ClusterId(1), ClusterId(7)));
+        }
+    }
+
+    #[test]
+    fn a_start_fails_if_the_disk_keeps_a_log_from_following_the_number() {
+        let (first, logs, name) = (MemDisk::new(), MemDisk::new(), "a".parse().unwrap());
+        let open = |logs: &MemDisk, cluster| {
+            let (mut settings, environment) = (settings(cluster), Environment::new(1, None, 1));
+            // Each round copies the disk.
+            (
+                settings.journal.segment_bytes,
+                settings.journal.record_bytes_max,
+            ) = (64 << 10, 32 << 10);
+            settings.journal.reserve_bytes = 4096;
+            let (opened, _) = open_beside_first_log(logs.clone(), &first, &settings, environment)?;
+            Ok::<_, JournalError>(opened.directory.disk(&name))
+        };
+        store(&open(&logs, 1).unwrap(), 1, 1);
+        store(&first, 1, 7);
+        for fault in [DiskFault::Full, DiskFault::Io] {
+            for call in 1.. {
+                let logs = logs.fork();
+                let planned = logs.calls() + call;
+                logs.fail_call(call, fault);
+                let opened = open(&logs, 7);
+                if logs.calls() < planned {
+                    assert!(call > 5, "it has only {call} calls");
+                    break;
+                }
+                let log = opened.or_else(|_| open(&logs, 7)).unwrap();
+                let record = Record::open(&log).unwrap().1.unwrap();
+                assert_eq!(record.cluster, ClusterId(7), "{fault:?} in call {call}");
+            }
         }
     }
 }

@@ -309,4 +309,24 @@ mod tests {
         assert_eq!(logs[0].header(NodeId(1)).map(|it| it.to), Some(Life(2)));
         assert_eq!(logs[1].header(NodeId(0)).map(|it| it.to), Some(Life(3)));
     }
+
+    #[test]
+    fn unknown_peers_displace_neither_a_member_nor_an_accepted_peer() {
+        let run = |life| LogPeers::new("a".parse().expect("a name"), Life(life), Bytes::new());
+        let (mut logs, mut now) = ([run(1), run(2)], Instant::ZERO);
+        logs[1].set_members([NodeId(0)]);
+        exchange(&mut logs, &mut now);
+        let header = logs[1].header(NodeId(0)).expect("it is accepted");
+        let log = &mut logs[0];
+        log.set_members([NodeId(2)]);
+        for id in 100..400 {
+            assert_eq!(log.on_message(NodeId(id), header, (0, ())), None);
+        }
+        assert_eq!(log.peers.len(), STRANGERS_MAX + 1);
+        assert_eq!(log.on_message(NodeId(1), header, (0, ())), Some(()));
+        let greeted = log.greetings(now);
+        for id in [2, 399] {
+            assert!(greeted.iter().any(|(to, _)| *to == NodeId(id)), "{id}");
+        }
+    }
 }

@@ -340,6 +340,31 @@ fn a_removal_that_is_cut_off_leaves_the_log_or_its_mark() {
 }
 
 #[test]
+fn a_start_that_cannot_finish_a_removal_loses_no_mark_and_needs_no_room_for_it() {
+    let (mut host, log) = (Host::start(&MemDisk::new()), name("a"));
+    host.write("a", 10);
+    note_changed_members(&host.directory.disk(&log)).expect("the disk works");
+    create_marker(&host.directory.disk(&log), "gone").expect("the disk works");
+    for fault in [DiskFault::Full, DiskFault::Io] {
+        let mut is_postponed = false;
+        for call in 1.. {
+            let disk = host.disk.fork();
+            let planned = disk.calls() + call;
+            disk.fail_call(call, fault);
+            let started = Host::try_start(&disk);
+            if disk.calls() < planned {
+                break;
+            }
+            is_postponed |= started.is_ok() && disk.contents("a.gone").is_some();
+            let started = started.unwrap_or_else(|_| Host::start(&disk));
+            let refuses = started.directory.refuses_founding(&log);
+            assert!(refuses.expect("the disk works"), "{fault:?} in call {call}");
+        }
+        assert_eq!(is_postponed, fault == DiskFault::Full);
+    }
+}
+
+#[test]
 fn an_export_that_is_cut_off_is_refused_or_whole() {
     let (mut host, log) = (Host::start(&MemDisk::new()), name("a"));
     for _ in 0..20 {

@@ -1,8 +1,10 @@
 //! Empty directories that meet a cluster which they do not fit.
 
+use std::time::Duration;
+
 use quorate_core::{Batch, ClusterId, Configuration, Epoch, NodeId, Position};
 use quorate_host::{Ending, Standing, StoredHistory, repair};
-use quorate_journal::{Keep, SnapshotStore};
+use quorate_journal::{DiskFault, Keep, SnapshotStore};
 use quorate_raft::{Point, Record, Run, Term};
 
 use crate::{Member, THREE, founded, ids, vote};
@@ -56,6 +58,56 @@ fn a_new_member_that_names_the_present_members_starts_again_as_a_learner() {
     let log = new.running.as_ref().unwrap().replica.configuration();
     assert_eq!(*log, Configuration::founding(&ids(THREE), &[NodeId(4)]));
     assert!(!new.votes());
+}
+
+#[test]
+fn a_new_member_whose_disk_fails_while_it_takes_the_founders_gets_no_vote() {
+    let [mut first, _] = founded();
+    first.follow(&[1, 2, 4], 5, None);
+    let expected = Configuration::founding(&ids(THREE), &[NodeId(4)]);
+    let has_founders =
+        |it: &Member| *it.running.as_ref().unwrap().replica.configuration() == expected;
+    for fault in [DiskFault::Full, DiskFault::Io] {
+        for call in 1.. {
+            let (mut new, theirs) = (
+                Member::new(4, &[1, 2, 4]),
+                first.admission().credentials(None),
+            );
+            let planned = new.disk.calls() + call;
+            new.disk.fail_call(call, fault);
+            let met = new.admission().meet(first.now, theirs, None);
+            if new.disk.calls() < planned {
+                assert!(call > 5, "it has only {call} calls");
+                break;
+            }
+            assert!(met.is_err(), "{fault:?} in call {call}");
+            new.start().unwrap();
+            if !has_founders(&new) {
+                new.meet(&mut first);
+                new.start().unwrap();
+            }
+            assert!(
+                has_founders(&new) && !new.votes(),
+                "{fault:?} in call {call}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_peer_that_was_heard_longest_ago_makes_room_for_the_257th() {
+    let mut member = Member::new(1, THREE);
+    // The ids fall, so that the oldest peer is not also the first by id.
+    for id in (100..=356).rev() {
+        member.now = member.now + Duration::from_millis(1);
+        member.meet(&mut Member::new(id, &[id, 999]));
+    }
+    // A member that ends names all peers that it remembers.
+    let outcome = member.admission().on_disproved(NodeId(2)).unwrap();
+    assert_eq!(
+        outcome.disconnect,
+        (100..356).map(NodeId).collect::<Vec<_>>()
+    );
 }
 
 #[test]

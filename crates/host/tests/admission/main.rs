@@ -3,6 +3,7 @@
 
 mod joining;
 mod older;
+mod snapshots;
 mod starts;
 
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl StateMachine for Stateless {
     }
 }
 
-/// Member of Raft whose replica never runs.
+/// Member of Raft whose replica runs only if a test gives it to an engine.
 struct Member {
     disk: MemDisk,
     settings: Settings,
