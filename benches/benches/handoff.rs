@@ -1,8 +1,8 @@
 //! Queues of quorate-handoff, compared with those of tokio and std.
 //!
-//! Run it with `cargo bench -p quorate-benches --bench handoff`. Each time is for a whole run. Criterion's throughput is
-//! items per second.
-#![allow(missing_docs, reason = "criterion's macros generate the public items")]
+//! Run it with `cargo bench -p quorate-benches --bench handoff`.
+
+mod suite;
 
 use std::future::Future;
 use std::hint::black_box;
@@ -10,10 +10,14 @@ use std::sync::mpsc as std_mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use quorate_benches::cluster::current_thread;
+use quorate_benches::comparison::Unit;
+use quorate_benches::workloads::Workload;
 use quorate_handoff::{BatchReceiver, BatchSender, batch_queue, watermark};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};
+
+use self::suite::Suite;
 
 /// An item as large as a typical command: the address of a shared batch and a few numbers.
 type Item = [u64; 4];
@@ -98,11 +102,35 @@ impl Lane for TokioUnbounded {
     }
 }
 
-fn runtime() -> Runtime {
-    Builder::new_multi_thread()
-        .worker_threads(2)
-        .build()
-        .expect("a runtime can be built")
+fn main() {
+    let mut suite = Suite::new(Duration::from_secs(2));
+    (suite.unit, suite.iterations_min) = (Unit::Rate("items/s"), 1);
+    let threads = Builder::new_multi_thread().worker_threads(2).build();
+    let (threads, alone) = (&threads.expect("a runtime starts"), &current_thread());
+    let all = [
+        uncontended::<Batch>,
+        uncontended::<TokioBounded>,
+        uncontended::<TokioUnbounded>,
+    ];
+    suite.compare("handoff/uncontended", "", all.map(|it| it(alone)).into());
+    for producers in [1, 4] {
+        let all = vec![
+            throughput::<Batch>(threads, producers),
+            throughput::<TokioBounded>(threads, producers),
+            throughput::<TokioUnbounded>(threads, producers),
+            Workload::repeat("std_sync_channel", ITEMS, move || transfer_std(producers)),
+        ];
+        suite.compare("handoff/throughput", &producers.to_string(), all);
+    }
+    let all = [
+        ping_pong::<Batch>,
+        ping_pong::<TokioBounded>,
+        ping_pong::<TokioUnbounded>,
+    ];
+    suite.compare("handoff/ping_pong", "", all.map(|it| it(threads)).into());
+    suite.compare("handoff/mark_published", "", mark_published());
+    suite.compare("handoff/mark_awaited", "", mark_awaited(alone));
+    suite.finish();
 }
 
 /// Sends `ITEMS` items from several tasks to one consumer, which adds them up.
@@ -132,99 +160,45 @@ async fn produce<L: Lane>(mut sender: L::Sender, count: u64) {
 /// Does the same with threads, because std's channel has no asynchronous end.
 fn transfer_std(producers: u64) -> u64 {
     let (sender, receiver) = std_mpsc::sync_channel::<Item>(ROOM);
-    let threads: Vec<_> = (0..producers)
-        .map(|_| {
-            let sender = sender.clone();
-            thread::spawn(move || {
-                for n in 0..ITEMS / producers {
-                    sender
-                        .send([n; 4])
-                        .expect("the consumer outlives the producers");
-                }
-            })
-        })
-        .collect();
-    drop(sender);
-    let sum = receiver.iter().map(|item| item[0]).sum();
-    for thread in threads {
-        thread.join().expect("a producer does not panic");
-    }
-    sum
+    thread::scope(|scope| {
+        for sender in vec![sender; producers as usize] {
+            scope.spawn(move || (0..ITEMS / producers).try_for_each(|n| sender.send([n; 4])));
+        }
+        receiver.iter().map(|item| item[0]).sum()
+    })
 }
 
-fn throughput(c: &mut Criterion) {
-    let mut group = c.benchmark_group("handoff/throughput");
-    group
-        .throughput(Throughput::Elements(ITEMS))
-        .sample_size(20);
-    for producers in [1, 4] {
-        throughput_of::<Batch>(&mut group, producers);
-        throughput_of::<TokioBounded>(&mut group, producers);
-        throughput_of::<TokioUnbounded>(&mut group, producers);
-        group.bench_function(BenchmarkId::new("std_sync_channel", producers), |b| {
-            b.iter(|| black_box(transfer_std(producers)));
-        });
-    }
-    group.finish();
-}
-
-type Group<'a> = criterion::BenchmarkGroup<'a, criterion::measurement::WallTime>;
-
-fn throughput_of<L: Lane + 'static>(group: &mut Group<'_>, producers: u64) {
-    let runtime = runtime();
-    group.bench_function(BenchmarkId::new(L::NAME, producers), |b| {
-        b.iter(|| black_box(runtime.block_on(transfer::<L>(producers))));
-    });
+fn throughput<L: Lane + 'static>(runtime: &Runtime, producers: u64) -> Workload<'_> {
+    Workload::repeat(L::NAME, ITEMS, move || {
+        runtime.block_on(transfer::<L>(producers))
+    })
 }
 
 /// Measures a producer and a consumer that alternate on one thread, with 64 items each time.
-fn uncontended(c: &mut Criterion) {
+fn uncontended<L: Lane>(runtime: &Runtime) -> Workload<'_> {
     const TURN: u64 = 64;
-    let mut group = c.benchmark_group("handoff/uncontended");
-    group.throughput(Throughput::Elements(TURN));
-    uncontended_of::<Batch>(&mut group, TURN);
-    uncontended_of::<TokioBounded>(&mut group, TURN);
-    uncontended_of::<TokioUnbounded>(&mut group, TURN);
-    group.finish();
-}
-
-fn uncontended_of<L: Lane>(group: &mut Group<'_>, turn: u64) {
-    let runtime = Builder::new_current_thread()
-        .build()
-        .expect("a runtime can be built");
-    group.bench_function(L::NAME, |b| {
-        b.iter_custom(|turns| {
-            runtime.block_on(async {
-                let (mut sender, mut receiver) = L::open();
-                let mut batch = Vec::with_capacity(ROOM);
-                let begin = Instant::now();
-                for n in 0..turns {
-                    for _ in 0..turn {
-                        L::send(&mut sender, [n; 4]).await;
-                    }
-                    black_box(L::receive(&mut receiver, &mut batch).await);
-                    batch.clear();
+    Workload::new(L::NAME, TURN, |turns| {
+        runtime.block_on(async {
+            let (mut sender, mut receiver) = L::open();
+            let mut batch = Vec::with_capacity(ROOM);
+            let begin = Instant::now();
+            for n in 0..turns {
+                for _ in 0..TURN {
+                    L::send(&mut sender, [n; 4]).await;
                 }
-                begin.elapsed()
-            })
-        });
-    });
+                black_box(L::receive(&mut receiver, &mut batch).await);
+                batch.clear();
+            }
+            begin.elapsed()
+        })
+    })
 }
 
 /// Measures a round trip between two tasks that wait for each other.
-fn ping_pong(c: &mut Criterion) {
-    let mut group = c.benchmark_group("handoff/ping_pong");
-    ping_pong_of::<Batch>(&mut group);
-    ping_pong_of::<TokioBounded>(&mut group);
-    ping_pong_of::<TokioUnbounded>(&mut group);
-    group.finish();
-}
-
-fn ping_pong_of<L: Lane + 'static>(group: &mut Group<'_>) {
-    let runtime = runtime();
-    group.bench_function(L::NAME, |b| {
-        b.iter_custom(|rounds| runtime.block_on(round_trips::<L>(rounds)));
-    });
+fn ping_pong<L: Lane + 'static>(runtime: &Runtime) -> Workload<'_> {
+    Workload::new(L::NAME, 1, |rounds| {
+        runtime.block_on(round_trips::<L>(rounds))
+    })
 }
 
 async fn round_trips<L: Lane + 'static>(rounds: u64) -> Duration {
@@ -251,31 +225,21 @@ async fn round_trips<L: Lane + 'static>(rounds: u64) -> Duration {
 }
 
 /// Measures a published mark that the observer reads without waiting, as the replica does with the journal's progress.
-fn mark_published(c: &mut Criterion) {
-    let mut group = c.benchmark_group("handoff/mark_published");
-    group.bench_function("watermark", |b| {
-        let (mut publisher, mut observer) = watermark(0);
-        let mut mark = 0;
-        b.iter(|| {
-            mark += 1;
-            publisher.publish(mark);
-            black_box(observer.observe())
-        });
+fn mark_published() -> Vec<Workload<'static>> {
+    let ((mut publisher, mut observer), mut mark) = (watermark(0), 0);
+    let own = Workload::repeat("watermark", 1, move || {
+        mark += 1;
+        publisher.publish(mark);
+        observer.observe()
     });
-    group.bench_function("tokio_watch", |b| {
-        let (sender, mut receiver) = watch::channel(0_u64);
-        let mut mark = 0;
-        b.iter(|| {
-            mark += 1;
-            sender.send_if_modified(|known| raise(known, mark));
-            black_box(
-                receiver
-                    .has_changed()
-                    .map(|_| *receiver.borrow_and_update()),
-            )
-        });
+    let (sender, mut receiver) = watch::channel(0);
+    let tokio = Workload::repeat("tokio_watch", 1, move || {
+        mark += 1;
+        sender.send_if_modified(|known| raise(known, mark));
+        let changed = receiver.has_changed();
+        changed.map(|_| *receiver.borrow_and_update())
     });
-    group.finish();
+    vec![own, tokio]
 }
 
 fn raise(known: &mut u64, mark: u64) -> bool {
@@ -285,33 +249,25 @@ fn raise(known: &mut u64, mark: u64) -> bool {
 }
 
 /// Measures a mark that a task requests from a thread and waits for. The request always uses the same std channel.
-fn mark_awaited(c: &mut Criterion) {
-    let mut group = c.benchmark_group("handoff/mark_awaited");
-    let runtime = Builder::new_current_thread()
-        .build()
-        .expect("a runtime can be built");
-    group.bench_function("watermark", |b| {
-        b.iter_custom(|rounds| {
-            let (mut publisher, mut observer) = watermark(0);
-            let publish = move |mark| publisher.publish(mark);
-            let risen = async move || observer.risen().await.expect("the thread lives");
-            runtime.block_on(asked_and_awaited(rounds, publish, risen))
-        });
+fn mark_awaited(runtime: &Runtime) -> Vec<Workload<'_>> {
+    let own = Workload::new("watermark", 1, |rounds| {
+        let (mut publisher, mut observer) = watermark(0);
+        let publish = move |mark| publisher.publish(mark);
+        let risen = async move || observer.risen().await.expect("the thread lives");
+        runtime.block_on(asked_and_awaited(rounds, publish, risen))
     });
-    group.bench_function("tokio_watch", |b| {
-        b.iter_custom(|rounds| {
-            let (sender, mut receiver) = watch::channel(0);
-            let publish = move |mark| {
-                sender.send_if_modified(|known| raise(known, mark));
-            };
-            let risen = async move || {
-                receiver.changed().await.expect("the thread lives");
-                *receiver.borrow_and_update()
-            };
-            runtime.block_on(asked_and_awaited(rounds, publish, risen))
-        });
+    let tokio = Workload::new("tokio_watch", 1, |rounds| {
+        let (sender, mut receiver) = watch::channel(0);
+        let publish = move |mark| {
+            sender.send_if_modified(|known| raise(known, mark));
+        };
+        let risen = async move || {
+            receiver.changed().await.expect("the thread lives");
+            *receiver.borrow_and_update()
+        };
+        runtime.block_on(asked_and_awaited(rounds, publish, risen))
     });
-    group.finish();
+    vec![own, tokio]
 }
 
 async fn asked_and_awaited(
@@ -335,13 +291,3 @@ async fn asked_and_awaited(
     journal.join().expect("the thread does not panic");
     elapsed
 }
-
-criterion_group!(
-    handoff,
-    uncontended,
-    throughput,
-    ping_pong,
-    mark_published,
-    mark_awaited
-);
-criterion_main!(handoff);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorate_benches::cluster::Tally;
 use quorate_benches::journal::directory;
-use quorate_benches::raw::{disk, memory};
+use quorate_benches::raw::{Usage, disk, memory};
 use quorate_core::{ClusterId, NodeId};
 use quorate_node::{Host, HostConfig, LogConfig, Node};
 use quorate_paxos::{Paxos, PaxosConfig};
@@ -74,17 +74,6 @@ impl Process {
             .flatten()
     }
 
-    fn processor_time(&self) -> Duration {
-        let stats = self
-            .entries("task")
-            .filter_map(|task| fs::read_to_string(task.path().join("schedstat")).ok());
-        Duration::from_nanos(
-            stats
-                .filter_map(|line| line.split(' ').next()?.parse::<u64>().ok())
-                .sum(),
-        )
-    }
-
     fn describe(&self, dir: &Path, share: f64) -> String {
         let targets = self
             .entries("fd")
@@ -132,13 +121,11 @@ fn measure(count: usize) {
     };
     write_everywhere(&mut hosts);
     sleep(SETTLING);
-    let before: Vec<_> = hosts.iter().map(Process::processor_time).collect();
+    let used = |host: &Process| Usage::of(&[host.0.id()], dir.path()).cpu;
+    let before: Vec<_> = hosts.iter().map(used).collect();
     sleep(MEASURED);
     for ((host, before), dir) in hosts.iter().zip(before).zip(&dirs) {
-        let share = host
-            .processor_time()
-            .saturating_sub(before)
-            .div_duration_f64(MEASURED);
+        let share = used(host).saturating_sub(before).div_duration_f64(MEASURED);
         println!("{count} idle logs: {}", host.describe(dir, share));
     }
     let killed = Instant::now();

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_benches::comparison::Unit;
 use quorate_benches::journal::{Writer, directory};
 use quorate_benches::raw::RawFile;
+use quorate_benches::rounds::timed;
 use quorate_benches::workloads::Workload;
 use quorate_journal::{JournalEvent, JournalThread};
 
@@ -48,12 +49,6 @@ fn main() {
     }
     suite.finish();
     group_commit();
-}
-
-fn timed(work: impl FnOnce()) -> Duration {
-    let begun = Instant::now();
-    work();
-    begun.elapsed()
 }
 
 /// Prints the rate of group commit: the journal's thread, with many records in flight.

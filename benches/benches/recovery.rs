@@ -3,15 +3,16 @@
 //!
 //! All data is in the page cache, so this measures the processor, not the disk.
 
+mod suite;
+
 use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use criterion::{
-    BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
-};
+use quorate_benches::comparison::Unit;
 use quorate_benches::cores::Contender;
 use quorate_benches::journal::{directory, fill, recover};
+use quorate_benches::workloads::Workload;
 use quorate_core::{
     BatchBuilder, ClusterId, CommandId, Epoch, Input, Instant, Mark, NodeId, Outbox, Output,
     PersistedState, Position, Ticket,
@@ -20,25 +21,31 @@ use quorate_journal::{FileDisk, SnapshotStore};
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 
+use self::suite::{BYTES, Suite};
+
 const RECORD: usize = 64 << 10;
 
-fn journals(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("recovery of a journal");
-    group.sampling_mode(SamplingMode::Flat);
-    for mebibytes in [16u64, 128] {
+fn main() {
+    let mut suite = Suite::new(Duration::from_secs(2));
+    (suite.unit, suite.iterations_min) = (Unit::Rate("records/s"), 1);
+    for count in [1_000, 10_000] {
+        let both = vec![restore::<Raft>(count), restore::<Paxos>(count)];
+        suite.compare("restore, records of 16 commands", &count.to_string(), both);
+    }
+    suite.unit = BYTES;
+    for mebibytes in [16, 128] {
         let (bytes, dir) = (mebibytes << 20, directory());
         let (journal, plain) = (dir.path().join("journal"), dir.path().join("plain"));
         fill(&journal, mebibytes, RECORD);
         fs::write(&plain, vec![7; bytes as usize]).expect("the disk writes");
-        group.throughput(Throughput::Bytes(bytes));
-        let parameter = format!("{mebibytes} MiB");
-        group.bench_function(BenchmarkId::new("read", &parameter), |bencher| {
-            bencher.iter(|| fs::read(&plain).expect("it is there").len());
-        });
-        group.bench_function(BenchmarkId::new("journal", &parameter), |bencher| {
-            bencher.iter(|| recover(&journal));
-        });
+        let both = vec![
+            Workload::repeat("read", bytes, || fs::read(&plain).expect("it is there")),
+            Workload::repeat("journal", bytes, || recover(&journal)),
+        ];
+        suite.compare("recovery of a journal", &format!("{mebibytes} MiB"), both);
     }
+    snapshots(&mut suite);
+    suite.finish();
 }
 
 /// Returns the records of a single member that has written `writes` batches.
@@ -88,61 +95,40 @@ fn restored<L: Contender>(records: &[(Mark, L::Record)]) -> L {
     L::restore(L::config(id, &[id]), Instant::ZERO, memory).expect("its own records")
 }
 
-fn log<L: Contender>(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("restore, records of 16 commands");
-    for count in [1_000, 10_000] {
-        let records = records::<L>(count);
-        group.throughput(Throughput::Elements(count));
-        group.bench_function(BenchmarkId::new(L::NAME, count), |bencher| {
-            bencher.iter(|| restored::<L>(&records).status().last);
-        });
-    }
+fn restore<L: Contender + 'static>(count: u64) -> Workload<'static> {
+    let records = records::<L>(count);
+    Workload::repeat(L::NAME, count, move || {
+        restored::<L>(&records).status().last
+    })
 }
 
-fn logs(criterion: &mut Criterion) {
-    log::<Raft>(criterion);
-    log::<Paxos>(criterion);
-}
-
-fn snapshots(criterion: &mut Criterion) {
-    const BYTES: u64 = 64 << 20;
-    let mut group = criterion.benchmark_group("snapshot of 64 MiB");
-    group
-        .sampling_mode(SamplingMode::Flat)
-        .throughput(Throughput::Bytes(BYTES));
+fn snapshots(suite: &mut Suite) {
+    const SIZE: u64 = 64 << 20;
     let dir = directory();
     let disk = FileDisk::open(dir.path()).expect("the directory is new");
     let (store, _) = SnapshotStore::open(disk, ClusterId(1), 1 << 20).expect("it is empty");
     let (chunk, mut position) = (Bytes::from(vec![7; 1 << 20]), Position::ZERO);
-    group.bench_function("written, synced, read back", |bencher| {
-        bencher.iter(|| {
-            position = position.next();
-            let mut writer = store
-                .write(position, Epoch::default())
-                .expect("a newer one");
-            for _ in 0..BYTES >> 20 {
-                writer.write(&chunk).expect("the disk writes");
-            }
-            writer.finish().expect("the disk syncs")
-        });
-    });
-    let Some(newest) = store.newest() else { return };
-    group.bench_function("read", |bencher| {
-        bencher.iter(|| {
-            let chunks = store.read(&newest).expect("it is there");
-            chunks
-                .map(|chunk| chunk.expect("it is sound").len())
-                .sum::<usize>()
-        });
-    });
+    let mut write = || {
+        position = position.next();
+        let writer = store.write(position, Epoch::default());
+        let mut writer = writer.expect("a newer one");
+        for _ in 0..SIZE >> 20 {
+            writer.write(&chunk).expect("the disk writes");
+        }
+        writer.finish().expect("the disk syncs")
+    };
+    // A filter may select only the reading.
+    write();
+    let read = || {
+        let chunks = store.read(&store.newest().expect("one is written"));
+        let chunks = chunks.expect("it is there");
+        chunks
+            .map(|it| it.expect("it is sound").len())
+            .sum::<usize>()
+    };
+    let both = vec![
+        Workload::repeat("read", SIZE, read),
+        Workload::repeat("written, synced, read back", SIZE, write),
+    ];
+    suite.compare("snapshot of 64 MiB", "", both);
 }
-
-criterion_group! {
-    name = benches;
-    config = Criterion::default()
-        .sample_size(10)
-        .warm_up_time(Duration::from_millis(300))
-        .measurement_time(Duration::from_secs(2));
-    targets = journals, logs, snapshots
-}
-criterion_main!(benches);

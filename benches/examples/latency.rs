@@ -13,17 +13,17 @@
 
 use std::error::Error;
 use std::path::Path;
+use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_benches::cluster::Apart;
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::journal::directory;
 use quorate_benches::raw::{RawFile, RawTcp};
-use quorate_load::rounds::{Ratio, alternate, median};
-use quorate_load::table::Table;
+use quorate_benches::rounds::timed;
+use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 
@@ -50,7 +50,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let homes = [(); 3].map(|()| directory());
     let raw = directory();
     let mut file = RawFile::create(&raw.path().join("raw"), 64 << 20)?;
-    let mut three = Three::create(raw.path())?;
+    let create = |name| RawFile::create(&raw.path().join(name), 16 << 20);
+    let mut three = [create("1")?, create("2")?, create("3")?];
     let mut tcp = RawTcp::ping_pong(PAYLOAD)?;
     let raft = Apart::start::<Raft>(&homes[0], HERE);
     let paxos = Apart::start::<Paxos>(&homes[1], HERE);
@@ -59,7 +60,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("fdatasync", &mut || {
             (0..TIMES).map(|_| sync(&mut file)).collect()
         }),
-        ("fdatasync of three files at once", &mut || three.syncs()),
+        ("fdatasync of three files at once", &mut || {
+            syncs_at_once(&mut three)
+        }),
         ("round trip", &mut || round_trips(&mut tcp)),
         ("raft", &mut || raft.commits(1, PAYLOAD, TIMES)),
         ("paxos", &mut || paxos.commits(1, PAYLOAD, TIMES)),
@@ -68,39 +71,26 @@ fn main() -> Result<(), Box<dyn Error>> {
         }),
     ];
     let took = alternate(rounds, &mut operations, |(_, operation)| operation());
-    let medians = |place: usize| {
-        took[place]
-            .iter()
-            .map(|round| at(round, 50))
-            .collect::<Vec<_>>()
-    };
-    let with_trip = |place| {
-        let pairs = medians(place).into_iter().zip(medians(2));
-        pairs.map(|(sync, trip)| sync + trip).collect::<Vec<_>>()
-    };
-    println!(
-        "with three files at once the limit is {:.0} µs",
-        median(&with_trip(1))
-    );
-    let mut table = Table::new([
-        "",
-        "p50, µs",
-        "p90, µs",
-        "p99, µs",
-        "p50 / (fdatasync + round trip)",
-    ]);
-    for (place, (name, _)) in operations.iter().enumerate() {
-        let all = took[place].concat();
-        let [half, most, worst] = [50, 90, 99].map(|share| format!("{:.0}", at(&all, share)));
-        let ratio = Ratio::of(&medians(place), &with_trip(0)).to_string();
-        table.row([*name, &half, &most, &worst, &ratio]);
-    }
-    println!("{table}");
     let mut table = Comparison::default();
+    for (share, unit) in [(50, "p50, µs"), (90, "p90, µs"), (99, "p99, µs")] {
+        let figures = took
+            .iter()
+            .map(|all| all.iter().map(|it| at(it, share)).collect());
+        let mut rows = Row::each(&operations.each_ref().map(|it| it.0), figures);
+        let limits = [0, 1].map(|place| {
+            let pairs = rows[place].rounds.iter().zip(&rows[2].rounds);
+            let name = format!("{} + round trip", rows[place].name);
+            Row::new(name, pairs.map(|(sync, trip)| sync + trip).collect())
+        });
+        rows.splice(..0, limits);
+        table.push("1 client", Unit::Time(unit), rows);
+    }
     let rows = slowest(rounds, &raft, raw.path())?;
     table.push(format!("{MANY} clients"), Unit::Time("p99, µs"), rows);
     for clients in [1, 16, 64, 256] {
-        let rows = rates(rounds, clients, [&threaded, &raft]);
+        let mut both = [&threaded, &raft];
+        let rates = alternate(rounds, &mut both, |it| it.rate(clients, PAYLOAD, ROUND));
+        let rows = Row::each(&["raft, sync by another thread", "raft"], rates);
         table.push(format!("{clients} clients"), Unit::Rate("commits/s"), rows);
     }
     print!("{table}");
@@ -131,25 +121,16 @@ fn slowest(rounds: usize, raft: &Apart, dir: &Path) -> Result<Vec<Row>, Box<dyn 
         })
     };
     let both = alternate(SLOWEST_ROUNDS, &mut [file], round).concat();
-    let (commits, syncs): (Vec<_>, Vec<_>) = both.into_iter().unzip();
-    let syncs = Row::new("an fdatasync meanwhile", syncs);
-    Ok(vec![syncs, Row::new("a commit", commits)])
-}
-
-/// Compares the throughput of clients without and with inline syncs.
-fn rates(rounds: usize, clients: usize, mut both: [&Apart; 2]) -> Vec<Row> {
-    let rates = alternate(rounds, &mut both, |it| it.rate(clients, PAYLOAD, ROUND));
-    let rows = ["raft, sync by another thread", "raft"]
-        .into_iter()
-        .zip(rates);
-    rows.map(|(name, rounds)| Row::new(name, rounds)).collect()
+    let (commits, syncs) = both.into_iter().unzip();
+    Ok(Row::each(
+        &["an fdatasync meanwhile", "a commit"],
+        [syncs, commits],
+    ))
 }
 
 /// Writes and syncs a value. Returns the time that this took.
 fn sync(file: &mut RawFile) -> Duration {
-    let begun = Instant::now();
-    file.append(&[7; PAYLOAD]).expect("the disk writes");
-    begun.elapsed()
+    timed(|| file.append(&[7; PAYLOAD]).expect("the disk writes"))
 }
 
 fn round_trips(tcp: &mut RawTcp) -> Vec<Duration> {
@@ -164,40 +145,18 @@ fn at(times: &[Duration], share: usize) -> f64 {
     times[(times.len() - 1) * share / 100].as_secs_f64() * 1e6
 }
 
-/// Three files, each written and synced by its own thread at the same time.
-struct Three {
-    threads: Vec<(Sender<()>, Receiver<Duration>)>,
-}
-
-impl Three {
-    fn create(dir: &Path) -> Result<Self, Box<dyn Error>> {
-        let thread = |place: usize| {
-            let mut file = RawFile::create(&dir.join(place.to_string()), 16 << 20)?;
-            let (go, told) = channel::<()>();
-            let (tell, took) = channel();
-            // The thread ends when the channels are closed.
-            thread::spawn(move || {
-                for () in told {
-                    if tell.send(sync(&mut file)).is_err() {
-                        return;
-                    }
-                }
-            });
-            Ok((go, took))
-        };
-        let threads: Result<_, std::io::Error> = (0..3).map(thread).collect();
-        Ok(Self { threads: threads? })
-    }
-
-    fn syncs(&mut self) -> Vec<Duration> {
-        let mut all = Vec::with_capacity(3 * TIMES);
-        for _ in 0..TIMES {
-            for (go, _) in &self.threads {
-                go.send(()).expect("the thread lives");
-            }
-            let took = self.threads.iter().map(|(_, took)| took.recv());
-            all.extend(took.map(|took| took.expect("the thread lives")));
-        }
-        all
-    }
+/// Writes and syncs each file on its own thread, all at the same time.
+fn syncs_at_once(files: &mut [RawFile; 3]) -> Vec<Duration> {
+    let start = Barrier::new(files.len());
+    let one = |file: &mut RawFile| {
+        start.wait();
+        sync(file)
+    };
+    let all = |file: &mut RawFile| (0..TIMES).map(|_| one(file)).collect::<Vec<_>>();
+    thread::scope(|scope| {
+        let threads = files.each_mut().map(|file| scope.spawn(|| all(file)));
+        threads
+            .map(|it| it.join().expect("the disk writes"))
+            .concat()
+    })
 }

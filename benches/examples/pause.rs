@@ -22,8 +22,8 @@ use quorate_journal::{FileDisk, SnapshotError, SnapshotStore};
 use quorate_kv::store::{Expiry, KvSnapshot, Raw, SetCondition};
 use quorate_kv::{Command, KvStore};
 use quorate_load::Latency;
+use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::rounds::median;
-use quorate_load::table::Table;
 
 /// The server's allocator. With that of the C library, threads wait for each other.
 #[global_allocator]
@@ -44,48 +44,42 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (files, _) = SnapshotStore::open(disk, ClusterId(1), CHUNK_BYTES as u32)?;
     let mut bench = Bench::filled(keys);
     println!("{keys} keys with {VALUE_BYTES} bytes each, {rounds} rounds\n");
-    let mut table = Table::new([
-        "round",
-        "beside",
-        "commands",
-        "p99.9",
-        "longest",
-        "most of the processor",
-    ]);
-    let mut longest = [const { Vec::new() }; 3];
+    let mut courses = Vec::new();
     for round in 1..=rounds {
         let with = bench.beside(&files, 2 * round, |store| Source::Store(store.snapshot()))?;
         let bytes = files.newest().map_or(0, |newest| newest.bytes);
         let other = bench.beside(&files, 2 * round + 1, |_| Source::Nothing(bytes))?;
         let alone = bench.apply(|commands| commands < with.commands);
-        let courses = [
-            ("nothing", alone),
-            ("other bytes", other),
-            ("its snapshot", with),
-        ];
-        for ((name, course), longest) in courses.into_iter().zip(&mut longest) {
-            table.row([
-                round.to_string(),
-                name.to_owned(),
-                course.commands.to_string(),
-                format!("{} µs", course.latency.at(0.999).unwrap_or_default()),
-                format!("{:.1?}", course.longest),
-                format!("{:.1?}", course.used),
-            ]);
-            longest.push(course.longest.as_secs_f64());
-        }
+        courses.push([other, with, alone]);
     }
-    println!("{table}");
-    let [alone, other, with] = longest.map(|rounds| Duration::from_secs_f64(median(&rounds)));
-    let beyond = with.saturating_sub(other);
+    let each = |figure: fn(&Course) -> Duration| {
+        let micros = |course| figure(course).as_secs_f64() * 1e6;
+        [0, 1, 2].map(|way| {
+            courses
+                .iter()
+                .map(|it| micros(&it[way]))
+                .collect::<Vec<_>>()
+        })
+    };
+    let (mut table, longest) = (Comparison::default(), each(|it| it.longest));
+    let beyond = (median(&longest[1]) - median(&longest[0])).max(0.0);
+    let beyond = Duration::from_secs_f64(beyond / 1e6);
+    let p999 = each(|it| Duration::from_micros(it.latency.at(0.999).unwrap_or_default()));
+    for (unit, figures) in [
+        ("p99.9, µs", p999),
+        ("longest, µs", longest),
+        ("most processor time, µs", each(|it| it.used)),
+    ] {
+        let rows = Row::each(&["other bytes", "its snapshot", "nothing"], figures);
+        table.push("a command beside", Unit::Time(unit), rows);
+    }
     let verdict = if beyond <= PAUSE_MAX {
         "holds"
     } else {
         "is missed"
     };
     println!(
-        "\nthe longest of a round, in the middle: {alone:.1?} beside nothing, {other:.1?} beside other bytes, {with:.1?} \
-         beside its snapshot: at most {PAUSE_MAX:?} beyond {verdict}"
+        "{table}\nits snapshot adds {beyond:.1?} to the longest: at most {PAUSE_MAX:?} {verdict}"
     );
     Ok(())
 }

@@ -13,7 +13,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use quorate_benches::journal::{directory, fill, recover};
-use quorate_load::rounds::{Ratio, alternate, median};
+use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::rounds::alternate;
 use rustix::fs::{Advice, fadvise};
 
 /// Size of a read from the plain file.
@@ -45,11 +46,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         };
         read as f64 / begun.elapsed().as_secs_f64() / f64::from(1 << 20)
     });
-    let [raw, own] = [median(&rates[0]), median(&rates[1])];
-    let ratio = Ratio::of(&rates[1], &rates[0]).describe_rates();
-    println!(
-        "{mebibytes} MiB in records of {record} B: journal {own:.0} MiB/s, file {raw:.0} MiB/s, ratio {ratio}"
+    let (mut table, rows) = (
+        Comparison::default(),
+        Row::each(&["file", "journal"], rates),
     );
+    let setting = format!("{mebibytes} MiB in records of {record} B");
+    table.push(setting, Unit::Rate("MiB/s"), rows);
+    print!("{table}");
     Ok(())
 }
 

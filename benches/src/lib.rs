@@ -12,7 +12,6 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster;
-pub mod comparison;
 pub mod cores;
 mod deprecated;
 pub mod journal;
@@ -20,4 +19,4 @@ pub mod pair;
 pub mod rounds;
 pub mod workloads;
 
-pub use quorate_load::raw;
+pub use quorate_load::{comparison, raw};

@@ -12,10 +12,12 @@ use quorate_core::{ClusterId, NodeId};
 use quorate_transport::{
     Frame, Lane, LaneStatus, Received, SendError, Sink, Transport, TransportConfig,
 };
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
+
+use crate::cluster::current_thread;
 
 const NEAR: NodeId = NodeId(1);
 const FAR: NodeId = NodeId(2);
@@ -143,11 +145,6 @@ async fn connected(near: &Transport) {
     while !near.links().iter().all(up) {
         sleep(Duration::from_millis(1)).await;
     }
-}
-
-fn current_thread() -> Runtime {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime starts")
 }
 
 async fn bind(node: NodeId, tally: Arc<Tally>) -> Transport {

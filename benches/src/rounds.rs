@@ -1,11 +1,11 @@
 //! Clocks for one round of a contender. [`quorate_load::rounds`] compares the rounds.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
 #[allow(deprecated, reason = "older programs use them")]
-pub use crate::deprecated::{Rate, alternate};
+pub use {crate::deprecated::alternate, quorate_load::Rate};
 
 /// Returns the processor time that this thread has used. It does not depend on other load on the host.
 pub fn thread_time() -> Duration {
@@ -14,6 +14,13 @@ pub fn thread_time() -> Duration {
         time.tv_sec.unsigned_abs(),
         time.tv_nsec.unsigned_abs() as u32,
     )
+}
+
+/// Returns the time that `work` takes.
+pub fn timed(work: impl FnOnce()) -> Duration {
+    let begun = Instant::now();
+    work();
+    begun.elapsed()
 }
 
 /// Repeats `work` until `clock` has advanced by `time`. Returns the units per second, where each run returns its number of

@@ -1,6 +1,7 @@
 //! The three protocols in chosen replication modes, as cores or as clusters, ready to be timed.
 
 use std::cell::OnceCell;
+use std::hint::black_box;
 use std::time::Duration;
 
 use quorate_core::{Durability, ReplicationMode};
@@ -9,13 +10,13 @@ use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
 use quorate_replication::Linked;
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::cluster::{Links, Nodes, closed_count};
 use crate::cores::{Contender, Cores, Members, Shape};
 use crate::journal::directory;
 use crate::raw::calm;
-use crate::rounds::thread_time;
+use crate::rounds::{thread_time, timed};
 
 /// A replication mode, or `None` for a protocol without the layer that adds the modes.
 pub type Mode = Option<ReplicationMode>;
@@ -46,6 +47,13 @@ impl<'a> Workload<'a> {
     ) -> Self {
         let (name, run) = (name.into(), Box::new(run));
         Self { name, commits, run }
+    }
+
+    /// Creates a workload whose iteration is one call of `work`.
+    pub fn repeat<T>(name: &str, commits: u64, mut work: impl FnMut() -> T + 'a) -> Self {
+        Self::new(name, commits, move |count| {
+            timed(|| (0..count).for_each(|_| drop(black_box(work()))))
+        })
     }
 }
 
@@ -84,12 +92,20 @@ pub struct Clusters {
     runtime: Runtime,
     durability: Durability,
     links: Links,
+    in_one_thread: bool,
     planned: Vec<(String, Start)>,
-    running: OnceCell<Vec<(Nodes, TempDir)>>,
+    running: OnceCell<Vec<Running>>,
 }
 
-/// Function that starts a cluster in a directory.
-type Start = Box<dyn Fn(&Clusters, &TempDir) -> Nodes>;
+/// Function that starts a cluster on a runtime, in a directory.
+type Start = Box<dyn Fn(&Clusters, &Handle, &TempDir) -> Nodes>;
+
+struct Running {
+    nodes: Nodes,
+    /// Its own runtime, unless it shares that of all.
+    runtime: Option<Runtime>,
+    dir: TempDir,
+}
 
 impl Clusters {
     /// Size of a command in bytes.
@@ -101,9 +117,18 @@ impl Clusters {
             runtime: Runtime::new().expect("a runtime starts"),
             durability,
             links,
+            in_one_thread: false,
             planned: Vec::new(),
             running: OnceCell::new(),
         }
+    }
+
+    /// Gives each cluster one thread for its members and clients, and measures the processor time
+    /// of that thread. Then neither other programs nor the heartbeats of the other clusters count.
+    /// Nor do waits, so this suits only clusters without disks.
+    pub fn in_one_thread(mut self) -> Self {
+        self.in_one_thread = true;
+        self
     }
 
     /// Adds a cluster of the protocol `L`, without the layer that adds the modes.
@@ -112,9 +137,9 @@ impl Clusters {
         L: Contender + Send + 'static,
         L::Config: Send + 'static,
     {
-        let start: Start = Box::new(|this, dir| {
+        let start: Start = Box::new(|this, runtime, dir| {
             let nodes = Nodes::start::<L>(3, this.durability, this.links, dir);
-            this.runtime.block_on(nodes)
+            runtime.block_on(nodes)
         });
         self.planned.push((name::<L>(None), start));
         self
@@ -126,9 +151,9 @@ impl Clusters {
         L: Contender + 'static,
         Linked<L>: Send,
     {
-        let start: Start = Box::new(move |this, dir| {
+        let start: Start = Box::new(move |this, runtime, dir| {
             let nodes = Nodes::linked::<L>(3, this.durability, this.links, dir, mode);
-            this.runtime.block_on(nodes)
+            runtime.block_on(nodes)
         });
         self.planned.push((name::<L>(Some(mode)), start));
         self
@@ -143,14 +168,30 @@ impl Clusters {
         MODES.into_iter().flatten().fold(self, Self::linked::<L>)
     }
 
-    fn start_all(&self) -> Vec<(Nodes, TempDir)> {
+    fn start_all(&self) -> Vec<Running> {
+        // A worker, and not the calling thread, so that heartbeats go on between two runs.
+        let own = || {
+            Builder::new_multi_thread()
+                .worker_threads(1)
+                .enable_all()
+                .build()
+        };
         let start = |(_, start): &(_, Start)| {
-            let dir = directory();
-            (start(self, &dir), dir)
+            let runtime = self.in_one_thread.then(|| own().expect("a runtime starts"));
+            let (handle, dir) = (
+                runtime.as_ref().unwrap_or(&self.runtime).handle(),
+                directory(),
+            );
+            let nodes = start(self, handle, &dir);
+            Running {
+                nodes,
+                runtime,
+                dir,
+            }
         };
         let running: Vec<_> = self.planned.iter().map(start).collect();
         // Once for all clusters, because each wait takes ten seconds on a disk that others use.
-        if let Some((_, dir)) = running.last()
+        if let Some(Running { dir, .. }) = running.last()
             && self.durability != Durability::Memory
         {
             self.runtime.block_on(calm(dir.path()));
@@ -166,9 +207,18 @@ impl Clusters {
         let planned = self.planned.iter().enumerate();
         let workloads = planned.map(|(index, (name, _))| {
             Workload::new(name, commits, move |iterations| {
-                let (nodes, _) = &self.running.get_or_init(|| self.start_all())[index];
-                let load = closed_count(nodes, clients, Self::PAYLOAD, iterations * commits);
-                self.runtime.block_on(load)
+                let running = &self.running.get_or_init(|| self.start_all())[index];
+                let (nodes, count) = (running.nodes.clone(), iterations * commits);
+                let load = async move { closed_count(&nodes, clients, Self::PAYLOAD, count).await };
+                let Some(own) = &running.runtime else {
+                    return self.runtime.block_on(load);
+                };
+                let used = own.spawn(async {
+                    let begun = thread_time();
+                    load.await;
+                    thread_time().saturating_sub(begun)
+                });
+                own.block_on(used).expect("no client panics")
             })
         });
         workloads.collect()
@@ -177,8 +227,8 @@ impl Clusters {
 
 impl Drop for Clusters {
     fn drop(&mut self) {
-        for (nodes, _dir) in self.running.take().into_iter().flatten() {
-            self.runtime.block_on(nodes.stop());
+        for running in self.running.take().into_iter().flatten() {
+            self.runtime.block_on(running.nodes.stop());
         }
     }
 }

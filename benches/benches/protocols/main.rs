@@ -19,23 +19,34 @@ use quorate_raft::Raft;
 
 use self::suite::Suite;
 
+const SHORT: Duration = Duration::from_millis(2);
+
 fn main() {
     let mut suite = Suite::new(Duration::from_millis(400));
     let shape = Shape::new(Clusters::PAYLOAD, 16);
-    suite.row_time = Duration::from_millis(750);
+    // The speed of a shared core changes within a few hundredths of a second, so turns are short.
+    // A round of the cores has enough of them to include a compaction.
+    (suite.row_time, suite.turn, suite.turns) = (Duration::from_secs(1), SHORT, 8);
     suite.compare("cores in one thread", "batch 16", cores(shape, &MODES));
-    // Threads, sockets and disks vary more than the processor time of one thread.
-    suite.row_time = Duration::from_millis(2400);
-    for (group, durability) in [
-        ("clusters in memory", Durability::Memory),
-        ("clusters with fsync", Durability::Fsync),
-    ] {
-        let clusters = Clusters::new(durability, Links::Sockets)
+    let clusters = |durability| {
+        Clusters::new(durability, Links::Sockets)
             .in_each_mode::<Raft>()
             .in_each_mode::<Paxos>()
-            .in_each_mode::<PrimaryBackup>();
-        suite.compare(group, "64 clients", clusters.workloads(64));
-    }
+            .in_each_mode::<PrimaryBackup>()
+    };
+    let in_memory = clusters(Durability::Memory).in_one_thread();
+    // In one thread, all clients are served in one batch, so the load is steady from the start.
+    (suite.turns, suite.iterations_min) = (1, 3);
+    suite.compare("clusters in memory", "64 clients", in_memory.workloads(64));
+    drop(in_memory);
+    (suite.row_time, suite.iterations_min) = (Duration::from_millis(1500), 16);
+    let with_fsync = clusters(Durability::Fsync);
+    suite.compare(
+        "clusters with fsync",
+        "64 clients",
+        with_fsync.workloads(64),
+    );
+    drop(with_fsync);
     simulated::compare(&mut suite);
     print!("{}", suite.finish().winners());
 }

@@ -7,16 +7,16 @@ use std::env;
 use std::num::NonZero;
 use std::time::Duration;
 
-use criterion::{BenchmarkId, Criterion, SamplingMode, Throughput};
+use criterion::{Bencher, BenchmarkId, Criterion, SamplingMode, Throughput};
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::workloads::Workload;
 use quorate_load::rounds::alternate;
 
-/// Time of a contender in a round. The shorter it is, the less the host changes within a round.
+/// Usual length of a turn. The shorter it is, the less the host changes between two contenders.
 const TURN: Duration = Duration::from_millis(15);
-/// Fewest iterations in a turn. With fewer, clients would send a burst and not a steady load.
-const ITERATIONS_MIN: u128 = 16;
 const ROUNDS_MIN: u128 = 10;
+/// The unit of workloads that count bytes.
+pub(crate) const BYTES: Unit = Unit::Rate("B/s");
 
 pub(crate) struct Suite {
     pub(crate) criterion: Criterion,
@@ -24,8 +24,13 @@ pub(crate) struct Suite {
     pub(crate) unit: Unit,
     /// Time of all rounds behind a row of the table.
     pub(crate) row_time: Duration,
-    /// Time of a contender in a round.
+    /// Time of a contender before the next one runs.
     pub(crate) turn: Duration,
+    /// Turns of each contender in a round. With several, a turn can be short, and work that comes
+    /// only now and then still counts in every round instead of being trimmed.
+    pub(crate) turns: usize,
+    /// Fewest iterations in a turn. With too few, clients would send a burst and not a steady load.
+    pub(crate) iterations_min: u128,
 }
 
 impl Suite {
@@ -43,6 +48,8 @@ impl Suite {
             unit: Unit::Rate("commits/s"),
             row_time: Duration::from_millis(1500),
             turn: TURN,
+            turns: 1,
+            iterations_min: 16,
         }
     }
 
@@ -53,8 +60,11 @@ impl Suite {
         let (mut selected, mut iteration_nanos) = (Vec::new(), 0);
         for mut workload in workloads {
             let (mut iterations, mut time) = (0, Duration::ZERO);
-            benchmarks.throughput(Throughput::Elements(workload.commits));
-            benchmarks.bench_function(BenchmarkId::new(&workload.name, parameter), |bencher| {
+            benchmarks.throughput(match self.unit {
+                BYTES => Throughput::Bytes(workload.commits),
+                _ => Throughput::Elements(workload.commits),
+            });
+            let sample = |bencher: &mut Bencher<'_>| {
                 if iterations == 0 {
                     // Clusters start at their first use, which must not pass for the warm-up.
                     (workload.run)(0);
@@ -64,7 +74,11 @@ impl Suite {
                     (iterations, time) = (iterations + count, time + took);
                     took
                 });
-            });
+            };
+            match parameter {
+                "" => benchmarks.bench_function(&workload.name, sample),
+                _ => benchmarks.bench_function(BenchmarkId::new(&workload.name, parameter), sample),
+            };
             // Criterion has measured nothing then, so the time of an iteration is still unknown.
             while time < self.turn && env::args().any(|word| word == "ratios-only") {
                 iterations = (2 * iterations).max(1);
@@ -79,7 +93,8 @@ impl Suite {
         if let Some(nanos) = iteration_nanos.checked_div(selected.len() as u128) {
             let rows = self.take_turns(selected, nanos.max(1));
             let setting = format!("{group}, {parameter}");
-            self.table.push(setting, self.unit, rows);
+            self.table
+                .push(setting.trim_end_matches(", "), self.unit, rows);
         }
     }
 
@@ -91,15 +106,20 @@ impl Suite {
         // All do the same work in a turn, so that its start and its end weigh the same for all.
         let fixed = env::var("QUORATE_BENCH_ITERATIONS").ok();
         let fixed = fixed.map(|text| text.parse::<NonZero<u128>>().expect("a positive number"));
-        let usual = (self.turn.as_nanos() / nanos).max(ITERATIONS_MIN);
+        let usual = (self.turn.as_nanos() / nanos).max(self.iterations_min);
         let iterations = fixed.map_or(usual, NonZero::get);
-        let rounds = (self.row_time.as_nanos() / (iterations * nanos)).max(ROUNDS_MIN);
+        let round_nanos = iterations * nanos * self.turns as u128;
+        let rounds = (self.row_time.as_nanos() / round_nanos).max(ROUNDS_MIN) as usize;
         let iterations = iterations as u64;
-        let rates = alternate(rounds as usize, &mut workloads, |workload| {
-            (workload.commits * iterations) as f64 / (workload.run)(iterations).as_secs_f64()
+        let times = alternate(rounds * self.turns, &mut workloads, |it| {
+            (it.run)(iterations)
         });
-        let rows = workloads.into_iter().zip(rates);
-        rows.map(|(it, rounds)| Row::new(it.name, rounds)).collect()
+        let row = |(workload, times): (Workload<'_>, Vec<Duration>)| {
+            let commits = (workload.commits * iterations) as f64 * self.turns as f64;
+            let rate = |round: &[Duration]| commits / round.iter().sum::<Duration>().as_secs_f64();
+            Row::new(workload.name, times.chunks(self.turns).map(rate).collect())
+        };
+        workloads.into_iter().zip(times).map(row).collect()
     }
 
     /// Prints the table, and returns it.

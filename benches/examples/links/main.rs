@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use quorate_benches::cluster::{closed_count, closed_loop};
 use quorate_core::{NodeId, ReadLevel, ReplicationMode};
-use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
-use quorate_load::table::Table;
+use quorate_load::comparison::{Comparison, Row, Unit};
+use quorate_load::rounds::{Ratio, alternate};
 use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
@@ -78,19 +78,16 @@ fn delay(runtime: &Runtime, modes: &[ReplicationMode]) -> bool {
         cluster.stop().await;
         rate * clients.outcomes().acknowledged_share()
     };
-    let (mut table, mut holds) = (Table::new(["", "/s without", "/s with", "ratio", ""]), true);
+    let (mut table, mut holds) = (Comparison::default(), true);
     for &mode in modes {
         let rates = alternate(ROUNDS, &mut [false, true], |it| {
             runtime.block_on(rate(mode, *it))
         });
-        let ratio = Ratio::of(&rates[1], &rates[0]);
-        let kept = (mode == ReplicationMode::Push).then_some(ratio.value() >= 0.8);
-        holds &= kept.unwrap_or(true);
-        let [without, with] = [0, 1].map(|place| format!("{:.0}", median(&rates[place])));
-        let (ratio, said) = (ratio.describe_rates(), kept.map_or("", verdict));
-        table.row([mode.name(), &without, &with, &ratio, said]);
+        holds &= mode != ReplicationMode::Push || Ratio::of(&rates[1], &rates[0]).value() >= 0.8;
+        let rows = Row::each(&["without delay", "with delay"], rates);
+        table.push(mode.name(), Unit::Rate("commits/s"), rows);
     }
-    println!("{table}\n{LEGEND}\n");
+    println!("{table}\npush keeps 80 % of its rate: {}\n", verdict(holds));
     holds
 }
 

@@ -8,12 +8,13 @@
 //! - [`Connection`]: sends any command. [`Way`] connects a client to another member if its own does not accept connections.
 //! - [`timeline`], [`recovery`]: outcomes over time.
 //! - [`raw`]: limits of the host without a server.
-//! - [`rounds`]: the method by which all tables compare contenders. [`table`] prints them.
+//! - [`rounds`]: the method by which all tables compare contenders. [`comparison`] is their table.
 //!
 //! A load runs in one thread, so it takes at most one core from the servers under test.
 
 mod answer;
 mod closed;
+pub mod comparison;
 mod connection;
 mod line;
 mod load_client;
@@ -38,8 +39,8 @@ pub use self::answer::Answer;
 pub use self::closed::{Closed, closed};
 pub use self::connection::Connection;
 pub use self::measured::{Latency, Measured, Tally};
-#[allow(deprecated, reason = "older programs use it")]
-pub use self::middle::Middle;
+#[allow(deprecated, reason = "older programs use them")]
+pub use self::middle::{Middle, Rate};
 pub use self::open::{End, Ending, Open, Opened, RatePhase, open};
 pub use self::resp::{Resp, RespSession, Shared};
 pub use self::target::{RequestOutcome, Session, Target};

@@ -1,5 +1,7 @@
 //! Medians of rounds, for programs that were written before [`rounds`](crate::rounds).
-#![allow(deprecated, reason = "this is the deprecated type")]
+#![allow(deprecated, reason = "these are the deprecated items")]
+
+use crate::comparison::{Comparison, Row, Unit};
 
 /// The median of some figures, and their spread.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -34,6 +36,45 @@ impl Middle {
         } else {
             0.0
         }
+    }
+}
+
+/// Median and extremes of several rounds, in units per second.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[deprecated(note = "use `rounds::median` and `rounds::Ratio`")]
+pub struct Rate {
+    /// Median.
+    pub median: f64,
+    /// Slowest round.
+    pub least: f64,
+    /// Fastest round.
+    pub most: f64,
+}
+
+impl Rate {
+    /// Summarises rounds. Panics if there are none.
+    pub fn of(rounds: Vec<f64>) -> Self {
+        let middle = Middle::of(rounds).expect("there is a round");
+        Self {
+            median: middle.median,
+            least: middle.least,
+            most: middle.most,
+        }
+    }
+
+    /// Returns the difference between the fastest and the slowest round, relative to the median.
+    pub fn spread(&self) -> f64 {
+        (self.most - self.least) / self.median
+    }
+}
+
+impl Comparison {
+    /// Adds a setting of which only the medians are known, so its ratios have no intervals.
+    #[deprecated(note = "use `push`")]
+    pub fn add(&mut self, setting: String, rates: Vec<(String, Rate)>) {
+        let row = |(name, rate): (String, Rate)| Row::new(name, vec![rate.median]);
+        let rows = rates.into_iter().map(row).collect();
+        self.push(setting, Unit::Rate("commits/s"), rows);
     }
 }
 

@@ -11,14 +11,16 @@ use std::fmt;
 
 /// Largest ratio of two figures that count as equal.
 const TOLERANCE: f64 = 1.05;
+/// Ratio beyond which a difference is named although its interval reaches into the tolerance.
+const DISTINCT: f64 = 1.1;
 /// Fewest rounds that are trimmed. With fewer, the interval would miss more often than it claims.
 const TRIMMED_FROM: usize = 10;
 
 /// Explanation of ratios and verdicts, to print below a table.
 pub const LEGEND: &str = "\
 Ratios are taken within each round, and followed by their 95 % confidence interval.
-\"Equal within 5 %\": the whole interval is that close to 1. A difference: the ratio is further away,
-and its interval excludes 1. \"Unclear\": the rounds show neither.";
+\"Equal within 5 %\": the whole interval is that close to 1. A difference: all of it is further away,
+or it excludes 1 and the ratio is over 10 % away. \"Unclear\": the rounds show neither.";
 
 /// Runs each contender once in each of `rounds` rounds. Returns the figures of each contender.
 ///
@@ -112,11 +114,13 @@ impl Ratio {
     /// Returns the conclusion that the interval allows.
     pub fn verdict(&self) -> Verdict {
         let equal = 1.0 / TOLERANCE..=TOLERANCE;
+        // The gap between this and equality keeps a ratio near 1.05 from being called equal in one
+        // run, and different in the next.
+        let exceeds = |value: f64, low: f64| low > TOLERANCE || low > 1.0 && value > DISTINCT;
         match self.interval {
             Some((low, high)) if equal.contains(&low) && equal.contains(&high) => Verdict::Equal,
-            // A small difference is never named. The next run could call it equal, and be right.
-            Some((low, _)) if low > 1.0 && self.value > *equal.end() => Verdict::Higher,
-            Some((_, high)) if high < 1.0 && self.value < *equal.start() => Verdict::Lower,
+            Some((low, _)) if exceeds(self.value, low) => Verdict::Higher,
+            Some((_, high)) if exceeds(1.0 / self.value, 1.0 / high) => Verdict::Lower,
             _ => Verdict::Unclear,
         }
     }
@@ -146,9 +150,9 @@ impl fmt::Display for Ratio {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// The ratio is above 1.05, and its interval is above 1.
+    /// The interval is above 1.05, or it is above 1 and the ratio above 1.1.
     Higher,
-    /// The inverse of the ratio is above 1.05, and the interval is below 1.
+    /// The same holds for the inverse of the ratio.
     Lower,
     /// The whole interval is within 5 % of 1.
     Equal,
@@ -168,9 +172,9 @@ impl Verdict {
     }
 }
 
-/// Divides two figures. Two zeros are equal.
+/// Divides two figures. Two zeros are equal, and so are two times that never end.
 fn divide(figure: f64, baseline: f64) -> f64 {
-    if figure == 0.0 && baseline == 0.0 {
+    if figure.total_cmp(&baseline).is_eq() {
         1.0
     } else {
         figure / baseline
@@ -268,6 +272,15 @@ mod tests {
         let mut host = Host::new(0.1, 0.1);
         assert!(host.share(1.2, 60, |ratio| ratio.verdict() == Verdict::Higher) > 0.99);
         assert!(host.share(0.1, 7, |ratio| ratio.verdict() == Verdict::Lower) > 0.97);
+    }
+
+    #[test]
+    fn two_runs_near_the_tolerance_rarely_contradict_each_other() {
+        for truth in [1.03, 1.05, 1.07] {
+            let mut host = Host::new(0.05, 0.05);
+            let mut share = |verdict| host.share(truth, 60, |ratio| ratio.verdict() == verdict);
+            assert!(2.0 * share(Verdict::Equal) * share(Verdict::Higher) < 0.005);
+        }
     }
 
     #[test]

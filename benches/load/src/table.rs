@@ -126,6 +126,21 @@ impl fmt::Display for Table {
     }
 }
 
+/// Returns a figure with three digits or all those before its point, without zeros at the end.
+pub fn digits(figure: f64) -> String {
+    let places = match figure.abs() {
+        size if size >= 100.0 => 0,
+        size if size >= 10.0 => 1,
+        _ => 2,
+    };
+    let text = format!("{figure:.places$}");
+    if text.contains('.') {
+        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+    } else {
+        text
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,6 @@
 //! Outcomes and latency over time, and the gaps without service.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -35,19 +34,15 @@ pub enum Tally {
 /// Records the outcomes of all clients while the load runs.
 pub struct Recorder {
     started: Instant,
-    slot: Duration,
-    slots: Vec<Mutex<Slot>>,
-    /// Gaps without any answer.
-    idle: Gaps,
-    /// Gaps without an acknowledged write.
-    unwritten: Gaps,
+    timeline: Mutex<Timeline>,
 }
 
 /// Times in which an event did not happen.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Gaps {
-    last_us: AtomicU64,
-    noted: Mutex<Vec<Gap>>,
+    /// Time of the last event.
+    last: Duration,
+    noted: Vec<Gap>,
 }
 
 /// Operations that ended in one slot of time.
@@ -81,14 +76,16 @@ pub struct Gap {
 }
 
 /// Record of a whole run.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Timeline {
     /// Length of each slot.
     pub slot: Duration,
     /// Consecutive slots from the start of the load.
     pub slots: Vec<Slot>,
-    idle: Vec<Gap>,
-    unwritten: Vec<Gap>,
+    /// Gaps without any answer.
+    idle: Gaps,
+    /// Gaps without an acknowledged write.
+    unwritten: Gaps,
     /// Length of the load.
     pub length: Duration,
 }
@@ -100,13 +97,18 @@ impl Recorder {
         let limit = expected * 3 / 2 + Duration::from_secs(60);
         let slot = FINEST.max(expected / SLOTS);
         let count = limit.as_nanos().div_ceil(slot.as_nanos()) as usize;
-        Self {
-            started: Instant::now(),
+        let timeline = Timeline {
             slot,
-            slots: (0..count).map(|_| Mutex::default()).collect(),
-            idle: Gaps::default(),
-            unwritten: Gaps::default(),
-        }
+            slots: vec![Slot::default(); count],
+            ..Timeline::default()
+        };
+        let (started, timeline) = (Instant::now(), Mutex::new(timeline));
+        Self { started, timeline }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Timeline> {
+        // Each change is a single increment, so a panic leaves valid counts.
+        self.timeline.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the beginning of the load.
@@ -121,72 +123,48 @@ impl Recorder {
 
     /// Records that an operation that began at `began` has ended now.
     pub fn record(&self, began: Duration, tally: Tally) {
-        let now = self.now();
-        let index = (now.as_nanos() / self.slot.as_nanos()) as usize;
-        let index = index.min(self.slots.len() - 1);
-        let served = matches!(tally, Tally::Write | Tally::Read);
-        // Each change to a slot is a single increment, so a panic leaves valid counts.
-        let mut slot = self.slots[index]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let (timeline, now) = (&mut *self.lock(), self.now());
+        let index = (now.as_nanos() / timeline.slot.as_nanos()) as usize;
+        let index = index.min(timeline.slots.len() - 1);
+        let slot = &mut timeline.slots[index];
         slot.totals.count(tally);
-        if served {
-            slot.latency
-                .get_or_insert_with(new_histogram)
-                .saturating_record(micros(now.saturating_sub(began)));
-        }
-        drop(slot);
-        if served {
-            self.idle.end(now);
+        if matches!(tally, Tally::Write | Tally::Read) {
+            let latency = slot.latency.get_or_insert_with(new_histogram);
+            latency.saturating_record(now.saturating_sub(began).as_micros() as u64);
+            timeline.idle.end(now);
         }
         if tally == Tally::Write {
-            self.unwritten.end(now);
+            timeline.unwritten.end(now);
         }
     }
 
     /// Returns the totals so far.
     pub fn totals(&self) -> Totals {
-        self.slots.iter().fold(Totals::default(), |sum, slot| {
-            sum + slot.lock().unwrap_or_else(PoisonError::into_inner).totals
-        })
+        let slots = &self.lock().slots;
+        slots
+            .iter()
+            .fold(Totals::default(), |sum, slot| sum + slot.totals)
     }
 
     /// Ends the load and returns the record.
     pub fn finish(&self) -> Timeline {
-        let length = self.now();
-        self.idle.end(length);
-        self.unwritten.end(length);
-        let used = length.as_nanos().div_ceil(self.slot.as_nanos()) as usize;
-        let slots = self.slots[..used.clamp(1, self.slots.len())]
-            .iter()
-            .map(|slot| slot.lock().unwrap_or_else(PoisonError::into_inner).clone())
-            .collect();
-        Timeline {
-            slot: self.slot,
-            slots,
-            idle: self.idle.all(),
-            unwritten: self.unwritten.all(),
-            length,
-        }
+        let (mut timeline, length) = (self.lock().clone(), self.now());
+        timeline.length = length;
+        timeline.idle.end(length);
+        timeline.unwritten.end(length);
+        let used = length.as_nanos().div_ceil(timeline.slot.as_nanos()) as usize;
+        timeline.slots.truncate(used.max(1));
+        timeline
     }
 }
 
 impl Gaps {
     /// Records that the event has happened now.
-    fn end(&self, now: Duration) {
-        let before = self.last_us.fetch_max(micros(now), Ordering::Relaxed);
-        let from = Duration::from_micros(before);
-        if now.saturating_sub(from) >= GAP {
-            let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-            if noted.len() < GAPS {
-                noted.push(Gap { from, to: now });
-            }
+    fn end(&mut self, now: Duration) {
+        let from = std::mem::replace(&mut self.last, now);
+        if now.saturating_sub(from) >= GAP && self.noted.len() < GAPS {
+            self.noted.push(Gap { from, to: now });
         }
-    }
-
-    fn all(&self) -> Vec<Gap> {
-        let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.clone()
     }
 }
 
@@ -212,12 +190,12 @@ impl Timeline {
 
     /// Returns the longest time without an acknowledgement between `from` and `to`, or `None` if it is below 10 ms.
     pub fn longest_gap(&self, from: Duration, to: Duration) -> Option<Duration> {
-        longest(&self.idle, from, to)
+        longest(&self.idle.noted, from, to)
     }
 
     /// Returns the longest time without an acknowledged write in the same way.
     pub fn longest_without_write(&self, from: Duration, to: Duration) -> Option<Duration> {
-        longest(&self.unwritten, from, to)
+        longest(&self.unwritten.noted, from, to)
     }
 }
 
@@ -281,10 +259,6 @@ fn new_histogram() -> Histogram<u32> {
     Histogram::new_with_bounds(1, LATENCY_MAX_US, 2).expect("the bounds are constants")
 }
 
-fn micros(time: Duration) -> u64 {
-    time.as_micros() as u64
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -323,14 +297,8 @@ mod tests {
             from: at(from),
             to: at(to),
         };
-        let gaps = vec![gap(0, 40), gap(900, 1300), gap(1998, 2500)];
-        let timeline = Timeline {
-            slot: FINEST,
-            slots: Vec::new(),
-            idle: gaps,
-            unwritten: Vec::new(),
-            length: at(3000),
-        };
+        let mut timeline = Timeline::default();
+        timeline.idle.noted = vec![gap(0, 40), gap(900, 1300), gap(1998, 2500)];
         assert_eq!(timeline.longest_gap(at(1000), at(2000)), Some(at(300)));
         assert_eq!(timeline.longest_gap(at(2000), at(3000)), Some(at(500)));
         assert_eq!(timeline.longest_gap(at(0), at(1200)), Some(at(300)));

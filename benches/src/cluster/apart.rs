@@ -7,11 +7,11 @@ use quorate_core::{ClusterId, NodeId};
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
 use tempfile::TempDir;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::oneshot::{self, error::RecvError};
 use tokio::task::JoinSet;
 
-use super::{Tally, closed_loop, nodes};
+use super::{Tally, closed_loop, current_thread, nodes};
 use crate::cores::Contender;
 
 /// Three members with journals, and a client on the calling thread.
@@ -115,9 +115,4 @@ where
         });
     });
     started.await
-}
-
-fn current_thread() -> Runtime {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime starts")
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
 pub use self::apart::Apart;
@@ -89,4 +90,10 @@ async fn load<S: Service>(
         });
     }
     tasks.join_all().await.iter().sum()
+}
+
+/// Returns a runtime without threads of its own. Panics if the system provides none.
+pub fn current_thread() -> Runtime {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime starts")
 }

@@ -1,20 +1,26 @@
-//! Tables of contenders in several settings, and their winners.
+//! The table of every comparison: contenders in several settings, their ratios, and the winners.
 
 use std::fmt;
 
-use quorate_load::rounds::{LEGEND, Ratio, Verdict, median};
-use quorate_load::table::Columns;
+use crate::rounds::{LEGEND, Ratio, Verdict, median};
+use crate::table::{Columns, Table, digits};
+
+/// Names of [`Row::counts`], and their decimal places.
+const COUNTS: [(&str, usize); 3] = [("messages", 2), ("bytes", 0), ("syncs", 2)];
 
 /// Results of several contenders in several settings.
 #[derive(Debug, Default)]
 pub struct Comparison(Vec<Setting>);
 
-/// Contenders that ran in the same rounds. The first is the baseline.
+/// One figure of contenders that ran in the same rounds.
 #[derive(Debug)]
-struct Setting {
-    name: String,
-    unit: Unit,
-    rows: Vec<Row>,
+pub struct Setting {
+    /// Name, such as that of the load.
+    pub name: String,
+    /// Meaning of the figure.
+    pub unit: Unit,
+    /// The contenders. The first is the baseline.
+    pub rows: Vec<Row>,
 }
 
 /// Meaning of the figures of a setting.
@@ -25,6 +31,16 @@ pub enum Unit {
     Rate(&'static str),
     /// A time with this name. Less is faster.
     Time(&'static str),
+    /// An amount with this name, such as bytes. Less is better.
+    Cost(&'static str),
+}
+
+impl Unit {
+    /// Returns its name.
+    pub const fn name(self) -> &'static str {
+        let (Self::Rate(name) | Self::Time(name) | Self::Cost(name)) = self;
+        name
+    }
 }
 
 /// Results of one contender in one setting.
@@ -49,6 +65,14 @@ impl Row {
             rounds,
             counts,
         }
+    }
+
+    /// Returns a row for each name, with the figures that [`alternate`](crate::rounds::alternate)
+    /// returns.
+    pub fn each(names: &[&str], figures: impl IntoIterator<Item = Vec<f64>>) -> Vec<Self> {
+        let rows = names.iter().zip(figures);
+        rows.map(|(name, rounds)| Self::new(*name, rounds))
+            .collect()
     }
 }
 
@@ -85,10 +109,21 @@ impl Part {
 
 impl Comparison {
     /// Adds a setting, unless it has no rows. The first row is the baseline.
-    pub fn push(&mut self, name: String, unit: Unit, rows: Vec<Row>) {
+    pub fn push(&mut self, name: impl Into<String>, unit: Unit, rows: Vec<Row>) {
         if !rows.is_empty() {
+            let name = name.into();
             self.0.push(Setting { name, unit, rows });
         }
+    }
+
+    /// Returns the settings.
+    pub fn settings(&self) -> &[Setting] {
+        &self.0
+    }
+
+    /// Returns all settings in one table. [`Display`](fmt::Display) gives each its own.
+    pub fn table(&self) -> Table {
+        table(&self.0, true)
     }
 
     /// Returns lines that say who has won where and by how much, and who has not won at all.
@@ -114,12 +149,28 @@ impl Comparison {
     }
 }
 
+impl FromIterator<Setting> for Comparison {
+    fn from_iter<I: IntoIterator<Item = Setting>>(settings: I) -> Self {
+        Self(
+            settings
+                .into_iter()
+                .filter(|it| !it.rows.is_empty())
+                .collect(),
+        )
+    }
+}
+
 impl Setting {
-    /// Returns the speed of `row` as a multiple of that of `other`.
-    fn speed(&self, row: &Row, other: &Row) -> Ratio {
+    /// Returns the figure of `row` as a multiple of that of the baseline.
+    pub fn ratio(&self, row: &Row) -> Ratio {
+        Ratio::of(&row.rounds, &self.rows[0].rounds)
+    }
+
+    /// Returns the speed of `row` as a multiple of that of `other`. Above 1, `row` is better.
+    pub fn speed(&self, row: &Row, other: &Row) -> Ratio {
         match self.unit {
             Unit::Rate(_) => Ratio::of(&row.rounds, &other.rounds),
-            Unit::Time(_) => Ratio::of(&other.rounds, &row.rounds),
+            Unit::Time(_) | Unit::Cost(_) => Ratio::of(&other.rounds, &row.rounds),
         }
     }
 
@@ -170,33 +221,40 @@ impl Setting {
     }
 }
 
-impl fmt::Display for Setting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (baseline, name) = (&self.rows[0], &self.name);
-        let (unit, higher, lower) = match self.unit {
-            Unit::Rate(unit) => (unit, "faster", "slower"),
-            Unit::Time(unit) => (unit, "slower", "faster"),
-        };
-        let ratio = |row: &&Row| {
-            if row.name == baseline.name {
-                return "baseline".to_owned();
-            }
-            Ratio::of(&row.rounds, &baseline.rounds).describe(higher, lower)
-        };
-        let mut columns = Columns::<&Row>::new()
-            .add("", |row| row.name.clone())
-            .add(unit, |row| format!("{:.0}", median(&row.rounds)))
-            .add("ratio", ratio);
-        if baseline.counts.is_some() {
-            let count = |at: usize, digits: usize| {
-                move |row: &&Row| format!("{:.digits$}", row.counts.unwrap_or_default()[at])
-            };
-            columns = columns.add("messages", count(0, 2));
-            columns = columns.add("bytes", count(1, 0)).add("syncs", count(2, 2));
-        }
-        let (rounds, table) = (baseline.rounds.len(), columns.table(&self.rows));
-        writeln!(f, "{name} ({rounds} rounds)\n{table}\n")
+/// Returns the rows of `settings`. Unless it `names` them, there has to be only one.
+fn table(settings: &[Setting], names: bool) -> Table {
+    type Line<'a> = (&'a Setting, usize, &'a Row);
+    let ratio = |&(setting, place, row): &Line<'_>| match setting.unit {
+        _ if place == 0 => "baseline".to_owned(),
+        Unit::Rate(_) => setting.ratio(row).describe_rates(),
+        Unit::Time(_) => setting.ratio(row).describe("slower", "faster"),
+        Unit::Cost(_) => setting.ratio(row).describe("more", "less"),
+    };
+    let (mut columns, mut figure) = (Columns::<Line<'_>>::new(), "median");
+    if names {
+        let once = |place: usize, text: &str| if place == 0 { text } else { "" }.to_owned();
+        columns = columns
+            .add("setting", move |(it, place, _)| once(*place, &it.name))
+            .add("figure", move |(it, place, _)| once(*place, it.unit.name()));
+    } else {
+        figure = settings[0].unit.name();
     }
+    columns = columns
+        .add("", |(.., row)| row.name.clone())
+        .add(figure, |(.., row)| digits(median(&row.rounds)))
+        .add("ratio", ratio);
+    if settings.iter().any(|it| it.rows[0].counts.is_some()) {
+        for (at, (name, places)) in COUNTS.into_iter().enumerate() {
+            columns = columns.add(name, move |(.., row)| {
+                format!("{:.places$}", row.counts.unwrap_or_default()[at])
+            });
+        }
+    }
+    let lines = settings.iter().flat_map(|it| {
+        let rows = it.rows.iter().enumerate();
+        rows.map(move |(place, row)| (it, place, row))
+    });
+    columns.table(lines)
 }
 
 impl fmt::Display for Comparison {
@@ -205,7 +263,9 @@ impl fmt::Display for Comparison {
             return Ok(());
         }
         for setting in &self.0 {
-            write!(f, "{setting}")?;
+            let (name, rounds) = (&setting.name, setting.rows[0].rounds.len());
+            let table = table(std::slice::from_ref(setting), false);
+            writeln!(f, "{name} ({rounds} rounds)\n{table}\n")?;
         }
         writeln!(f, "Figures are medians of the rounds.\n{LEGEND}")?;
         if self.0.iter().any(|one| one.rows[0].counts.is_some()) {
