@@ -60,30 +60,25 @@ pub(crate) fn server(given: Option<&Path>, profile: Profile) -> Result<PathBuf> 
 /// Builds the load on etcd, which lies in a workspace of its own, and returns its path.
 #[cfg(feature = "compare")]
 pub(crate) async fn build_etcd_load() -> Result<PathBuf> {
-    use crate::cluster::process::Process;
-
-    let mut command = cargo()?;
-    command
-        .args(["build", "--release", "--bin", "quorate-peers"])
-        .args(["--manifest-path", "benches/peers/Cargo.toml"])
-        .args(["--no-default-features", "--features", "etcd"]);
-    let mut build = Process::spawn(command).context("cannot start cargo")?;
-    build
-        .succeeds()
-        .await
-        .context("cannot build quorate-peers")?;
+    let arguments = "build --release --bin quorate-peers --manifest-path benches/peers/Cargo.toml \
+                     --no-default-features --features etcd";
+    cargo(arguments, |command| command).await?;
     Ok(target()?.join("release").join("quorate-peers"))
 }
 
-/// Returns cargo for a build beside this program, also of another workspace.
+/// Runs cargo with a build beside this program, also of another workspace. `adjust` may add to its command.
 #[cfg(feature = "compare")]
-pub(crate) fn cargo() -> Result<std::process::Command> {
+pub(crate) async fn cargo(
+    arguments: &str,
+    adjust: impl FnOnce(&mut std::process::Command) -> &mut std::process::Command,
+) -> Result<()> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = std::process::Command::new(cargo);
-    command
-        .current_dir(root())
-        .env("CARGO_TARGET_DIR", target()?);
-    Ok(command)
+    command.args(arguments.split(' ')).current_dir(root());
+    adjust(command.env("CARGO_TARGET_DIR", target()?));
+    let process = crate::cluster::process::Process::spawn(command);
+    let ended = process.context("cannot start cargo")?.succeeds().await;
+    ended.with_context(|| format!("cargo {arguments} failed"))
 }
 
 #[cfg(feature = "compare")]

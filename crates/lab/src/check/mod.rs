@@ -40,7 +40,6 @@ impl Check {
     }
 
     /// Returns a check that holds unless one of these texts applies.
-    #[cfg(feature = "compare")]
     pub(crate) fn unless<const N: usize>(
         claim: impl Into<String>,
         wrong: [(bool, String); N],
@@ -55,21 +54,19 @@ pub(crate) fn all_hold(checks: &[Check]) -> bool {
     checks.iter().all(|check| check.holds)
 }
 
-/// Prints the checks. Returns `true` if every one holds.
-pub(crate) fn print(checks: &[Check], console: Console) -> bool {
-    println!();
+/// Returns a line for each check, and its evidence below it.
+pub(crate) fn describe(checks: &[Check], console: Console) -> String {
+    let mut lines = Vec::new();
     for check in checks {
         let (tone, mark) = if check.holds {
             (Tone::Good, "✓")
         } else {
             (Tone::Bad, "✗")
         };
-        println!("{} {}", console.paint(tone, mark), check.claim);
-        for detail in &check.details {
-            println!("    {detail}");
-        }
+        lines.push(format!("{} {}", console.paint(tone, mark), check.claim));
+        lines.extend(check.details.iter().map(|detail| format!("    {detail}")));
     }
-    all_hold(checks)
+    lines.join("\n")
 }
 
 /// Losses that a policy permits after the faults of a run.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_load::table::digits;
+
 /// Returns a count in few letters: 850, 12k, 1.5M.
 pub(crate) fn count(figure: f64) -> String {
     let (scaled, unit) = match figure {
@@ -34,21 +36,6 @@ pub(crate) fn seconds(time: Duration) -> String {
 /// Returns a time in milliseconds.
 pub(crate) fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
-}
-
-/// Returns a figure with at most three digits, without zeros at the end.
-pub(crate) fn digits(figure: f64) -> String {
-    let places = match figure.abs() {
-        size if size >= 100.0 => 0,
-        size if size >= 10.0 => 1,
-        _ => 2,
-    };
-    let text = format!("{figure:.places$}");
-    if text.contains('.') {
-        text.trim_end_matches('0').trim_end_matches('.').to_owned()
-    } else {
-        text
-    }
 }
 
 #[cfg(test)]

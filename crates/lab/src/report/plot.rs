@@ -1,26 +1,26 @@
 //! Timelines as text: rates as bars, latency on a logarithmic scale.
 
-#![allow(
-    clippy::cast_sign_loss,
-    clippy::cast_possible_wrap,
-    reason = "columns, rows and rates are never negative"
-)]
+#![allow(clippy::cast_sign_loss, reason = "columns and rows are never negative")]
 
-use std::fmt::Write;
 use std::time::Duration;
 
 use quorate_load::recovery::{SLOT, Slot};
+use quorate_load::table::digits;
 use quorate_load::timeline::Timeline;
 
 use super::console::{Console, Tone};
 use super::numbers::{count, time};
+use super::scale::Scale;
 
 /// Width of the scale, left of the columns.
 const SCALE: usize = 10;
 const MOST_COLUMNS: usize = 90;
-const RATE_ROWS: usize = 6;
-const LATENCY_ROWS: usize = 6;
+/// Height of the rates, and of the latencies.
+const ROWS: usize = 6;
 const BARS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+/// The label of a row, and its cells.
+type Line = (String, Vec<char>);
 
 /// A load over time, in as many columns as the console has room for.
 pub(crate) struct Plot {
@@ -87,34 +87,80 @@ impl Plot {
     /// marks of the first row are coloured.
     pub(crate) fn draw(&self, rows: &[(&str, Vec<char>)]) -> String {
         let (console, marks) = (self.console, &rows[0].1);
-        let heading = |text: &str| console.paint(Tone::Strong, text);
-        let rates = |count: fn(&Slot) -> u64| {
-            let rate = |column| count(column) as f64 / self.each.as_secs_f64();
-            bars(
-                &self.columns.iter().map(rate).collect::<Vec<_>>(),
-                marks,
-                console,
-            )
-        };
         let each = self.each.as_millis();
-        let mut lines = vec![heading(&format!(
-            "answered per second (one column = {each} ms)"
-        ))];
-        lines.extend(rates(|slot| slot.served));
+        let answered = format!("answered per second (one column = {each} ms)");
+        let mut panels = vec![(answered.as_str(), self.bars(|slot| slot.served))];
         if self.columns.iter().any(|slot| slot.failed > 0) {
-            lines.push(heading("rejected per second"));
-            lines.extend(rates(|slot| slot.failed));
+            panels.push(("rejected per second", self.bars(|slot| slot.failed)));
         }
-        lines.push(heading("latency: • p99, · p50"));
-        let latencies = self.columns.iter().map(|slot| slot.p50_us.zip(slot.p99_us));
-        lines.extend(dots(&latencies.collect::<Vec<_>>(), marks, console));
-        for (legend, row) in rows {
-            lines.push(heading(legend));
-            lines.push(format!("{:SCALE$} {}", "", painted(row, marks, console)));
+        panels.push(("latency: • p99, · p50", self.dots()));
+        let unlabelled = |row: &Vec<char>| vec![(String::new(), row.clone())];
+        panels.extend(rows.iter().map(|(legend, row)| (*legend, unlabelled(row))));
+        let mut lines = Vec::new();
+        for (heading, rows) in panels {
+            lines.push(console.paint(Tone::Strong, heading));
+            for (label, cells) in rows {
+                lines.push(format!(
+                    "{label:>SCALE$}│{}",
+                    painted(&cells, marks, console)
+                ));
+            }
         }
-        lines.push(seconds(self.each, self.columns.len()));
+        lines.push(format!("{:SCALE$} {} s", "", self.seconds()));
         lines.join("\n")
     }
+
+    /// Draws a bar for each column, as high as its `number` a second.
+    fn bars(&self, number: fn(&Slot) -> u64) -> Vec<Line> {
+        let rate = |slot| number(slot) as f64 / self.each.as_secs_f64();
+        let scale = Scale::linear(self.columns.iter().map(rate).chain([1.0]));
+        let line = |row: usize| {
+            let cells = self.columns.iter().map(|slot| {
+                // A column in which anything was answered is never drawn as if nothing had been.
+                let eighths = (scale.place(rate(slot)) * (ROWS * 8) as f64).ceil() as usize;
+                BARS[eighths.saturating_sub(row * 8).min(8)]
+            });
+            let top = scale.figure((row + 1) as f64 / ROWS as f64);
+            (count(top), cells.collect())
+        };
+        (0..ROWS).rev().map(line).collect()
+    }
+
+    /// Draws a dot for each of the two latencies of a column.
+    fn dots(&self) -> Vec<Line> {
+        if self.columns.iter().all(|slot| slot.p50_us.is_none()) {
+            return vec![("no answer".to_owned(), Vec::new())];
+        }
+        let (scale, last) = (latencies(&self.columns), (ROWS - 1) as f64);
+        let row_of = |us: Option<u64>| Some((scale.place(us? as f64) * last).round() as usize);
+        let line = |row: usize| {
+            let cells = self.columns.iter().map(|slot| match Some(row) {
+                here if here == row_of(slot.p99_us) => '•',
+                here if here == row_of(slot.p50_us) => '·',
+                _ => ' ',
+            });
+            (time(scale.figure(row as f64 / last)), cells.collect())
+        };
+        (0..ROWS).rev().map(line).collect()
+    }
+
+    /// Returns the labels of the time axis, each below its column.
+    fn seconds(&self) -> String {
+        let each = self.each.as_secs_f64();
+        let ticks = Scale::up_to(each * self.columns.len() as f64).ticks();
+        ticks.into_iter().fold(String::new(), |line, tick| {
+            let column = (tick / each).round() as usize;
+            format!("{line:column$}{}", digits(tick))
+        })
+    }
+}
+
+/// Returns a scale for the latencies of all `slots`, in microseconds.
+pub(crate) fn latencies<'a>(slots: impl IntoIterator<Item = &'a Slot>) -> Scale {
+    let all = slots
+        .into_iter()
+        .flat_map(|slot| [slot.p50_us, slot.p99_us]);
+    Scale::log(all.flatten().map(|us| us as f64))
 }
 
 /// Returns the number of columns that there is room for.
@@ -122,87 +168,6 @@ fn columns_most(console: Console) -> usize {
     usize::from(console.width())
         .saturating_sub(SCALE + 3)
         .clamp(20, MOST_COLUMNS)
-}
-
-/// Draws a bar for each rate, in colour above a mark.
-fn bars(rates: &[f64], marks: &[char], console: Console) -> Vec<String> {
-    let top = round_up(rates.iter().copied().fold(1.0, f64::max));
-    let mut lines = Vec::new();
-    for row in (0..RATE_ROWS).rev() {
-        let cells: Vec<char> = rates
-            .iter()
-            .map(|rate| {
-                let eighths = (rate / top * (RATE_ROWS * 8) as f64).round() as usize;
-                // A column in which anything was answered is never drawn as if nothing had been.
-                let eighths = if *rate > 0.0 { eighths.max(1) } else { 0 };
-                BARS[eighths.saturating_sub(row * 8).min(8)]
-            })
-            .collect();
-        let label = match row {
-            0 => "0".to_owned(),
-            _ if row == RATE_ROWS - 1 => count(top),
-            _ => String::new(),
-        };
-        lines.push(format!(
-            "{label:>SCALE$}│{}",
-            painted(&cells, marks, console)
-        ));
-    }
-    lines
-}
-
-/// Draws two dots for each pair of a lower and a higher latency in microseconds, in colour above a mark.
-fn dots(latencies: &[Option<(u64, u64)>], marks: &[char], console: Console) -> Vec<String> {
-    let known = latencies.iter().flatten();
-    let Some(low) = known.clone().map(|latency| latency.0).min() else {
-        return vec![format!("{:SCALE$}│ nothing was answered", "")];
-    };
-    let high = known.map(|latency| latency.1).max().unwrap_or(low);
-    let scale = LogScale::new(low, high);
-    let mut lines = Vec::new();
-    for row in (0..LATENCY_ROWS).rev() {
-        let cells: Vec<char> = latencies
-            .iter()
-            .map(|latency| match latency {
-                Some((_, high)) if scale.row(*high) == row => '•',
-                Some((low, _)) if scale.row(*low) == row => '·',
-                _ => ' ',
-            })
-            .collect();
-        let label = time(scale.value(row));
-        lines.push(format!(
-            "{label:>SCALE$}│{}",
-            painted(&cells, marks, console)
-        ));
-    }
-    lines
-}
-
-/// Rows at equal ratios from the lowest value to the highest.
-struct LogScale {
-    low: f64,
-    ratio: f64,
-}
-
-impl LogScale {
-    fn new(low: u64, high: u64) -> Self {
-        let low = low.max(1) as f64;
-        let steps = (LATENCY_ROWS - 1) as f64;
-        // At least a third more a row, so that noise does not fill the picture.
-        Self {
-            low,
-            ratio: (high as f64 / low).powf(1.0 / steps).max(4.0 / 3.0),
-        }
-    }
-
-    fn row(&self, us: u64) -> usize {
-        let row = ((us.max(1) as f64 / self.low).ln() / self.ratio.ln()).round();
-        row.clamp(0.0, (LATENCY_ROWS - 1) as f64) as usize
-    }
-
-    fn value(&self, row: usize) -> f64 {
-        self.low * self.ratio.powi(row as i32)
-    }
 }
 
 /// Returns the cells as text, in colour above a mark.
@@ -224,36 +189,6 @@ fn painted(cells: &[char], marks: &[char], console: Console) -> String {
     text.trim_end().to_owned()
 }
 
-/// Draws the time axis, with labels at full seconds.
-fn seconds(each: Duration, columns: usize) -> String {
-    let total = each.as_secs_f64() * columns as f64;
-    let step = [1.0, 2.0, 5.0, 10.0, 20.0, 60.0, 120.0, 300.0, 600.0, 1800.0]
-        .into_iter()
-        .find(|step| total / step <= 10.0)
-        .unwrap_or(3600.0);
-    let mut line = String::new();
-    let mut time = 0.0;
-    while time < total {
-        let column = (time / each.as_secs_f64()).round() as usize;
-        while line.chars().count() < column {
-            line.push(' ');
-        }
-        write!(line, "{time:.0}").expect("a string takes everything");
-        time += step;
-    }
-    format!("{:>SCALE$} {line} s", "")
-}
-
-fn round_up(rate: f64) -> f64 {
-    let power = 10f64.powf(rate.log10().floor());
-    let steps = [1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0];
-    steps
-        .iter()
-        .map(|step| step * power)
-        .find(|&top| top >= rate)
-        .unwrap_or(rate)
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_load::timeline::Recorder;
@@ -273,20 +208,26 @@ mod tests {
         let timeline = Recorder::new(Duration::from_secs(1)).finish();
         let plot = Plot::of_timeline(&timeline, Console::plain());
         let text = plot.draw(&[("", plot.marks([]))]);
-        assert!(text.contains("nothing was answered"), "{text}");
+        assert!(text.contains("no answer"), "{text}");
     }
 
     #[test]
     fn full_seconds_stand_below_their_columns() {
-        let line = seconds(Duration::from_millis(500), 20);
-        assert_eq!(line.trim_start(), "0 1 2 3 4 5 6 7 8 9 s");
+        let plot = Plot::of_slots(&[Slot::default(); 50], Console::plain());
+        assert_eq!(
+            plot.seconds(),
+            ["0", "1", "2", "3", "4", "5"].join(&" ".repeat(9))
+        );
     }
 
     #[test]
     fn the_scale_reaches_from_the_lowest_to_the_highest_latency() {
-        let scale = LogScale::new(100, 1_000_000);
-        assert_eq!(scale.row(100), 0);
-        assert_eq!(scale.row(1_000_000), LATENCY_ROWS - 1);
-        assert_eq!(scale.row(10_000), 3);
+        let slots = [100, 15_000, 1_000_000].map(|us| Slot {
+            p50_us: Some(us),
+            ..Slot::default()
+        });
+        let rows = Plot::of_slots(&slots, Console::plain()).dots();
+        let rows: Vec<_> = rows.iter().map(|row| String::from_iter(&row.1)).collect();
+        assert_eq!(rows, ["  ·", "   ", " · ", "   ", "   ", "·  "]);
     }
 }

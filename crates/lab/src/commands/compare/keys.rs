@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use quorate_core::Policy;
+use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::raw::{disk, memory};
-use quorate_load::rounds::{Ratio, median};
-use quorate_load::table::Table;
 use quorate_load::{Answer, Latency};
+use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -41,55 +41,70 @@ const SLOW_SYNC: Duration = Duration::from_millis(30);
 const QUIET: Duration = Duration::from_secs(3);
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Columns of the table behind the number of keys, with their decimal places. Less is better in all but the first.
-const COLUMNS: [(&str, usize); 9] = [
-    ("keys a second", 0),
-    ("write p50, ms", 1),
-    ("write p99, ms", 1),
-    ("longest write, ms", 1),
-    ("memory a key, B", 0),
-    ("restart, s", 2),
-    ("new member, s", 2),
-    ("first start, s", 2),
-    ("its files, MiB", 0),
+/// The figures of a sample.
+const FIGURES: [Unit; 9] = [
+    Unit::Rate("keys a second"),
+    Unit::Time("write p50, ms"),
+    Unit::Time("write p99, ms"),
+    Unit::Time("longest write, ms"),
+    Unit::Cost("memory a key, B"),
+    Unit::Time("restart, s"),
+    Unit::Time("new member, s"),
+    Unit::Time("first start, s"),
+    Unit::Cost("its files, MiB"),
 ];
 
-/// One figure for each column. Not a number if not measured.
-type Figures = [f64; COLUMNS.len()];
-
-/// One server with one number of keys.
-struct Row<'a> {
-    contender: &'a Contender,
-    keys: u64,
-    rounds: Vec<Figures>,
+/// One server with one number of keys, in one round.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Sample {
+    pub(crate) server: String,
+    pub(crate) keys: u64,
+    /// Each of [`FIGURES`], if it was measured.
+    pub(crate) figures: Vec<Option<f64>>,
 }
 
-/// Measures all rounds. Returns a table in Markdown, and where Redis is better.
-pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<String> {
-    let quorate = Contender::Quorate(Policy::default());
-    let redis = servers
-        .contenders
-        .iter()
-        .filter(|it| matches!(it, Contender::Redis(_)));
-    let mut rows = Vec::new();
-    for &keys in &plan.keys {
-        let row = |contender| Row {
-            contender,
-            keys,
-            rounds: Vec::new(),
-        };
-        rows.extend([&quorate].into_iter().chain(redis.clone()).map(row));
+/// Measures all rounds.
+pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<Vec<Sample>> {
+    let mut contenders = vec![(Contender::Quorate(Policy::default()), "quorate-kv")];
+    for contender in &servers.contenders {
+        if let Contender::Redis(version) = contender {
+            contenders.push((contender.clone(), version));
+        }
     }
-    for _ in 0..plan.rounds {
-        for row in &mut rows {
+    let mut samples = Vec::new();
+    for &keys in (0..plan.rounds).flat_map(|_| &plan.keys) {
+        for (contender, server) in &contenders {
             let dir = servers.dir.clone();
             spawn_blocking(move || await_quiet_disk(&dir)).await??;
-            let mut cluster = servers.cluster(row.contender, 1, 2)?;
-            row.rounds.push(round(&mut cluster, row.keys).await?);
+            let mut cluster = servers.cluster(contender, 1, 2)?;
+            samples.push(Sample {
+                server: (*server).to_owned(),
+                keys,
+                figures: round(&mut cluster, keys).await?,
+            });
             cluster.delete()?;
         }
     }
-    Ok(report(&rows))
+    Ok(samples)
+}
+
+/// Compares the servers in each figure, for each number of keys.
+pub(crate) fn comparison(samples: &[Sample]) -> Comparison {
+    let mut samples: Vec<_> = samples.iter().collect();
+    samples.sort_by_key(|it| (it.keys, &it.server));
+    let mut table = Comparison::default();
+    for same in samples.chunk_by(|one, next| one.keys == next.keys) {
+        for (place, unit) in FIGURES.into_iter().enumerate() {
+            let row = |rounds: &[&Sample]| {
+                let figures = rounds.iter().map(|it| *it.figures.get(place)?);
+                Some(Row::new(&rounds[0].server, figures.collect::<Option<_>>()?))
+            };
+            let rows = same.chunk_by(|one, next| one.server == next.server);
+            let name = format!("{} keys", same[0].keys);
+            table.push(name, unit, rows.filter_map(row).collect());
+        }
+    }
+    table
 }
 
 /// Waits until the disk has freed the files of the last server. That delays syncs for seconds, which would count against the next.
@@ -110,49 +125,7 @@ fn await_quiet_disk(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-impl Row<'_> {
-    fn name(&self) -> &str {
-        match self.contender {
-            Contender::Quorate(_) => "quorate-kv",
-            Contender::Etcd(version) | Contender::Redis(version) => version,
-        }
-    }
-
-    fn column(&self, column: usize) -> Vec<f64> {
-        self.rounds.iter().map(|figures| figures[column]).collect()
-    }
-}
-
-fn report(rows: &[Row<'_>]) -> String {
-    let header = ["server", "keys"].into_iter();
-    let mut table = Table::new(header.chain(COLUMNS.map(|(name, _)| name)));
-    for row in rows {
-        let cells = COLUMNS.iter().enumerate().map(|(column, (_, digits))| {
-            format!("{:.digits$}", median(&row.column(column))).replace("NaN", "")
-        });
-        let names = [row.name().to_owned(), row.keys.to_string()];
-        table.row(names.into_iter().chain(cells));
-    }
-    let mut lines = vec![table.markdown(), String::new()];
-    for pair in rows.chunk_by(|one, next| one.keys == next.keys) {
-        let [ours, theirs] = pair else { continue };
-        for (column, (what, _)) in COLUMNS.into_iter().enumerate() {
-            let ratio = Ratio::of(&theirs.column(column), &ours.column(column));
-            let ratio = match column {
-                0 if ratio.value() > 1.0 => ratio.describe("better", "worse"),
-                1.. if ratio.value() < 1.0 => ratio.describe("worse", "better"),
-                _ => continue,
-            };
-            let (name, keys) = (theirs.name(), theirs.keys);
-            lines.push(format!(
-                "With {keys} keys, {name} against quorate-kv in {what}: {ratio}."
-            ));
-        }
-    }
-    lines.join("\n")
-}
-
-async fn round(cluster: &mut Cluster, keys: u64) -> Result<Figures> {
+async fn round(cluster: &mut Cluster, keys: u64) -> Result<Vec<Option<f64>>> {
     // Many keys take long to read again.
     (cluster.ready_within, cluster.layout.allow_faults) = (Some(Duration::from_secs(3600)), false);
     let first_start = start(cluster).await?;
@@ -164,27 +137,24 @@ async fn round(cluster: &mut Cluster, keys: u64) -> Result<Figures> {
     let bytes = (memory(pid) - empty).max(0.0) * f64::from(1 << 20) / keys as f64;
     cluster.kill(1)?;
     let restart = start(cluster).await?;
-    let (began, mut join) = (Instant::now(), f64::NAN);
+    let (began, mut join) = (Instant::now(), None);
     if cluster.foreign.is_none() {
         // To answer a read, a new member needs all keys.
         let new = cluster.join(&[]).await?;
         until(cluster, new, &["EXISTS", "started"], &Answer::Number(1)).await?;
-        join = began.elapsed().as_secs_f64();
+        join = Some(began.elapsed().as_secs_f64());
     }
     let rate = keys as f64 / took.as_secs_f64();
-    let [half, most, longest] =
-        [0.5, 0.99, 1.0].map(|share| latency.at(share).unwrap_or_default() as f64 / 1e3);
+    let [half, most, longest] = [0.5, 0.99, 1.0].map(|share| Some(latency.at(share)? as f64 / 1e3));
+    let (loaded, restart) = (
+        [Some(rate), half, most, longest, Some(bytes)],
+        Some(restart),
+    );
     Ok([
-        rate,
-        half,
-        most,
-        longest,
-        bytes,
-        restart,
-        join,
-        first_start,
-        files,
-    ])
+        &loaded[..],
+        &[restart, join, Some(first_start), Some(files)],
+    ]
+    .concat())
 }
 
 /// Starts the server. Returns the seconds until it has acknowledged a write.

@@ -7,9 +7,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::raw::Usage;
-use quorate_load::rounds::{Ratio, median};
-use quorate_load::table::Table;
 
 use super::contender::Contender;
 use super::plan::{KEYS, Plan};
@@ -39,19 +38,19 @@ pub(crate) async fn measure(plan: &Plan, servers: &Servers) -> Result<String> {
     let mut alone = servers.cluster(&Contender::Redis(redis.clone()), 1, 1)?;
     alone.foreign = Some(Foreign::RedisInMemory);
     alone.start_all().await?;
-    let mut table = Table::new(["µs a request", &quorate.name(), &redis, "ratio"]);
+    let mut table = Comparison::default();
     for command in COMMANDS {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..plan.rounds {
             ours.push(benchmark(program, plan, command, &cluster).await?);
             theirs.push(benchmark(program, plan, command, &alone).await?);
         }
-        let ratio = Ratio::of(&ours, &theirs).describe("more", "less");
-        let [ours, theirs] = [ours, theirs].map(|rounds| format!("{:.2}", median(&rounds)));
-        table.row([command, &ours, &theirs, &ratio]);
+        let rows = Row::each(&[&redis, &quorate.name()], [theirs, ours]);
+        table.push(command, Unit::Cost("µs a request"), rows);
     }
     cluster.delete()?;
     alone.delete()?;
+    let table = table.table();
     Ok(format!(
         "{CONNECTIONS} connections; the leader with all its threads, and one {redis} that stores nothing\n{table}"
     ))

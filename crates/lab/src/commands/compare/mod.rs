@@ -1,13 +1,14 @@
 //! `cargo xtask compare`: servers under the same load and the same faults, and one page about it.
 
+mod charts;
 mod contender;
 mod csv;
 mod faults;
 mod keys;
 mod leader_time;
-mod page;
 mod parts;
 mod plan;
+mod report;
 mod results;
 #[cfg(test)]
 mod sample;
@@ -103,14 +104,14 @@ async fn measure(plan: &Plan, servers: Servers, console: Console) -> Result<Resu
 
 /// Writes the page and the tables, and prints them. Returns `true` if every policy kept its promises.
 fn conclude(results: &Results, out: &Path, console: Console) -> Result<bool> {
-    let pages = [
-        ("index.html", page::draw(results)),
-        ("throughput.svg", page::throughput_chart(results)),
-    ];
-    for (name, text) in pages.into_iter().chain(csv::all(results)) {
-        workspace::write(&out.join(name), &text)?;
+    let mut files = csv::all(results);
+    files.push(("throughput.svg", report::picture(results)));
+    report::page(results, console).publish(out, &files)?;
+    for trial in &results.trials {
+        let name = results.contenders[trial.contender].name();
+        for broken in &trial.broken {
+            println!("{} {name}: {broken}", console.paint(Tone::Bad, "✗"));
+        }
     }
-    tables::print(results, console);
-    println!("\n{}", out.join("index.html").display());
     Ok(results.holds())
 }

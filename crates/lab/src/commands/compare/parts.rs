@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::plan::Plan;
 use super::servers::Servers;
 use super::{keys, leader_time};
-use crate::cluster::process::Process;
 use crate::workspace;
 
 /// Subject of a program of the benchmarks.
@@ -43,6 +42,9 @@ pub(crate) enum Part {
 pub(crate) struct Printed {
     pub(crate) part: Part,
     pub(crate) text: String,
+    /// The rounds behind the text of [`Part::Keys`].
+    #[serde(default)]
+    pub(crate) keys: Vec<keys::Sample>,
 }
 
 impl Part {
@@ -77,25 +79,26 @@ impl Part {
     }
 
     pub(crate) async fn measure(self, plan: &Plan, servers: &Servers) -> Result<Printed> {
+        let (part, mut keys) = (self, Vec::new());
         let text = match self {
             Self::Leader => leader_time::measure(plan, servers).await?,
-            Self::Keys => keys::measure(plan, servers).await?,
+            Self::Keys => {
+                keys = keys::measure(plan, servers).await?;
+                keys::comparison(&keys).table().to_string()
+            }
             _ => self.run_program(&servers.dir).await?,
         };
-        Ok(Printed { part: self, text })
+        Ok(Printed { part, text, keys })
     }
 
     /// Builds and runs the program, with its data below `dir`. Returns its output.
     async fn run_program(self, dir: &std::path::Path) -> Result<String> {
         let output = dir.join("printed");
-        let mut command = workspace::cargo()?;
-        command
-            .args(self.arguments().split(' '))
-            .env("QUORATE_BENCH_DIR", dir)
-            .stdout(File::create(&output).context("cannot write what a program prints")?);
-        let mut process = Process::spawn(command).context("cannot start cargo")?;
-        let ended = process.succeeds().await;
-        ended.with_context(|| format!("cargo {} failed", self.arguments()))?;
+        let file = File::create(&output).context("cannot write what a program prints")?;
+        workspace::cargo(self.arguments(), |it| {
+            it.env("QUORATE_BENCH_DIR", dir).stdout(file)
+        })
+        .await?;
         let text = fs::read_to_string(&output).context("a program printed no text")?;
         Ok(text.trim().to_owned())
     }

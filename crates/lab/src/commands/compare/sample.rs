@@ -8,6 +8,7 @@ use quorate_load::recovery::Slot;
 use quorate_load::{Latency, Measured, Tally};
 
 use super::contender::Contender;
+use super::keys;
 use super::parts::{Part, Printed};
 use super::results::{About, Event, Load, Results, Steady, Trial};
 use crate::fault::Fault;
@@ -67,7 +68,12 @@ pub(crate) fn results() -> Results {
         steady,
         parts: vec![Printed {
             part: Part::Keys,
-            text: "| server | keys | rate |\n|---|---:|---:|\n| quorate-kv | 2000 | 7 |".to_owned(),
+            text: "<b>keys</b>".to_owned(),
+            keys: vec![keys::Sample {
+                server: "quorate-kv".to_owned(),
+                keys: 2000,
+                figures: vec![Some(7.0)],
+            }],
         }],
     }
 }

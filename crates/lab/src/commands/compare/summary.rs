@@ -1,120 +1,124 @@
-//! Medians and ratios over the rounds.
+//! The rounds of a comparison, by case and by contender.
 
 use quorate_load::Latency;
-use quorate_load::raw::{Limits, Waited};
-use quorate_load::rounds::{Ratio, median};
+use quorate_load::comparison::{Row, Setting, Unit};
+use quorate_load::rounds::median;
 
-use super::results::{Load, Results, Steady, Trial};
+use super::contender::Contender;
+use super::results::{Load, Results, Steady};
 
-/// A figure of one round, if the contender reports it.
-pub(crate) type Figure = fn(&Steady) -> Option<f64>;
+/// A figure of each round, if the contender reports it.
+#[derive(Clone, Copy)]
+pub(crate) struct Figure(pub(crate) Unit, fn(&Steady) -> Option<f64>);
 
-/// Acknowledged requests a second.
-pub(crate) const RATE: Figure = |round| Some(round.measured.rate());
-pub(crate) const CPU: Figure = |round| Some(round.cost.cpu_us);
-pub(crate) const SENT: Figure = |round| round.cost.sent_bytes;
-pub(crate) const MESSAGES: Figure = |round| round.cost.messages;
-pub(crate) const DISK: Figure = |round| round.cost.disk_bytes;
+pub(crate) const RATE: Figure = Figure(Unit::Rate("requests/s"), |it| Some(it.measured.rate()));
+pub(crate) const LATENCIES: [Figure; 2] = [
+    Figure(Unit::Time("p50, µs"), |it| latency(it, 0.5)),
+    Figure(Unit::Time("p99, µs"), |it| latency(it, 0.99)),
+];
+pub(crate) const CPU: Figure = Figure(Unit::Cost("CPU, µs"), |it| Some(it.cost.cpu_us));
+/// The costs of a request, for all members together.
+pub(crate) const COSTS: [Figure; 4] = [
+    CPU,
+    Figure(Unit::Cost("sent, B"), |it| it.cost.sent_bytes),
+    Figure(Unit::Cost("messages"), |it| it.cost.messages),
+    Figure(Unit::Cost("to disks, B"), |it| it.cost.disk_bytes),
+];
 
-/// All rounds of one cell.
-pub(crate) struct Cell<'a> {
-    /// The index of the contender.
-    pub(crate) contender: usize,
+fn latency(round: &Steady, quantile: f64) -> Option<f64> {
+    Some(round.measured.latency.at(quantile)? as f64)
+}
+
+/// A load on clusters of one size.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Case {
     pub(crate) members: u16,
     /// Bytes of a value.
     pub(crate) payload: usize,
     pub(crate) load: Load,
-    /// All latencies of all rounds together.
-    pub(crate) latency: Latency,
+}
+
+/// All rounds of one contender in one case.
+pub(crate) struct Cell<'a> {
+    pub(crate) contender: &'a Contender,
+    pub(crate) case: Case,
     pub(crate) rounds: Vec<&'a Steady>,
-    /// The rounds of the first contender under the same load.
-    first: Vec<&'a Steady>,
 }
 
 impl Cell<'_> {
+    /// Returns a figure of each round, or `None` if a round lacks it.
+    pub(crate) fn each(&self, figure: Figure) -> Option<Vec<f64>> {
+        self.rounds.iter().copied().map(figure.1).collect()
+    }
+
     pub(crate) fn median(&self, figure: Figure) -> Option<f64> {
-        Some(median(&figures(&self.rounds, figure)?))
+        Some(median(&self.each(figure)?))
     }
 
-    /// Returns the median of the first contender.
-    pub(crate) fn median_of_first(&self, figure: Figure) -> Option<f64> {
-        Some(median(&figures(&self.first, figure)?))
-    }
-
-    /// Returns the figure as a multiple of the first contender's, unless this is the first.
-    pub(crate) fn ratio(&self, figure: Figure) -> Option<Ratio> {
-        let (own, first) = (
-            figures(&self.rounds, figure)?,
-            figures(&self.first, figure)?,
-        );
-        (self.contender > 0 && own.len() == first.len()).then(|| Ratio::of(&own, &first))
+    /// Returns a quantile of the latencies of all rounds together, in microseconds.
+    pub(crate) fn latency(&self, quantile: f64) -> Option<f64> {
+        let mut all = Latency::default();
+        for round in &self.rounds {
+            all.add(&round.measured.latency);
+        }
+        Some(all.at(quantile)? as f64)
     }
 }
 
-/// Returns a figure of the rounds that have it, or `None` if none has.
-fn figures(rounds: &[&Steady], figure: Figure) -> Option<Vec<f64>> {
-    let known: Vec<_> = rounds.iter().filter_map(|round| figure(round)).collect();
-    (!known.is_empty()).then_some(known)
-}
-
-/// Returns all cells, in the order of the contenders and then of the measurements.
-pub(crate) fn cells<'a>(results: &'a Results) -> Vec<Cell<'a>> {
-    let key = |one: &Steady| (one.members, one.payload, one.load);
-    let cell = |one: &Steady| {
-        let of = |contender| -> Vec<&'a Steady> {
-            let same = results.steady.iter().filter(|it| key(it) == key(one));
-            same.filter(|it| it.contender == contender).collect()
-        };
-        let (rounds, mut latency) = (of(one.contender), Latency::default());
-        for round in &rounds {
-            latency.add(&round.measured.latency);
+impl Steady {
+    fn case(&self) -> Case {
+        Case {
+            members: self.members,
+            payload: self.payload,
+            load: self.load,
         }
-        Cell {
-            contender: one.contender,
-            members: one.members,
-            payload: one.payload,
-            load: one.load,
-            latency,
-            rounds,
-            first: of(0),
+    }
+}
+
+impl Results {
+    /// Returns the case with the usual number of members and bytes.
+    pub(crate) fn usual(&self, load: Load) -> Case {
+        Case {
+            members: self.about.members,
+            payload: self.about.payload,
+            load,
         }
-    };
-    let first_round = results.steady.iter().filter(|one| one.round == 0);
-    let mut cells: Vec<_> = first_round.map(cell).collect();
-    cells.sort_by_key(|cell| cell.contender);
-    cells
-}
+    }
 
-/// Returns the limits of the host: medians over the rounds.
-pub(crate) fn limits(results: &Results) -> Option<Limits> {
-    let waited = |of: fn(&Limits) -> Waited| {
-        let rounds = results.limits.iter().map(of);
-        let median = |us: fn(Waited) -> f64| median(&rounds.clone().map(us).collect::<Vec<_>>());
-        Waited {
-            quickest_us: median(|waited| waited.quickest_us),
-            median_us: median(|waited| waited.median_us),
-            p99_us: median(|waited| waited.p99_us),
+    /// Returns the cases that were measured, each once.
+    pub(crate) fn cases(&self) -> Vec<Case> {
+        let mut cases = Vec::new();
+        for case in self.steady.iter().map(Steady::case) {
+            if !cases.contains(&case) {
+                cases.push(case);
+            }
         }
-    };
-    (!results.limits.is_empty()).then(|| Limits {
-        sync: waited(|limits| limits.sync),
-        round_trip: waited(|limits| limits.round_trip),
-    })
-}
+        cases
+    }
 
-/// Returns the fault runs of a contender.
-pub(crate) fn trials(results: &Results, contender: usize) -> impl Iterator<Item = &Trial> {
-    let trials = results.trials.iter();
-    trials.filter(move |trial| trial.contender == contender)
-}
+    /// Returns a cell for each contender that was measured in a case.
+    pub(crate) fn cells(&self, case: Case) -> impl Iterator<Item = Cell<'_>> {
+        let contenders = self.contenders.iter().enumerate();
+        let cells = contenders.map(move |(place, contender)| {
+            let rounds = self.steady.iter();
+            let rounds = rounds.filter(|it| it.contender == place && it.case() == case);
+            Cell {
+                contender,
+                case,
+                rounds: rounds.collect(),
+            }
+        });
+        cells.filter(|cell| !cell.rounds.is_empty())
+    }
 
-/// Returns one figure of the fault with this index over all runs of a contender, or `None` if a run lacks it.
-pub(crate) fn over_trials(
-    results: &Results,
-    contender: usize,
-    event: usize,
-    figure: impl Fn(&super::results::Event) -> Option<f64>,
-) -> Option<Vec<f64>> {
-    let events = trials(results, contender).map(|trial| trial.events.get(event));
-    events.map(|event| figure(event?)).collect()
+    /// Returns a figure of all contenders in a case. Its name has the size, unless that is the usual one.
+    pub(crate) fn setting(&self, case: Case, figure: Figure) -> Setting {
+        let row = |cell: Cell| Some(Row::new(cell.contender.name(), cell.each(figure)?));
+        let mut name = case.load.words();
+        if case != self.usual(case.load) {
+            name = format!("{name}, {} members, {} B", case.members, case.payload);
+        }
+        let (unit, rows) = (figure.0, self.cells(case).filter_map(row).collect());
+        Setting { name, unit, rows }
+    }
 }

@@ -17,6 +17,8 @@ use crate::scenario::{Event, Run};
 
 /// Number of hosts in the end, and of shards, so that each host can lead one.
 pub(super) const HOSTS: u16 = 6;
+/// Size of the state before the load. It is enough for six shards, because none below 1 MiB is split.
+pub(super) const STATE_MIB: u64 = 6;
 /// The stages that get the first, second and third fault.
 pub(super) const FAULTY: [Stage; 3] = [Stage::Policy, Stage::Rebalance, Stage::Split];
 /// Time of load alone before the first stage, and after the last.

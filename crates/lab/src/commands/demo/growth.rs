@@ -8,7 +8,7 @@ use quorate_load::table::{Columns, Table};
 use quorate_load::timeline::Timeline;
 use serde::{Serialize, Serializer};
 
-use super::grow::{HOSTS, last_policy};
+use super::grow::{HOSTS, STATE_MIB, last_policy};
 use crate::check::{Check, equal_states, resting_keys};
 use crate::cluster::Cluster;
 use crate::cluster::operator::{Operator, PATIENCE};
@@ -116,7 +116,8 @@ impl Growth {
     pub(super) async fn check(&mut self, cluster: &Cluster) -> Result<Vec<Check>> {
         let settled = retry(PATIENCE, || settled_shards(cluster)).await;
         self.shards = settled.context("the hosts do not come to rest: see QUORATE SHARDS")?;
-        let mut checks = vec![resting_keys::check(&cluster.layout.client_addr(1)).await?];
+        let mut checks =
+            vec![resting_keys::check(&cluster.layout.client_addr(1), STATE_MIB).await?];
         for Shard { id, hosts, .. } in &self.shards {
             let hosts = hosts.iter().map(|&it| (it, cluster.layout.client_addr(it)));
             let mut check = equal_states::among(&Operator::new(hosts).of_shard(id)).await;

@@ -204,7 +204,7 @@ async fn show(args: &Args, mut cluster: Cluster, console: Console) -> Result<boo
         cluster.start_all().await?;
     }
     if args.grow {
-        resting_keys::write(&cluster.layout.client_addr(1)).await?;
+        resting_keys::write(&cluster.layout.client_addr(1), grow::STATE_MIB).await?;
     }
     let mut growth = None;
     let mut samples = scenario::run(Scenario {

@@ -43,11 +43,11 @@ pub(super) fn print(
             duration(growth.longest_write())
         );
     }
-    let holds = check::print(&samples.checks, console);
+    println!("\n{}", check::describe(&samples.checks, console));
     if let Some(growth) = growth {
         println!("\n{}", growth.shard_table());
     }
-    holds
+    check::all_hold(&samples.checks)
 }
 
 /// Returns the report for programs.

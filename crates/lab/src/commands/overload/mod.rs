@@ -1,6 +1,5 @@
 //! `cargo xtask overload`: a cluster before, during and after three times the load that it can sustain.
 
-mod page;
 mod report;
 mod results;
 mod sustainable;
@@ -18,6 +17,7 @@ use crate::cluster::Cluster;
 use crate::cluster::layout::{Choice, Layout};
 use crate::load::cores::Cores;
 use crate::load::generator::{DRAIN, Generator};
+use crate::report::chart;
 use crate::report::console::{Console, Tone};
 use crate::scenario::{self, Checks, Load, Run, Scenario};
 use crate::workspace::{self, DataDir, Origin, Profile};
@@ -71,16 +71,13 @@ pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
     let results = measure(args, Cluster::bound(layout), &out, console).await;
     dir.finish(results.as_ref().is_ok_and(|it| check::all_hold(&it.checks)));
     let results = results?;
-    for (name, text) in [
+    let picture = chart::draw(&report::timeline(&results), true);
+    let files = [
         ("results.json", serde_json::to_string(&results)? + "\n"),
-        ("index.html", page::draw(&results)),
-        ("overload.svg", page::picture(&results)),
-    ] {
-        workspace::write(&out.join(name), &text)?;
-    }
-    let holds = report::print(&results, console);
-    println!("\n{}", out.join("index.html").display());
-    Ok(holds)
+        ("overload.svg", picture.into_string()),
+    ];
+    report::page(&results, console).publish(&out, &files)?;
+    Ok(check::all_hold(&results.checks))
 }
 
 async fn measure(

@@ -268,11 +268,13 @@ mod tests {
 
     use quorate_load::Open;
 
-    use super::super::page;
+    use super::super::report;
     use super::super::watch::Said;
     use super::*;
     use crate::check::all_hold;
     use crate::check::lost_requests::Audit;
+    use crate::report::chart;
+    use crate::report::console::Console;
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
@@ -368,14 +370,15 @@ mod tests {
         assert_eq!(during.latency_us.unwrap()[1] / 1000, 200);
         let (middle, most) = during.retry_after_ms.unwrap();
         assert!((69.0..71.0).contains(&middle) && (69.0..71.0).contains(&most));
-        let picture = page::picture(&results);
+        let picture = chart::draw(&report::timeline(&results), true).into_string();
         let picture = roxmltree::Document::parse(&picture).unwrap();
         assert!(
             picture
                 .root_element()
                 .has_tag_name(("http://www.w3.org/2000/svg", "svg"))
         );
-        assert!(page::draw(&results).contains("300 requests a second"));
+        let page = report::page(&results, Console::plain()).html();
+        assert!(page.contains("300 requests a second"));
     }
 
     #[test]

@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use quorate_core::Durability;
-use quorate_load::{Answer, Connection};
 
 use self::churn::Churn;
 use self::plan::plan;
 use self::watch::Seen;
+use crate::check::resting_keys;
 use crate::cluster::Cluster;
 use crate::cluster::layout::{Choice, Layout};
-use crate::load::client::RESPONSE_TIMEOUT;
 use crate::load::{ClientPlan, Requests};
 use crate::report::console::{Console, Tone};
 use crate::scenario::{self, Checks, Load, Run, Scenario};
@@ -36,9 +35,6 @@ const SNAPSHOTS: u32 = 12;
 /// Flags for small files, so that much space is reclaimed within minutes.
 const FLAGS: &str =
     "--segment-bytes 8388608 --max-request-bytes 2097152 --snapshot-every-bytes 33554432";
-/// Size of a value of the initial state, and the number of values that are sent at once.
-const VALUE: usize = 1024;
-const AT_ONCE: usize = 256;
 /// Pause of a client between two commands: memory and disk must not follow the speed of the host.
 const PACE: Duration = Duration::from_millis(10);
 
@@ -112,7 +108,8 @@ async fn soak(args: &Args, mut cluster: Cluster, console: Console) -> Result<boo
     println!("{}", console.paint(Tone::Strong, &headline));
     println!("data and logs in {}", cluster.layout.dir.display());
     cluster.start_all().await?;
-    fill(&cluster, args.state_mib).await?;
+    let leader = cluster.layout.client_addr(cluster.leader().await?);
+    resting_keys::write(&leader, args.state_mib).await?;
     let (every, mut seen) = (period / SNAPSHOTS, Seen::default());
     let samples = scenario::run(Scenario {
         cluster: &mut cluster,
@@ -134,25 +131,4 @@ async fn soak(args: &Args, mut cluster: Cluster, console: Console) -> Result<boo
     let rounds = (samples.timeline.length.as_nanos() / every.as_nanos()) as u64;
     let due = rounds * u64::from(FOUNDERS);
     Ok(report::print(&about, samples, &seen, due, console))
-}
-
-/// Writes a state of this size, so that snapshots and catching up take their time.
-async fn fill(cluster: &Cluster, mib: u64) -> Result<()> {
-    let address = cluster.layout.client_addr(cluster.leader().await?);
-    let mut connection = Connection::open(&address, RESPONSE_TIMEOUT).await?;
-    let keys = mib as usize * (1 << 20) / VALUE;
-    for first in (0..keys).step_by(AT_ONCE) {
-        let mut command = vec!["MSET".to_owned()];
-        for key in first..keys.min(first + AT_ONCE) {
-            // No two values are equal, as those of a real store would not be.
-            let part = format!("{key:x};");
-            command.extend([format!("state:{key}"), part.repeat(VALUE / part.len())]);
-        }
-        let answer = connection.ask(&command).await;
-        let answer = answer.context("cannot write the initial state")?;
-        if !matches!(answer, Answer::Text(_)) {
-            bail!("cannot write the initial state: {answer:?}");
-        }
-    }
-    Ok(())
 }

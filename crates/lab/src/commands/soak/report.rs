@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_load::table::Columns;
-
-use super::usage::{Course, courses, level};
+use super::usage::level;
 use super::watch::Seen;
 use crate::check::{self, Check};
 use crate::fault::Fault;
@@ -35,19 +33,14 @@ pub(super) fn print(
     }
     let mut changes = events(&samples.events, "longest write outage");
     changes.row(["no change", "", "", &gap(quiet)]);
-    let mib = |mib: f64| format!("{mib:.1}");
-    let usage = Columns::new()
-        .add("median, MiB", |course: &Course| course.name)
-        .add("first third", |course| mib(course.first))
-        .add("last third", |course| mib(course.last))
-        .add("highest", |course| mib(course.most))
-        .table(courses(&seen.samples));
+    let (usage, levels) = level(&seen.samples);
     println!("\n{changes}\n\n{usage}\n");
     print_totals(run, &samples.timeline);
     let mut checks = samples.checks;
     checks.extend([unbroken(&samples.events, quiet), snapshots(seen, due)]);
-    checks.extend(level(&seen.samples));
-    check::print(&checks, console)
+    checks.extend(levels);
+    println!("\n{}", check::describe(&checks, console));
+    check::all_hold(&checks)
 }
 
 /// Returns the longest time without a write while nothing was changed: the host is to blame for it.

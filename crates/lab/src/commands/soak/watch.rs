@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_load::raw::{disk, memory};
 use tokio::task::JoinSet;
@@ -75,8 +75,7 @@ impl Watch {
         let shared = Arc::clone(&self.shared);
         move || {
             let seen = lock(&shared.seen);
-            let used = seen.samples.last().map(|last| {
-                let (memory, disk) = (last.most_memory, last.most_disk);
+            let used = seen.samples.last().map(|[.., memory, disk]| {
                 format!(", {memory:.0} MiB memory, {disk:.0} MiB disk at most")
             });
             format!("; {} snapshots{}", seen.snapshots, used.unwrap_or_default())
@@ -92,22 +91,13 @@ impl Watch {
 
 impl Shared {
     async fn look(self: Arc<Self>) {
-        let began = Instant::now();
         let mut ticks = interval(LOOK);
         loop {
             ticks.tick().await;
             let voters = lock(&self.voters).clone();
-            let at = began.elapsed();
-            let taken = tokio::task::spawn_blocking(move || {
-                let each = voters
-                    .iter()
-                    .map(|voter| (voter.id, memory(voter.pid), disk(&voter.dir)));
-                each.collect::<Vec<_>>()
-            });
-            let taken = taken
-                .await
-                .expect("looking neither panics nor is cancelled");
-            lock(&self.seen).samples.extend(sample(at, &taken));
+            let taken = tokio::task::spawn_blocking(move || sample(&voters)).await;
+            let taken = taken.expect("looking neither panics nor is cancelled");
+            lock(&self.seen).samples.extend(taken);
         }
     }
 
@@ -145,15 +135,10 @@ impl Shared {
     }
 }
 
-fn sample(at: Duration, taken: &[(u16, f64, f64)]) -> Option<Sample> {
+fn sample(voters: &[Voter]) -> Option<Sample> {
+    let memories: Vec<_> = voters.iter().map(|voter| memory(voter.pid)).collect();
+    let disks: Vec<_> = voters.iter().map(|voter| disk(&voter.dir)).collect();
+    let most = |all: &[f64]| all.iter().copied().fold(0.0, f64::max);
     // A member that was killed just now shows no memory.
-    let (_, oldest_memory, oldest_disk) = *taken.first().filter(|(_, memory, _)| *memory > 0.0)?;
-    let most = |of: fn(&(u16, f64, f64)) -> f64| taken.iter().map(of).fold(0.0, f64::max);
-    Some(Sample {
-        at,
-        oldest_memory,
-        oldest_disk,
-        most_memory: most(|taken| taken.1),
-        most_disk: most(|taken| taken.2),
-    })
+    (*memories.first()? > 0.0).then(|| [memories[0], disks[0], most(&memories), most(&disks)])
 }
