@@ -22,7 +22,7 @@ use self::suite::Suite;
 const SHORT: Duration = Duration::from_millis(2);
 
 fn main() {
-    let mut suite = Suite::new(Duration::from_millis(400));
+    let mut suite = Suite::new(Duration::from_millis(200));
     let shape = Shape::new(Clusters::PAYLOAD, 16);
     // The speed of a shared core changes within a few hundredths of a second, so turns are short.
     // A round of the cores has enough of them to include a compaction.
@@ -39,7 +39,7 @@ fn main() {
     (suite.turns, suite.iterations_min) = (1, 3);
     suite.compare("clusters in memory", "64 clients", in_memory.workloads(64));
     drop(in_memory);
-    (suite.row_time, suite.iterations_min) = (Duration::from_millis(1500), 16);
+    suite.iterations_min = 16;
     let with_fsync = clusters(Durability::Fsync);
     suite.compare(
         "clusters with fsync",

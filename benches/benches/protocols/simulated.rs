@@ -36,7 +36,6 @@ pub(crate) fn compare(suite: &mut Suite) {
         group
             .sampling_mode(SamplingMode::Flat)
             .sample_size(seeds)
-            .nresamples(5000)
             .warm_up_time(Duration::from_millis(1))
             .measurement_time(Duration::from_millis(10));
         if unit == RATE {

@@ -39,6 +39,7 @@ impl Suite {
     pub(crate) fn new(time: Duration) -> Self {
         let criterion = Criterion::default()
             .sample_size(10)
+            .nresamples(5000)
             .warm_up_time(time / 4)
             .measurement_time(time)
             .configure_from_args();
