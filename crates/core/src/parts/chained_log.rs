@@ -208,6 +208,10 @@ impl ChainedLog {
             "a cut behind {after} would undo what is committed up to {}",
             self.committed.0
         );
+        // A replay calls this for each record, while no run counts as durable: weighing them would take quadratic time.
+        if after >= self.last().position {
+            return;
+        }
         while let Some(run) = self.runs.back().filter(|run| run.first > after) {
             self.bytes -= run.weight;
             self.uncommitted -= run.weight;

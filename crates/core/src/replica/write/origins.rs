@@ -99,14 +99,20 @@ pub(crate) enum Admission {
 
 impl Run {
     /// Adds a range. Ranges that continue the floor raise it, and so do too many gaps.
-    fn insert(&mut self, start: u64, end: u64) {
+    fn insert(&mut self, mut start: u64, end: u64) {
         if start == self.floor && self.applied.is_empty() {
             self.floor = end;
             return;
         }
+        let limit = list_limit(Origins::GAPS_MAX, 2);
+        if end - start > 1 && self.applied.runs().len() >= limit {
+            // Members apply a batch in different pieces, and its first command alone may open one gap too many.
+            self.insert(start, start + 1);
+            start += 1;
+        }
         self.applied.insert(start, end);
         let mut floor = self.applied.gap(self.floor);
-        if self.applied.runs().len() > list_limit(Origins::GAPS_MAX, 2) {
+        if self.applied.runs().len() > limit {
             floor = floor.max(self.applied.runs()[0].1);
         }
         if floor > self.floor {
@@ -152,6 +158,25 @@ mod tests {
         assert_eq!(admit(&mut origins, 6, 0, 1), Admission::Fresh);
         assert_eq!(admit(&mut origins, 5, 1, 2), Admission::Seen);
         assert!(origins.contains(ORIGIN, Life(6), 0) && !origins.contains(ORIGIN, Life(5), 0));
+    }
+
+    #[test]
+    fn a_full_table_does_not_depend_on_the_pieces_of_a_batch() {
+        let mut full = Origins::default();
+        for n in 1..=Origins::GAPS_MAX as u64 {
+            admit(&mut full, 1, 5 * n, 5 * n + 1);
+        }
+        let ranges = [0, 1, 2, 6, 7, 8].map(|start| (start + 2..=start / 5 * 5 + 5, start));
+        for (ends, start) in ranges {
+            for end in ends {
+                let (mut whole, mut pieces) = (full.clone(), full.clone());
+                assert_eq!(admit(&mut whole, 1, start, end), Admission::Fresh);
+                for one in start..end {
+                    assert_eq!(admit(&mut pieces, 1, one, one + 1), Admission::Fresh);
+                }
+                assert!(whole == pieces, "{start}..{end}");
+            }
+        }
     }
 
     #[test]
