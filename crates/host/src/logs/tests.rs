@@ -486,3 +486,36 @@ fn neither_an_import_nor_an_export_overwrites_anything() {
     assert!(matches!(imported, Err(JournalError::Config(_))));
     assert_eq!(host.open("a"), Some(vec![1]));
 }
+
+#[test]
+fn an_import_that_loses_power_leaves_the_log_whole_or_absent() {
+    let (mut source, log, copy) = (Host::start(&MemDisk::new()), name("a"), MemDisk::new());
+    source.write("a", 10);
+    note_changed_members(&source.directory.disk(&log)).expect("the disk works");
+    let start = (&settings(), source.environment());
+    let exported = source.directory.export(&log, &copy, start);
+    exported.expect("it is empty");
+    for call in 1.. {
+        let mut host = Host::start(&MemDisk::new());
+        host.disk.fail_call(call, DiskFault::Crash);
+        let (directory, journal) = (&host.directory, &mut host.journal);
+        let imported = directory.import(&log, &copy.fork(), start, &mut |stream, records| {
+            for record in records {
+                journal.append(&directory.journal().append((&log, stream), record))?;
+            }
+            journal.sync().map(drop)
+        });
+        // Names do not reach the disk in order: only the oldest is lost.
+        host.disk.power_loss_with(|_, changes| {
+            changes.iter_mut().skip(1).for_each(|it| *it = true);
+        });
+        let mut host = Host::start(&host.disk);
+        let is_there = host.directory.has(&log).expect("the disk works");
+        if is_there {
+            assert_eq!(host.open("a"), Some(vec![1]), "call {call}");
+        }
+        if imported.is_ok() {
+            return assert!(is_there && call > 5, "{call}");
+        }
+    }
+}

@@ -56,7 +56,8 @@ impl OpenQuestions {
 
     /// Stores a question. Returns `false` if there are too many.
     pub(crate) fn insert(&mut self, ticket: Ticket, asker: Asker) -> bool {
-        let fits = self.0.len() < list_limit(Self::MAX, 2);
+        // With less than one for each of six followers, some would starve on a long link.
+        let fits = self.0.len() < list_limit(Self::MAX, 6);
         if fits {
             self.0.insert(ticket, asker);
         }
