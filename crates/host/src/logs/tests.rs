@@ -487,6 +487,33 @@ fn neither_an_import_nor_an_export_overwrites_anything() {
     assert_eq!(host.open("a"), Some(vec![1]));
 }
 
+/// Loses power, and returns `true` if log `a` is still there. It must have its one record then.
+fn survives_whole(disk: &MemDisk, call: u64) -> bool {
+    // Names do not reach the disk in order: only the oldest change is lost.
+    disk.power_loss_with(|_, changes| changes.iter_mut().skip(1).for_each(|it| *it = true));
+    let mut host = Host::start(disk);
+    let is_there = host.directory.has(&name("a")).expect("the disk works");
+    if is_there {
+        assert_eq!(host.open("a"), Some(vec![1]), "call {call}");
+    }
+    is_there
+}
+
+#[test]
+fn a_removal_that_loses_power_leaves_the_log_whole_or_absent() {
+    for call in 1.. {
+        let (mut host, log) = (Host::start(&MemDisk::new()), name("a"));
+        host.write("a", 10);
+        note_changed_members(&host.directory.disk(&log)).expect("the disk works");
+        host.disk.fail_call(call, DiskFault::Crash);
+        let removed = host.directory.remove(&log);
+        let is_there = survives_whole(&host.disk, call);
+        if removed.is_ok() {
+            return assert!(!is_there && call > 5, "{call}");
+        }
+    }
+}
+
 #[test]
 fn an_import_that_loses_power_leaves_the_log_whole_or_absent() {
     let (mut source, log, copy) = (Host::start(&MemDisk::new()), name("a"), MemDisk::new());
@@ -505,15 +532,8 @@ fn an_import_that_loses_power_leaves_the_log_whole_or_absent() {
             }
             journal.sync().map(drop)
         });
-        // Names do not reach the disk in order: only the oldest is lost.
-        host.disk.power_loss_with(|_, changes| {
-            changes.iter_mut().skip(1).for_each(|it| *it = true);
-        });
-        let mut host = Host::start(&host.disk);
-        let is_there = host.directory.has(&log).expect("the disk works");
-        if is_there {
-            assert_eq!(host.open("a"), Some(vec![1]), "call {call}");
-        }
+        let is_there = survives_whole(&host.disk, call);
+
         if imported.is_ok() {
             return assert!(is_there && call > 5, "{call}");
         }
