@@ -489,7 +489,8 @@ fn neither_an_import_nor_an_export_overwrites_anything() {
 
 /// Loses power, and returns `true` if log `a` is still there. It must have its one record then.
 fn survives_whole(disk: &MemDisk, call: u64) -> bool {
-    // Names do not reach the disk in order: only the oldest change is lost.
+    // Only the oldest change is lost.
+    disk.set_unordered_names(true);
     disk.power_loss_with(|_, changes| changes.iter_mut().skip(1).for_each(|it| *it = true));
     let mut host = Host::start(disk);
     let is_there = host.directory.has(&name("a")).expect("the disk works");
@@ -524,6 +525,7 @@ fn an_import_that_loses_power_leaves_the_log_whole_or_absent() {
     exported.expect("it is empty");
     for call in 1.. {
         let mut host = Host::start(&MemDisk::new());
+        host.disk.sync_dir().expect("the disk works");
         host.disk.fail_call(call, DiskFault::Crash);
         let (directory, journal) = (&host.directory, &mut host.journal);
         let imported = directory.import(&log, &copy.fork(), start, &mut |stream, records| {

@@ -176,6 +176,11 @@ impl World<'_> {
             self.hosts[to].heard[from] = message.process;
             return self.on_frame(to, message);
         }
+        // These runs have no handshake. It lets no member hear a start number after a lower one of
+        // a later disk: that disk has to start again, above it.
+        if self[message.from].facts.life < message.origin.life {
+            return Ok(());
+        }
         let is_healing = message.sent < self.plan.heals && self.plan.heals <= self.now;
         if self.plan.bare && is_healing && message.is_order {
             // The hosts that stay down were chosen from the present members. With other members,
