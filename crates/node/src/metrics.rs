@@ -289,7 +289,7 @@ impl Text {
 
     pub(crate) fn links(&mut self, links: &[LaneStatus]) {
         type Value = fn(&LaneStatus) -> u64;
-        let families: [(&str, &str, &str, Value); 4] = [
+        let families: [(&str, &str, &str, Value); 5] = [
             (
                 "link_connected",
                 "gauge",
@@ -307,6 +307,12 @@ impl Text {
                 "counter",
                 "Bytes sent to a member",
                 |link| link.bytes_sent,
+            ),
+            (
+                "link_sent_messages_total",
+                "counter",
+                "Messages sent to a member",
+                |link| link.frames_sent,
             ),
             (
                 "link_received_bytes_total",
