@@ -25,6 +25,7 @@ mod apply;
 mod comparison;
 mod condition;
 mod config;
+mod crowd;
 mod digest;
 mod event;
 mod failure;
@@ -113,6 +114,7 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     versions: Versions,
     disks: space::Disks,
     rest: rest::Rest<L::Message>,
+    crowd: crowd::Crowd,
     outbox: Outbox<L>,
 }
 
@@ -182,6 +184,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             versions: Versions::default(),
             disks: space::Disks::default(),
             rest: rest::Rest::default(),
+            crowd: crowd::Crowd::default(),
             outbox: Outbox::new(),
         }
     }
@@ -355,12 +358,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Input::Propose { ticket, .. } => Some(*ticket),
             _ => None,
         };
+        // Other heartbeats than those of a tick confirm reads.
+        let mut omits = (!matches!(input, Input::Tick)).then_some(false);
         let mut outbox = core::mem::take(&mut self.outbox);
         self.log.step(now, input, &mut outbox);
         let mut rejected = None;
         for output in outbox.drain() {
             match output {
                 Output::Reject { ticket, why } if Some(ticket) == proposal => rejected = Some(why),
+                Output::Send { message, .. }
+                    if crowd::is_heartbeat(&message)
+                        && *omits.get_or_insert_with(|| self.omits_heartbeats(now)) => {}
                 output => self.on_output(now, output, out),
             }
         }

@@ -46,6 +46,8 @@ pub(crate) enum Order {
     Last(u64),
     /// Drops the entries up to this log index.
     Forget(u64),
+    /// Has the log send a heartbeat at each tick from now on.
+    Beat,
 }
 
 /// Information about the commit index in a message of the log.
@@ -57,6 +59,8 @@ pub(crate) enum Said {
     Commit(u64),
     /// The commit index with other content.
     Entries,
+    /// The commit index, as a sign of life.
+    Heartbeat,
 }
 
 impl VisitBatches for Order {
@@ -79,13 +83,13 @@ impl quorate_core::Message for Order {
     }
 
     fn heartbeat_kind(&self) -> Option<u8> {
-        matches!(self, Self::Matched(_)).then_some(0)
+        matches!(self, Self::Matched(_) | Self::Say(_, Said::Heartbeat)).then_some(0)
     }
 
     fn news(&self) -> CommitInfo {
         match self {
             Self::Say(_, Said::Commit(_)) => CommitInfo::Only,
-            Self::Say(_, Said::Entries) => CommitInfo::Also,
+            Self::Say(_, Said::Entries | Said::Heartbeat) => CommitInfo::Also,
             _ => CommitInfo::Nothing,
         }
     }

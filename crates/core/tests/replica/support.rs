@@ -12,7 +12,7 @@ use quorate_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::order::Order;
+use crate::order::{Order, Said};
 use crate::scroll::Scroll;
 
 /// Log that does what its messages say. Leader zero means that there is none.
@@ -25,6 +25,8 @@ pub(crate) struct Scripted {
     doubt: bool,
     /// `true` if the leader steps down at its next proposal.
     resigns: bool,
+    /// Message that it sends at each tick.
+    heartbeat: Option<Order>,
     /// Progress of member 3.
     matched: Option<(u64, Instant)>,
     /// Last record.
@@ -113,6 +115,14 @@ impl Scripted {
                 message: Order::Resign,
                 ..
             } => self.resigns = true,
+            Input::Receive {
+                message: Order::Beat,
+                ..
+            } => self.heartbeat = Some(Order::Say(3, Said::Heartbeat)),
+            Input::Tick => self
+                .heartbeat
+                .iter()
+                .for_each(|it| out.send(NodeId(3), it.clone())),
             Input::Transfer { ticket, to: next } => {
                 self.handing = ticket;
                 out.send(to, Order::Handed(ticket.0, next.map(NodeId::get)));
@@ -184,6 +194,7 @@ impl ReplicatedLog for Scripted {
             compacted: None,
             doubt: false,
             resigns: false,
+            heartbeat: None,
             matched: None,
             mark: memory.durable,
             handing: Ticket(0),

@@ -158,8 +158,12 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     ) -> Result<(), End> {
         let mut clock = driver.io().clock();
         let has_requests = accepting.requests && !inputs.requests.is_empty();
+        let is_crowded = !driver.io().is_alone();
+        self.replica.set_crowded(is_crowded);
+        self.sharing.on_turn(clock.now);
+
         self.take_inputs(clock, accepting, inputs, driver);
-        self.hold_requests(clock.now, has_requests && !driver.io().is_alone());
+        self.hold_requests(clock.now, has_requests && is_crowded);
         self.tick_if_due(clock, driver);
         self.follow_pressure(clock.now, driver.io());
         self.replica.flush(clock, &mut self.effects);

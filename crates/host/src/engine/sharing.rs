@@ -10,8 +10,12 @@ use crate::{Pressure, on_grid};
 
 /// Time for which a log compacts as early as it can, after one of its records was found damaged.
 const REPLACING: Duration = Duration::from_secs(5);
-/// Longest time for which requests wait for the commands before them, while other logs are busy.
-const HOLD: Duration = Duration::from_millis(5);
+/// Time for which requests wait for the commands before them while other logs are busy, at least and at most.
+const HOLD: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(50));
+/// Between these, it is so many waits for a turn. A commit needs five turns, one after the other.
+const HOLD_TURNS: u32 = 10;
+/// Lateness of a timer on an idle host.
+const TIMER_SLACK: Duration = Duration::from_millis(1);
 /// Ticket of the entry that the engine proposes by itself. No driver counts this far.
 pub(super) const FILLER: Ticket = Ticket(u64::MAX >> 1);
 
@@ -26,6 +30,10 @@ pub(super) struct Sharing {
     deadline: Instant,
     /// Time at which it wakes for that.
     wake: Instant,
+    /// `true` until a turn has followed that time.
+    is_set: bool,
+    /// Recent time by which such turns were late. It tells how busy the host is, whatever its disk and its links are.
+    lateness: Duration,
 }
 
 impl Sharing {
@@ -36,7 +44,21 @@ impl Sharing {
             replacing_until: Instant::ZERO,
             deadline: Instant::ZERO,
             wake: Instant::ZERO,
+            is_set: false,
+            lateness: Duration::ZERO,
         }
+    }
+
+    pub(super) fn on_turn(&mut self, now: Instant) {
+        if self.is_set && self.wake <= now {
+            let late = now.since(self.wake).saturating_sub(TIMER_SLACK);
+            (self.is_set, self.lateness) = (false, (self.lateness + late.min(HOLD.1)) / 2);
+        }
+    }
+
+    /// Returns the longest time for which requests wait.
+    fn hold(&self) -> Duration {
+        (self.lateness * HOLD_TURNS).clamp(HOLD.0, HOLD.1)
     }
 }
 
@@ -61,7 +83,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// a record and four messages.
     pub(super) fn hold_requests(&mut self, now: Instant, begins: bool) {
         let has_commands = self.replica.open().0 > 0;
-        self.sharing.holds_until = (begins.then(|| now + HOLD))
+        self.sharing.holds_until = (begins.then(|| now + self.sharing.hold()))
             .or(self.sharing.holds_until)
             .filter(|until| has_commands && *until > now);
     }
@@ -88,9 +110,38 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             return Some(deadline);
         }
         if self.sharing.deadline != deadline {
-            self.sharing.deadline = deadline;
+            (self.sharing.deadline, self.sharing.is_set) = (deadline, deadline > self.now);
             self.sharing.wake = on_grid(&self.replica, self.now, deadline);
         }
         Some(self.sharing.wake)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_wait_longer_only_while_turns_are_late() {
+        let (mut sharing, ms) = (Sharing::new(), Duration::from_millis);
+        let mut after = |late: &[u64]| {
+            for late in late {
+                (sharing.wake, sharing.is_set) = (sharing.wake + ms(1000), true);
+                // Neither an earlier turn nor a second one counts.
+                let turns = [
+                    Instant::ZERO,
+                    sharing.wake + ms(*late),
+                    sharing.wake + ms(900),
+                ];
+                for now in turns {
+                    sharing.on_turn(now);
+                }
+            }
+            sharing.hold()
+        };
+        assert_eq!(after(&[1; 9]), HOLD.0);
+        assert_eq!(after(&[5]), ms(20));
+        assert_eq!(after(&[800]), HOLD.1);
+        assert_eq!(after(&[0; 6]), HOLD.0);
     }
 }

@@ -62,7 +62,8 @@ impl<S: StateMachine> Task<S> {
 
     /// Runs until the member is asked to stop or fails.
     pub(crate) async fn run(&mut self) -> StopReason {
-        let mut is_stopping = false;
+        // Number of pending requests when there last were any.
+        let (mut is_stopping, mut last_open) = (false, 0);
         loop {
             if !is_stopping && self.queues.stop.is_raised() {
                 is_stopping = true;
@@ -80,7 +81,15 @@ impl<S: StateMachine> Task<S> {
             };
             let ready_at_once = wait.is_busy || self.ready(wait).await;
             let is_alone = self.outputs.io.connections.is_alone();
-            if !is_alone && wait.accepting.requests && !self.queues.clients.is_empty() {
+            if wait.open > 0 {
+                last_open = wait.open;
+            }
+            let has_several_clients = last_open > 1 || ready_at_once;
+            if !is_alone
+                && has_several_clients
+                && wait.accepting.requests
+                && !self.queues.clients.is_empty()
+            {
                 // The clients that were just answered have further requests, which would miss this
                 // batch.
                 let_others_run().await;

@@ -79,6 +79,7 @@ const RARE: &[&str] = &[
     "the shared journal was replaced",
     "a damaged host was refused without a repair",
     "two histories of a log met",
+    "entries stood for a heartbeat",
 ];
 
 impl Hosts {

@@ -202,11 +202,17 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Checks that no leader changes after a rest, on hosts without faults.
+    /// Checks that no leader changes after a rest or a heartbeat that was left out, on hosts without faults.
     fn check_rest(&mut self, at: At, history: usize) -> Verdict {
         let state = &self.running(at).state;
         let (status, is_resting) = (state.status, state.is_resting);
+        let has_omitted = state.has_omitted_heartbeat;
         let rested_in = &mut self.histories[history].rested_in;
+        if has_omitted {
+            self.trace.mark("entries stood for a heartbeat");
+            rested_in.get_or_insert(status.epoch);
+        }
+
         if is_resting {
             self.trace.mark("a log rested");
             rested_in.get_or_insert(status.epoch);

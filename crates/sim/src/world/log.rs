@@ -131,7 +131,7 @@ pub(super) struct History {
     pub(super) operator: Option<Operator>,
     /// Last disk that has voted for each member, and the last position that it has committed.
     pub(super) voters: BTreeMap<usize, (Option<Incarnation>, Position)>,
-    /// First epoch in which a member has rested.
+    /// First epoch in which a member has rested, or has left out a heartbeat.
     pub(super) rested_in: Option<Epoch>,
     /// Position of the last committed configuration.
     pub(super) configured: Position,
