@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::parts::list_limit;
 use quorate_core::{Instant, NodeId, Position};
 
 use super::leader::Duty;
@@ -16,6 +17,10 @@ use crate::report::{Condition, CopyReport};
 
 /// Time before a copy that has failed is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
+/// Number of logs that a host founds at once. Many more would all run into their timeouts.
+const FOUNDINGS_MAX: usize = 64;
+/// Time after which a founding no longer counts for that, so that those that hang do not stop the others.
+const FOUNDING_USUAL: Duration = Duration::from_secs(3);
 
 /// Notes of the keeper on one copy.
 #[derive(Debug, Default)]
@@ -44,6 +49,14 @@ pub(super) struct Kept {
 }
 
 impl Kept {
+    /// Returns `true` if it was opened a moment ago to found a log, and has no history yet.
+    fn is_founding(&self, now: Instant, copy: Option<&CopyState>) -> bool {
+        let last = self.last_task.as_ref();
+        self.founds
+            && last.is_some_and(|it| now.since(it.0) < FOUNDING_USUAL)
+            && copy.and_then(|it| it.log.as_ref()?.history).is_none()
+    }
+
     /// Returns `true` if it had this task so recently that it would fail again.
     pub(super) fn has_just_tried(&self, now: Instant, task: &Task) -> bool {
         let pause = match task {
@@ -97,6 +110,9 @@ impl Keeper {
                 self.retire(*id, copy);
             }
         }
+        let is_founding = |(id, it): &(&CopyId, &Kept)| it.is_founding(now, local.copies.get(id));
+        self.foundings = self.copies.iter().filter(is_founding).count();
+        // All hosts take the logs in this order, so they found the same ones at about the same time.
         for (id, log) in catalog.all_logs().filter(|(_, it)| catalog.is_on(it, own)) {
             self.keep(CopyId::new(id, log.birth), log, local);
         }
@@ -197,6 +213,13 @@ impl Keeper {
         }
         if opening.voters.is_empty() {
             return self.hold(id, "this host has lost the only copy".to_owned());
+        }
+        if opening.founds && !is_stored && !self.copies[&id].is_busy {
+            if self.foundings >= list_limit(FOUNDINGS_MAX, 1) {
+                self.is_busy = true;
+                return;
+            }
+            self.foundings += 1;
         }
         self.open(id, copy, opening);
     }

@@ -74,6 +74,8 @@ pub struct Keeper {
     saved: u64,
     joining: Joining,
     copies: BTreeMap<CopyId, Kept>,
+    /// Number of logs that this host is founding.
+    foundings: usize,
     /// Numbers of the changes that have their turn.
     due: BTreeSet<u32>,
     planner: Option<Planner>,
@@ -121,6 +123,7 @@ impl Keeper {
             pending: Pending::default(),
             joining: Joining::default(),
             copies: BTreeMap::new(),
+            foundings: 0,
             due: BTreeSet::new(),
             planner: None,
             sent: Sent::new(run),

@@ -379,3 +379,35 @@ fn a_sole_voter_waits_for_an_heir_whose_copy_is_held() {
     bench.run(1);
     assert!(!bench.keeper.serves(COPY));
 }
+
+#[test]
+fn a_host_founds_some_logs_at_once_in_their_order_and_passes_those_that_hang() {
+    let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), |_| {});
+    let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it has one"));
+    for number in 2..=201 {
+        let (copy, lost) = (CopyId::new(LogId::new(number), 0), None);
+        let create = Order::create(number.to_string(), "k", LogSpec::default());
+        let founders = (1..=3).map(NodeId).collect();
+        for order in [
+            create,
+            Order::Found {
+                copy,
+                lost,
+                founders,
+            },
+        ] {
+            (catalog.apply(Timestamp::ZERO, order)).expect("a valid order");
+        }
+    }
+    let opened = |bench: &mut Bench, seconds| {
+        bench.run(seconds);
+        let copies = bench.keeper.copies.iter().filter(|it| it.1.is_busy);
+        copies.map(|it| it.0.log.get()).collect::<Vec<_>>()
+    };
+    let upto = |last| (2..=last).collect::<Vec<_>>();
+    assert_eq!(opened(&mut bench, 1), upto(65));
+    let first = CopyId::new(LogId::new(2), 0);
+    (bench.local.copies).insert(first, running(HISTORY, &[1, 2, 3], 0));
+    assert_eq!(opened(&mut bench, 1), upto(66));
+    assert_eq!(opened(&mut bench, 3), upto(130));
+}

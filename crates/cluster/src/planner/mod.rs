@@ -40,7 +40,7 @@ const CALM: Duration = Duration::from_secs(5);
 /// The same while a host still fetches the catalog. Logs that move without it cannot move to it for
 /// ten minutes. There is an end, because a cut link may keep the catalog from it.
 const CALM_WHILE_JOINING: Duration = Duration::from_secs(30);
-/// Time in which founders that are all there have to agree.
+/// Time in which founders that are all there have to agree, once the logs before theirs are founded.
 const FOUNDING_MAX: Duration = Duration::from_secs(15);
 /// Longest time between two plans.
 const PLAN_EVERY: Duration = Duration::from_millis(450);
@@ -182,16 +182,23 @@ impl Planner {
     /// Names founders for the logs that are new, whose founding hangs, or that memory has lost.
     fn found_logs(&mut self, survey: &Survey<'_>, plan: &mut Plan<'_>) {
         let (now, before) = (survey.now(), std::mem::take(&mut self.waiting));
+        // Hosts found only some logs at once, in this order.
+        let mut has_queue_moved = false;
+
         for (id, log) in survey.catalog.all_logs() {
             let copy = CopyId::new(id, log.birth);
             let is_lost = survey.is_lost(copy, log);
             if let Some(next) = survey.replacement(copy, log) {
                 plan.orders.push(Order::Replace(next));
             }
+            has_queue_moved |= log.history.is_some() && before.contains_key(&(copy, false));
             if (log.history.is_some() && !is_lost) || survey.catalog.is_being_filled(id, log) {
                 continue;
             }
-            let since = *before.get(&(copy, is_lost)).unwrap_or(&now);
+            let since = before
+                .get(&(copy, is_lost))
+                .filter(|_| is_lost || !has_queue_moved);
+            let since = *since.unwrap_or(&now);
             self.waiting.insert((copy, is_lost), since);
             let mut founders = log.founders.iter();
             let is_gone = founders.any(|it| survey.heard.silent_for(*it) >= SILENCE);

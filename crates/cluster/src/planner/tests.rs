@@ -309,3 +309,19 @@ fn a_copy_is_replaced_only_once_its_failure_lasts_and_not_at_the_level_all() {
         assert_eq!(orders.iter().any(is_move), moves, "{orders:?}");
     }
 }
+
+#[test]
+fn a_founding_hangs_only_once_those_before_it_have_stopped_to_end() {
+    let mut bench = Bench::new(&[0; 3]);
+    for log in bench.catalog.logs.values_mut() {
+        Arc::make_mut(log).history = None;
+    }
+    let undo = |number| Order::Undo(number, String::new());
+    for born in [1, 2] {
+        bench.run(14, undo);
+        let order = Order::Born(CopyId::new(LogId::new(born), 0), 7);
+        (bench.catalog.apply(Timestamp::ZERO, order)).expect("it was not founded again");
+    }
+    bench.run(16, undo);
+    assert_eq!(bench.catalog.logs[&LogId::new(3)].birth, 1);
+}

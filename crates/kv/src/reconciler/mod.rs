@@ -75,7 +75,7 @@ pub trait Logs {
     /// Waits for this time.
     async fn sleep(&self, time: Duration);
 
-    /// Waits until the catalog or the leader of a log may have changed, but no longer than `time`.
+    /// Waits until the leader of a log may have changed, or the catalog if this host leads it, but no longer than `time`.
     async fn pause(&self, log: ShardId, time: Duration);
 
     /// Does slow work on another thread.

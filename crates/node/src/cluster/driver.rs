@@ -27,6 +27,8 @@ const TASK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Shortest time between two turns, so that one turn takes the results of many tasks.
 const TURN_GAP: Duration = Duration::from_millis(10);
+/// The same for each copy, because a turn looks at all of them. The keeper's own pause is the limit.
+const COPY_GAP: Duration = Duration::from_micros(500);
 /// Number of questions that wait for the driver. Further callers wait for them.
 const QUESTIONS_MAX: usize = 64;
 /// First byte of a message between programs. No message between keepers begins with it.
@@ -231,7 +233,8 @@ impl<P: Program> Driver<P> {
             }
         };
         let (mut changed, mut until) = (Box::pin(changed), began + self.keeper.pause());
-        let (host, soon) = (self.host.clone(), began + TURN_GAP);
+        let gap = TURN_GAP.max(COPY_GAP * self.local.copies.len() as u32);
+        let (host, soon) = (self.host.clone(), until.min(began + gap));
         loop {
             tokio::select! {
                 biased;

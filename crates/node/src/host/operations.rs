@@ -142,6 +142,10 @@ impl State {
             bandwidth,
         );
         let parts = Arc::new(starting.await?);
+        for name in &parts.found {
+            self.logs.on_stored(name.as_str());
+        }
+
         let present = lock(&self.config);
         for (id, address) in present
             .peers
@@ -235,9 +239,9 @@ impl State {
 
     /// Fails if the host has no room for the log that a call has just claimed.
     fn check_count(&self) -> Result<(), HostError> {
-        let mut names = self.names()?;
-        names.extend(self.logs.names());
-        if names.len() > Host::LOGS_MAX {
+        let (count, counts_first) = self.logs.count(Host::FIRST_LOG);
+        let is_last = count == Host::LOGS_MAX && !counts_first;
+        if count > Host::LOGS_MAX || (is_last && self.has_first()?) {
             return Err(HostError::TooManyLogs);
         }
         Ok(())
@@ -276,6 +280,10 @@ impl State {
         let parts = self.parts(named.clone(), config, absent, supervision);
         let parts = parts.await?;
         let _permit = self.openings.acquire().await;
+        if is_new {
+            self.shared().await?.router.await_decisions().await;
+        }
+
         let started = life::open(parts, program).await;
         if let Some(name) = named.filter(|_| is_new && started.is_err()) {
             // The first error says more. A log that stays is empty.
@@ -384,19 +392,22 @@ impl State {
         self.check_count()?;
         let (mut settings, parts) = (self.root()?.settings, self.shared().await?);
         settings.cluster = parts.cluster;
-        let runtime = tokio::runtime::Handle::current();
+        let (runtime, logs) = (tokio::runtime::Handle::current(), Arc::clone(&self.logs));
         Ok(blocking(move || {
             let journal = &parts.journal;
             let mut store = |stream, records| {
                 journal.append((&name, stream), records);
                 runtime.block_on(journal.flushed(&name))
             };
-            journal.directory.import(
-                &name,
-                &AnyDisk::new(FileDisk::open(dir)?),
-                (&settings, environment()),
-                &mut store,
-            )
+            journal
+                .directory
+                .import(
+                    &name,
+                    &AnyDisk::new(FileDisk::open(dir)?),
+                    (&settings, environment()),
+                    &mut store,
+                )
+                .inspect(|()| logs.on_stored(name.as_str()))
         })
         .await?)
     }

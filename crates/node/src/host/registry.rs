@@ -75,6 +75,8 @@ pub(super) struct Registry(Mutex<BTreeMap<String, Entry>>);
 struct Entry {
     log: Option<Arc<dyn AnyLog>>,
     is_claimed: bool,
+    /// `true` if the log was on disk at the start, or was imported since.
+    is_stored: bool,
 }
 
 /// Right to open, copy or remove one log, until this is dropped.
@@ -111,9 +113,15 @@ impl Registry {
             .collect()
     }
 
-    /// Returns the names of the logs that were opened or are being opened.
-    pub(super) fn names(&self) -> Vec<String> {
-        lock(&self.0).keys().cloned().collect()
+    /// Notes a log that is on disk, and may never be opened.
+    pub(super) fn on_stored(&self, name: &str) {
+        lock(&self.0).entry(name.to_owned()).or_default().is_stored = true;
+    }
+
+    /// Returns the number of logs that are stored, were opened or are being opened, and `true` if this one is among them.
+    pub(super) fn count(&self, name: &str) -> (usize, bool) {
+        let all = lock(&self.0);
+        (all.len(), all.contains_key(name))
     }
 }
 
@@ -132,10 +140,10 @@ impl Claim {
     }
 
     pub(super) fn set(&self, log: Option<Arc<dyn AnyLog>>) {
-        lock(&self.registry.0)
-            .entry(self.name.clone())
-            .or_default()
-            .log = log;
+        let mut all = lock(&self.registry.0);
+        let entry = all.entry(self.name.clone()).or_default();
+        entry.is_stored &= log.is_some();
+        entry.log = log;
     }
 }
 
@@ -143,7 +151,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         let mut all = lock(&self.registry.0);
         match all.get_mut(&self.name) {
-            Some(entry) if entry.log.is_some() => entry.is_claimed = false,
+            Some(entry) if entry.log.is_some() || entry.is_stored => entry.is_claimed = false,
             _ => drop(all.remove(&self.name)),
         }
     }

@@ -13,7 +13,7 @@ use quorate_host::{Greeting, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
 use crate::log::admission::Verifier;
@@ -27,6 +27,8 @@ use crate::runtime::park::lock;
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
 const DECISIONS_MAX: usize = 4;
+/// Shortest time between the ticks of any two admissions. Each needs a thread, and thousands may wait for their founders.
+const TICK_GAP: Duration = Duration::from_millis(4);
 
 /// First byte of a frame that is for the host itself. Those of logs begin with lower ones.
 pub(super) const FOR_HOST: u8 = 128;
@@ -39,6 +41,8 @@ pub(crate) struct Router {
     pub(crate) dropped: AtomicU64,
     gather: Gather,
     decisions: Semaphore,
+    /// Latest time that an admission was given for its next tick.
+    last_tick: Mutex<Instant>,
 }
 
 /// Part of one run of a log in the shared connections.
@@ -69,6 +73,7 @@ impl Router {
             dropped: AtomicU64::new(0),
             gather: Gather::default(),
             decisions: Semaphore::new(DECISIONS_MAX),
+            last_tick: Mutex::new(Instant::now()),
         })
     }
 
@@ -95,6 +100,11 @@ impl Router {
         let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport.clone(), clocks);
         tokio::spawn(greeting.in_current_span());
         RouteConnections { route, transport }
+    }
+
+    /// Lets the decisions go first that wait now. So foundings that have begun end before many others begin.
+    pub(crate) async fn await_decisions(&self) {
+        drop(self.decisions.acquire().await);
     }
 
     /// Writes what logs have queued, once all that are ready have had their turn. Never returns.
@@ -173,6 +183,12 @@ impl Connections for RouteConnections {
 
     fn decisions(&self) -> Option<&Semaphore> {
         Some(&self.route.router.decisions)
+    }
+
+    fn tick_at(&self, due: Instant) -> Instant {
+        let mut last = lock(&self.route.router.last_tick);
+        *last = due.max(*last + TICK_GAP);
+        *last
     }
 
     fn verify(&self, verifier: &Verifier, decide: &mut dyn FnMut() -> Verdict) {

@@ -16,7 +16,7 @@ use quorate_transport::{
 };
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{self, sleep_until, timeout};
 use tracing::Span;
 
 use crate::error::StopReason;
@@ -192,7 +192,7 @@ impl Verifier {
 
     /// Passes time and new views to the admission, until the member ends.
     pub(crate) async fn run(self: Arc<Self>, connections: Arc<dyn Connections>) {
-        let mut view = self.view.subscribe();
+        let (mut view, mut next) = (self.view.subscribe(), time::Instant::now());
         loop {
             let ticked = self.decide(&connections, |this| {
                 (
@@ -203,9 +203,13 @@ impl Verifier {
             let Some(Some(is_idle)) = ticked.await else {
                 return;
             };
+            let now = time::Instant::now();
+            if !is_idle && next <= now {
+                next = connections.tick_at(now + TICK);
+            }
             tokio::select! {
                 _ = view.changed() => {}
-                () = sleep(TICK), if !is_idle => {}
+                () = sleep_until(next), if !is_idle => {}
             }
         }
     }

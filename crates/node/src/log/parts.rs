@@ -10,6 +10,7 @@ use quorate_host::{FrameHeader, LogName, RecoveryError, Settings, Store};
 use quorate_journal::{Journal, JournalError, JournalRecord, JournalThread, Keep, StreamId};
 use quorate_transport::{ConnectionId, Frame, Transport, Verdict};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
@@ -198,6 +199,11 @@ pub(crate) trait Connections: Send + Sync {
     /// Returns the turns in which logs use a thread for [`Self::verify`], if they have to take any.
     fn decisions(&self) -> Option<&Semaphore> {
         None
+    }
+
+    /// Returns the time for a tick of the admission that is `due` then. It is later if many logs want one.
+    fn tick_at(&self, due: Instant) -> Instant {
+        due
     }
 
     /// Calls `decide` once, and carries out its verdict. Blocks on the disk.

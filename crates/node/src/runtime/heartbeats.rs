@@ -81,7 +81,9 @@ impl Repeater {
     pub(crate) fn add(self: &Arc<Self>) -> Heartbeats {
         let shared = Arc::<Shared>::default();
         let mut all = lock(&self.logs.all);
-        all.retain(|log| log.strong_count() > 0);
+        if all.len() == all.capacity() {
+            all.retain(|log| log.strong_count() > 0);
+        }
         all.push(Arc::downgrade(&shared));
         Heartbeats {
             shared,

@@ -511,6 +511,15 @@ fn end_subscriptions(former: &Map<Backing>, map: &Map<Backing>) {
         .serving()
         .filter(|(id, old)| holds(former, *id, old))
     {
+        // Most shards are as they were. Looking for the heirs of each would take quadratic time.
+        let same = map
+            .catalog
+            .shards
+            .get(&id)
+            .filter(|new| new.slots == old.slots);
+        if same.is_some_and(|new| holds(map, id, new)) {
+            continue;
+        }
         let overlaps = |new: Slots| new.start() < old.slots.end() && old.slots.start() < new.end();
         let mut heirs = map
             .shards(old.data_set)

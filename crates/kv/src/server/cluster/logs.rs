@@ -55,9 +55,11 @@ impl Logs for Arc<ShardHost> {
         let Ok(mut leadership) = self.node(log).map(|node| node.leadership()) else {
             return sleep(time).await;
         };
-        leadership.mark_unchanged();
+        // A follower has nothing to do at once, and the news of one shard would wake thousands.
+        let leads = leadership.borrow_and_update().role == RoleKind::Leader;
         tokio::select! {
-            _ = timeout(time, news.changed()) => {}
+            () = sleep(time) => {}
+            _ = news.changed(), if leads => {}
             Ok(()) = leadership.changed() => {}
         }
     }

@@ -44,8 +44,17 @@ pub(crate) async fn free_space_of_moved_slots(
     mut news: watch::Receiver<()>,
 ) -> Infallible {
     loop {
+        let applied = node.status().borrow().applied;
         match node.inspect(|store, _| *store.ownership()).await {
-            Ok(own) if own.generation <= generation => drop(news.changed().await),
+            Ok(own) if own.generation <= generation => {
+                // The news are those of all shards, and a quiet log is not woken. Its status follows them a moment later.
+                let _ = news.changed().await;
+                let _ = node
+                    .status()
+                    .wait_for(|it| it.applied != applied)
+                    .await
+                    .map(drop);
+            }
             Ok(own) if own.purge_from.is_none() => {
                 generation = own.generation;
                 let mut missing = if has_shrunk(node).await { 2 } else { 0 };

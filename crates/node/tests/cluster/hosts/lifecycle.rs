@@ -349,3 +349,24 @@ async fn a_log_whose_members_have_changed_is_founded_again_only_after_its_mark_i
     host.stop().await;
     hosts.stop().await;
 }
+
+#[tokio::test]
+async fn stored_logs_count_for_the_limit_until_they_are_removed() {
+    let (dir, logs) = (tempfile::tempdir().unwrap(), MemDisk::new());
+    let start =
+        || Host::start(HostConfig::new(ClusterId(1), ONE, dir.path()).logs_disk(logs.clone()));
+    let host = start().await.unwrap();
+    for name in 1..Host::LOGS_MAX {
+        let log = host.found(&name.to_string(), raft(&[ONE])).await.unwrap();
+        log.stop().await;
+    }
+    host.stop().await;
+    let host = start().await.unwrap();
+    host.found("last", raft(&[ONE])).await.unwrap();
+    let refused = host.found("more", raft(&[ONE])).await;
+    assert!(matches!(refused, Err(HostError::TooManyLogs)));
+    host.open("1", raft(&[ONE])).await.unwrap();
+    host.remove("2").await.unwrap();
+    host.found("more", raft(&[ONE])).await.unwrap();
+    host.stop().await;
+}
