@@ -1,11 +1,8 @@
 //! Measures the latency of a durable commit for one client.
 //!
-//! It is compared with the lower limit of any cluster: one `fdatasync` of an allocated file and one round trip over
-//! loopback. A second table compares the slowest commits of many clients with the slowest syncs of another file meanwhile, and further
+//! It is compared with three members without a protocol, which only pass a command on, write it and sync it. A second
+//! table compares the slowest commits of many clients with the slowest syncs of another file meanwhile, and further
 //! ones show the effect of syncing small writes on the member's own thread. Rounds alternate.
-//!
-//! Three members on one disk sync at the same time and slow each other down. An extra row shows the same for three plain
-//! files.
 //!
 //! ```text
 //! cargo run --release -p quorate-benches --example latency -- [rounds]
@@ -13,7 +10,7 @@
 
 use std::error::Error;
 use std::path::Path;
-use std::sync::Barrier;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -21,7 +18,7 @@ use std::time::Duration;
 use quorate_benches::cluster::Apart;
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_benches::journal::directory;
-use quorate_benches::raw::{RawFile, RawTcp};
+use quorate_benches::raw::{RawFile, RawRelay, RawTcp};
 use quorate_benches::rounds::timed;
 use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
@@ -50,18 +47,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let homes = [(); 3].map(|()| directory());
     let raw = directory();
     let mut file = RawFile::create(&raw.path().join("raw"), 64 << 20)?;
-    let create = |name| RawFile::create(&raw.path().join(name), 16 << 20);
-    let mut three = [create("1")?, create("2")?, create("3")?];
+    let relay = RawRelay::start(raw.path(), PAYLOAD)?;
+    let relayed = |_| timed(|| relay.commit().expect("the disk writes"));
     let mut tcp = RawTcp::ping_pong(PAYLOAD)?;
     let raft = Apart::start::<Raft>(&homes[0], HERE);
     let paxos = Apart::start::<Paxos>(&homes[1], HERE);
     let threaded = Apart::start::<Raft>(&homes[2], Duration::ZERO);
     let mut operations: [(&str, Operation<'_>); 6] = [
+        ("no protocol", &mut || (0..TIMES).map(relayed).collect()),
         ("fdatasync", &mut || {
             (0..TIMES).map(|_| sync(&mut file)).collect()
-        }),
-        ("fdatasync of three files at once", &mut || {
-            syncs_at_once(&mut three)
         }),
         ("round trip", &mut || round_trips(&mut tcp)),
         ("raft", &mut || raft.commits(1, PAYLOAD, TIMES)),
@@ -76,13 +71,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let figures = took
             .iter()
             .map(|all| all.iter().map(|it| at(it, share)).collect());
-        let mut rows = Row::each(&operations.each_ref().map(|it| it.0), figures);
-        let limits = [0, 1].map(|place| {
-            let pairs = rows[place].rounds.iter().zip(&rows[2].rounds);
-            let name = format!("{} + round trip", rows[place].name);
-            Row::new(name, pairs.map(|(sync, trip)| sync + trip).collect())
-        });
-        rows.splice(..0, limits);
+        let rows = Row::each(&operations.each_ref().map(|it| it.0), figures);
         table.push("1 client", Unit::Time(unit), rows);
     }
     let rows = slowest(rounds, &raft, raw.path())?;
@@ -143,20 +132,4 @@ fn at(times: &[Duration], share: usize) -> f64 {
     let mut times = times.to_vec();
     times.sort_unstable();
     times[(times.len() - 1) * share / 100].as_secs_f64() * 1e6
-}
-
-/// Writes and syncs each file on its own thread, all at the same time.
-fn syncs_at_once(files: &mut [RawFile; 3]) -> Vec<Duration> {
-    let start = Barrier::new(files.len());
-    let one = |file: &mut RawFile| {
-        start.wait();
-        sync(file)
-    };
-    let all = |file: &mut RawFile| (0..TIMES).map(|_| one(file)).collect::<Vec<_>>();
-    thread::scope(|scope| {
-        let threads = files.each_mut().map(|file| scope.spawn(|| all(file)));
-        threads
-            .map(|it| it.join().expect("the disk writes"))
-            .concat()
-    })
 }

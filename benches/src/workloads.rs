@@ -1,7 +1,8 @@
 //! The three protocols in chosen replication modes, as cores or as clusters, ready to be timed.
 
-use std::cell::OnceCell;
+use std::cell::RefCell;
 use std::hint::black_box;
+use std::thread;
 use std::time::Duration;
 
 use quorate_core::{Durability, ReplicationMode};
@@ -94,11 +95,11 @@ pub struct Clusters {
     links: Links,
     in_one_thread: bool,
     planned: Vec<(String, Start)>,
-    running: OnceCell<Vec<Running>>,
+    running: RefCell<Vec<Running>>,
 }
 
 /// Function that starts a cluster on a runtime, in a directory.
-type Start = Box<dyn Fn(&Clusters, &Handle, &TempDir) -> Nodes>;
+type Start = Box<dyn Fn((Durability, Links), &Handle, &TempDir) -> Nodes + Sync>;
 
 struct Running {
     nodes: Nodes,
@@ -119,7 +120,7 @@ impl Clusters {
             links,
             in_one_thread: false,
             planned: Vec::new(),
-            running: OnceCell::new(),
+            running: RefCell::default(),
         }
     }
 
@@ -137,8 +138,8 @@ impl Clusters {
         L: Contender + Send + 'static,
         L::Config: Send + 'static,
     {
-        let start: Start = Box::new(|this, runtime, dir| {
-            let nodes = Nodes::start::<L>(3, this.durability, this.links, dir);
+        let start: Start = Box::new(|(durability, links), runtime, dir| {
+            let nodes = Nodes::start::<L>(3, durability, links, dir);
             runtime.block_on(nodes)
         });
         self.planned.push((name::<L>(None), start));
@@ -151,8 +152,8 @@ impl Clusters {
         L: Contender + 'static,
         Linked<L>: Send,
     {
-        let start: Start = Box::new(move |this, runtime, dir| {
-            let nodes = Nodes::linked::<L>(3, this.durability, this.links, dir, mode);
+        let start: Start = Box::new(move |(durability, links), runtime, dir| {
+            let nodes = Nodes::linked::<L>(3, durability, links, dir, mode);
             runtime.block_on(nodes)
         });
         self.planned.push((name::<L>(Some(mode)), start));
@@ -176,20 +177,30 @@ impl Clusters {
                 .enable_all()
                 .build()
         };
+        let (shared, in_one_thread) = (&self.runtime, self.in_one_thread);
+        let settings = (self.durability, self.links);
         let start = |(_, start): &(_, Start)| {
-            let runtime = self.in_one_thread.then(|| own().expect("a runtime starts"));
-            let (handle, dir) = (
-                runtime.as_ref().unwrap_or(&self.runtime).handle(),
-                directory(),
-            );
-            let nodes = start(self, handle, &dir);
+            let runtime = in_one_thread.then(|| own().expect("a runtime starts"));
+            let (handle, dir) = (runtime.as_ref().unwrap_or(shared).handle(), directory());
+            let nodes = start(settings, handle, &dir);
             Running {
                 nodes,
                 runtime,
                 dir,
             }
         };
-        let running: Vec<_> = self.planned.iter().map(start).collect();
+        // Side by side, because each waits for an election.
+        let running: Vec<_> = thread::scope(|scope| {
+            let threads: Vec<_> = self
+                .planned
+                .iter()
+                .map(|it| scope.spawn(|| start(it)))
+                .collect();
+            threads
+                .into_iter()
+                .map(|it| it.join().expect("a cluster starts"))
+                .collect()
+        });
         // Once for all clusters, because each wait takes ten seconds on a disk that others use.
         if let Some(Running { dir, .. }) = running.last()
             && self.durability != Durability::Memory
@@ -207,7 +218,11 @@ impl Clusters {
         let planned = self.planned.iter().enumerate();
         let workloads = planned.map(|(index, (name, _))| {
             Workload::new(name, commits, move |iterations| {
-                let running = &self.running.get_or_init(|| self.start_all())[index];
+                let mut all = self.running.borrow_mut();
+                if all.is_empty() {
+                    *all = self.start_all();
+                }
+                let running = &all[index];
                 let (nodes, count) = (running.nodes.clone(), iterations * commits);
                 let load = async move { closed_count(&nodes, clients, Self::PAYLOAD, count).await };
                 let Some(own) = &running.runtime else {
@@ -223,12 +238,17 @@ impl Clusters {
         });
         workloads.collect()
     }
+
+    /// Stops the clusters. The next run of a workload starts new ones.
+    pub fn stop(&self) {
+        for running in self.running.take() {
+            self.runtime.block_on(running.nodes.stop());
+        }
+    }
 }
 
 impl Drop for Clusters {
     fn drop(&mut self) {
-        for running in self.running.take().into_iter().flatten() {
-            self.runtime.block_on(running.nodes.stop());
-        }
+        self.stop();
     }
 }

@@ -36,10 +36,15 @@ fn main() {
     };
     let in_memory = clusters(Durability::Memory).in_one_thread();
     // In one thread, all clients are served in one batch, so the load is steady from the start.
-    (suite.turns, suite.iterations_min) = (1, 3);
-    suite.compare("clusters in memory", "64 clients", in_memory.workloads(64));
+    (suite.turns, suite.iterations_min) = (50, 3);
+    suite.compare_anew(
+        "clusters in memory",
+        "64 clients",
+        in_memory.workloads(64),
+        Some(&|| in_memory.stop()),
+    );
     drop(in_memory);
-    suite.iterations_min = 16;
+    (suite.turns, suite.iterations_min) = (1, 16);
     let with_fsync = clusters(Durability::Fsync);
     suite.compare(
         "clusters with fsync",

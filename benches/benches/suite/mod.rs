@@ -56,6 +56,18 @@ impl Suite {
 
     /// Measures the workloads that criterion's filter selects, and adds them to the table.
     pub(crate) fn compare(&mut self, group: &str, parameter: &str, workloads: Vec<Workload<'_>>) {
+        self.compare_anew(group, parameter, workloads, None);
+    }
+
+    /// Does the same, with a call of `renew` between rounds. One start of a cluster can be a few percent faster than the next for
+    /// all its life, which an interval over the rounds of a single start would not cover.
+    pub(crate) fn compare_anew(
+        &mut self,
+        group: &str,
+        parameter: &str,
+        workloads: Vec<Workload<'_>>,
+        renew: Option<&dyn Fn()>,
+    ) {
         let mut benchmarks = self.criterion.benchmark_group(group);
         benchmarks.sampling_mode(SamplingMode::Flat);
         let (mut selected, mut iteration_nanos) = (Vec::new(), 0);
@@ -92,7 +104,7 @@ impl Suite {
         }
         benchmarks.finish();
         if let Some(nanos) = iteration_nanos.checked_div(selected.len() as u128) {
-            let rows = self.take_turns(selected, nanos.max(1));
+            let rows = self.take_turns(selected, nanos.max(1), renew);
             let setting = format!("{group}, {parameter}");
             self.table
                 .push(setting.trim_end_matches(", "), self.unit, rows);
@@ -103,7 +115,12 @@ impl Suite {
     ///
     /// Criterion measures one workload after the other, so a host that slows down meanwhile looks
     /// like a slower protocol.
-    fn take_turns(&self, mut workloads: Vec<Workload<'_>>, nanos: u128) -> Vec<Row> {
+    fn take_turns(
+        &self,
+        mut workloads: Vec<Workload<'_>>,
+        nanos: u128,
+        renew: Option<&dyn Fn()>,
+    ) -> Vec<Row> {
         // All do the same work in a turn, so that its start and its end weigh the same for all.
         let fixed = env::var("QUORATE_BENCH_ITERATIONS").ok();
         let fixed = fixed.map(|text| text.parse::<NonZero<u128>>().expect("a positive number"));
@@ -112,9 +129,21 @@ impl Suite {
         let round_nanos = iterations * nanos * self.turns as u128;
         let rounds = (self.row_time.as_nanos() / round_nanos).max(ROUNDS_MIN) as usize;
         let iterations = iterations as u64;
-        let times = alternate(rounds * self.turns, &mut workloads, |it| {
-            (it.run)(iterations)
-        });
+        let (starts, rounds) = if renew.is_some() {
+            (rounds, 1)
+        } else {
+            (1, rounds)
+        };
+        let mut times = vec![Vec::new(); workloads.len()];
+        for start in 0..starts {
+            renew.filter(|_| start > 0).inspect(|renew| renew());
+            let run = |it: &mut Workload<'_>| (it.run)(iterations);
+            let more = alternate(rounds * self.turns, &mut workloads, run);
+            times
+                .iter_mut()
+                .zip(more)
+                .for_each(|(all, more)| all.extend(more));
+        }
         let row = |(workload, times): (Workload<'_>, Vec<Duration>)| {
             let commits = (workload.commits * iterations) as f64 * self.turns as f64;
             let rate = |round: &[Duration]| commits / round.iter().sum::<Duration>().as_secs_f64();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{ClusterId, NodeId};
@@ -10,6 +10,7 @@ use quorate_load::raw::calm;
 use quorate_node::{Host, HostConfig, LogConfig, Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tempfile::TempDir;
+use tokio::task::JoinSet;
 
 use super::nodes::leader;
 use super::{Service, Tally};
@@ -35,24 +36,34 @@ struct Running {
 impl Logs {
     /// Starts `count` logs on three hosts.
     pub async fn on_hosts(count: usize, dir: &TempDir) -> Self {
-        let (mut hosts, mut members) = (Vec::<Host>::new(), vec![Vec::new(); count]);
+        Self::found(count, dir).await.0
+    }
+
+    /// Founds `count` logs on three hosts, all at once. Also returns the time until each has committed a command.
+    pub async fn found(count: usize, dir: &TempDir) -> (Self, Duration) {
+        let (mut hosts, mut foundings) = (Vec::<Host>::new(), JoinSet::new());
         for id in VOTERS {
             let earlier = VOTERS.into_iter().zip(hosts.iter().map(Host::address));
             let config = HostConfig::new(ClusterId(7), id, dir.path().join(id.to_string()));
-            let host = Host::start(config.peers(earlier))
-                .await
-                .expect("a host starts");
-            for (number, members) in members.iter_mut().enumerate() {
-                let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Tally::default);
-                members.push(
-                    host.found(&number.to_string(), log)
-                        .await
-                        .expect("a log opens"),
-                );
-            }
-            hosts.push(host);
+            let host = Host::start(config.peers(earlier)).await;
+            hosts.push(host.expect("a host starts"));
         }
-        Self::led(hosts, members, dir).await
+        let begun = Instant::now();
+        for name in (0..count).map(|number| number.to_string()) {
+            let hosts = hosts.clone();
+            foundings.spawn(async move {
+                let found = async |host: &Host| {
+                    let log =
+                        LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Tally::default);
+                    host.found(&name, log).await.expect("a log opens")
+                };
+                let members = tokio::join!(found(&hosts[0]), found(&hosts[1]), found(&hosts[2]));
+                commit_surely(&members.0, "first".into()).await;
+                Vec::from(<[_; 3]>::from(members))
+            });
+        }
+        let (members, took) = (foundings.join_all().await, begun.elapsed());
+        (Self::led(hosts, members, dir).await, took)
     }
 
     /// Starts `count` logs of three separate nodes.
@@ -124,14 +135,18 @@ impl Service for Logs {
         let Running { leaders, next, .. } = &*self.running;
         let in_turn = || next.fetch_add(1, Ordering::Relaxed);
         let leader = &leaders[self.client.unwrap_or_else(in_turn) % leaders.len()];
-        // Among many logs on few cores, one may elect another leader. That costs time, which counts.
-        while leader.propose(command.clone()).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        commit_surely(leader, command).await;
     }
 
     fn for_client(&self, number: usize) -> Self {
         let (running, client) = (Arc::clone(&self.running), self.client.map(|_| number));
         Self { running, client }
+    }
+}
+
+/// Among many logs on few cores, one may elect another leader. That costs time, which counts.
+async fn commit_surely(member: &Node<Tally>, command: Bytes) {
+    while member.propose(command.clone()).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
