@@ -477,3 +477,37 @@ fn large_commands_that_complete_rarely_show_their_true_rate() {
         panic!("ten commands are a second of work")
     };
 }
+
+#[test]
+fn a_small_command_is_not_refused_because_large_ones_wait() {
+    for millis in [10, 80, 160] {
+        let mut bench = Bench::new();
+        bench.order(Order::Lead(1));
+        let (mut sent, mut large_refused) = (VecDeque::new(), 0);
+        // The link takes one large command in that time, and three are offered.
+        for round in 0..200 {
+            for (number, length) in [COMMAND.len(), COMMAND.len(), COMMAND.len(), 10]
+                .into_iter()
+                .enumerate()
+            {
+                bench.submit(4 * round + number as u64, &COMMAND[..length]);
+            }
+            bench.after(millis);
+            for effect in &bench.out {
+                if let Effect::Fail { ticket, failure } = effect {
+                    assert_ne!(ticket.0 % 4, 3, "{millis} ms, round {round}: {failure}");
+                    large_refused += 1;
+                }
+            }
+            sent.extend(bench.handed().into_iter().map(|(_, _, batch)| batch));
+            while let Some(batch) = sent.pop_front() {
+                let is_large = batch.bytes() >= COMMAND.len() as u64;
+                bench.order(Order::Commit(batch));
+                if is_large {
+                    break;
+                }
+            }
+        }
+        assert!(large_refused > 300, "{large_refused}");
+    }
+}

@@ -55,6 +55,8 @@ pub(crate) struct Writes {
     attempt: Serial,
     bytes: u64,
     commands: usize,
+    /// Weight of the large commands among them.
+    large: u64,
     pub(crate) intake: Intake,
     pub(super) forwards: Forwards,
     /// Time that the leader needs to answer.
@@ -74,6 +76,8 @@ struct Pending {
     maybe: bool,
     /// Time before the batch is sent again. It doubles up to the request timeout.
     patience: Duration,
+    /// `true` if it is one large command.
+    is_large: bool,
 }
 
 /// Latest attempt to propose a batch.
@@ -95,7 +99,7 @@ pub(crate) struct Attempt {
 }
 
 impl Writes {
-    /// Length from which on a command gets its own batch, so that it need not be copied.
+    /// Length from which on a command is *large*. It gets its own batch, so that it need not be copied, and gives way to small ones.
     const ALONE: usize = 16 * 1024;
 
     pub(crate) fn new(config: &ReplicaConfig) -> Self {
@@ -119,6 +123,8 @@ impl Writes {
             attempt: Serial::new(config.life),
             bytes: 0,
             commands: 0,
+            large: 0,
+
             intake: Intake::new(config),
             forwards: Forwards::default(),
             answer: Duration::ZERO,
@@ -143,7 +149,10 @@ impl Writes {
             Some(call) => (BatchKind::Session, call.head(&mut buffer)),
         };
         let bytes = bytes + head.len() as u64;
-        let own = Intake::weight(self.commands as u64, self.bytes);
+        let is_large = command.len() >= Self::ALONE;
+        let own = Intake::weight(self.commands as u64, self.bytes)
+            - if is_large { 0 } else { self.large };
+
         let weight = Intake::weight(1, bytes);
         let fits = self.commands < self.config.pending_max
             && self.bytes + bytes <= self.config.budget.commands;
@@ -157,16 +166,17 @@ impl Writes {
         taken.map_err(|retry_after| RequestError::Overloaded { retry_after })?;
         self.bytes += bytes;
         self.commands += 1;
-        if kind != self.kind || command.len() >= Self::ALONE {
+        if kind != self.kind || is_large {
             self.gather(now);
             self.kind = kind;
         }
-        if command.len() >= Self::ALONE {
+        if is_large {
+            self.large += weight;
             let command = match call {
                 None => command,
                 Some(call) => call.before(&command).into(),
             };
-            self.enqueue(now, Vec::from([Some(ticket)]), |label| {
+            self.enqueue(now, Vec::from([Some(ticket)]), true, |label| {
                 Some(Batch::one(label, command).of_kind(kind))
             });
             return Ok(());
@@ -203,7 +213,7 @@ impl Writes {
         let tickets = self.tickets.drain(..).map(Some).collect();
         let mut gathering = core::mem::take(&mut self.gathering);
         let kind = self.kind;
-        self.enqueue(now, tickets, |label| {
+        self.enqueue(now, tickets, false, |label| {
             Some(gathering.finish(label)?.of_kind(kind))
         });
         self.gathering = gathering;
@@ -213,6 +223,7 @@ impl Writes {
         &mut self,
         now: Instant,
         tickets: Vec<Option<Ticket>>,
+        is_large: bool,
         batch: impl FnOnce(CommandId) -> Option<Batch>,
     ) {
         let ReplicaConfig {
@@ -234,6 +245,7 @@ impl Writes {
             sent: None,
             maybe: false,
             patience: self.config.retry_interval,
+            is_large,
         });
     }
 
@@ -360,20 +372,35 @@ impl Writes {
         self.forget(index);
         if matches!(why, Rejection::Overloaded { .. }) && self.held_since.is_some() {
             // Those behind it have used up part of their time, and would meet the same queue.
-            self.reject_unsent(why.into(), fail);
+            self.reject_unsent(now, why.into(), fail);
         }
     }
 
-    /// Fails the batches that wait for the window.
-    fn reject_unsent(&mut self, error: RequestError, mut fail: impl FnMut(Ticket, RequestError)) {
-        self.held_since = None;
+    /// Fails the batches that wait for the window. If a large one is first, the small ones get a little more time instead.
+    fn reject_unsent(
+        &mut self,
+        now: Instant,
+        error: RequestError,
+        mut fail: impl FnMut(Ticket, RequestError),
+    ) {
         // A batch that was sent to an earlier leader may be in a log, so it must stay.
-        while let Some(pending) = self.queue.back().filter(|last| last.sent.is_none()) {
-            for ticket in pending.tickets.iter().flatten() {
-                fail(*ticket, error);
+        let sent = self
+            .queue
+            .iter()
+            .rposition(|pending| pending.sent.is_some());
+        let first = sent.map_or(0, |index| index + 1);
+        let spares_small = self.queue.get(first).is_some_and(|head| head.is_large);
+        for index in (first..self.queue.len()).rev() {
+            let pending = &self.queue[index];
+            if pending.is_large || !spares_small {
+                for ticket in pending.tickets.iter().flatten() {
+                    fail(*ticket, error);
+                }
+                self.forget(index);
             }
-            self.forget(self.queue.len() - 1);
         }
+        let since = self.held_since.filter(|_| self.queue.len() > first);
+        self.held_since = since.map(|since| now.min(since + self.slow_start.target()));
     }
 
     /// Marks the command `sequence` as answered and returns its request id.
@@ -423,7 +450,7 @@ impl Writes {
     ) {
         if self.held_until().is_some_and(|until| until <= now) {
             let retry_after = self.config.retry_interval;
-            self.reject_unsent(RequestError::Overloaded { retry_after }, &mut fail);
+            self.reject_unsent(now, RequestError::Overloaded { retry_after }, &mut fail);
         }
         while let Some(pending) = self.queue.front() {
             if pending.deadline > now {
@@ -451,7 +478,7 @@ impl Writes {
             }
         }
         (self.bytes, self.commands, self.handed, self.again) = (0, 0, 0, None);
-        (self.handed_bytes, self.held_since) = (0, None);
+        (self.handed_bytes, self.held_since, self.large) = (0, None, 0);
     }
 
     /// Returns the number of pending commands and their size in bytes.
@@ -463,6 +490,10 @@ impl Writes {
         if let Some(pending) = self.queue.remove(index) {
             self.bytes -= pending.batch.bytes();
             self.commands -= pending.tickets.len();
+            if pending.is_large {
+                self.large -= Intake::weight(1, pending.batch.bytes());
+            }
+
             if index < self.handed {
                 self.handed -= 1;
                 self.handed_bytes -= pending.batch.bytes();

@@ -47,6 +47,10 @@ impl SlowStart {
         self.window
     }
 
+    pub(crate) const fn target(&self) -> Duration {
+        self.target
+    }
+
     /// Returns the time until which a batch may wait for the window, if it has waited `since` then. If it were sent later,
     /// it might time out.
     pub(crate) fn wait_until(&self, since: Instant) -> Instant {
