@@ -10,15 +10,16 @@ use crate::{CommitInfo, Instant, Message, Position, ReplicatedLog, StateMachine}
 
 /// Number of heartbeats in a row that may be left out. Only heartbeats renew a lease, and carry the facts of the leader.
 const OMITTED_MAX: u8 = 2;
-/// Longest time since the last heartbeat was due. After a pause of the leader, the entries may be old news.
-const RECENT: Duration = Duration::from_millis(100);
 
 /// State of a log among busy ones.
 #[derive(Debug, Default)]
 pub(super) struct Crowd {
     is_there: bool,
     /// Time at which the last heartbeat was due, and the last log index then.
-    last: (Instant, Position),
+    last: Option<(Instant, Position)>,
+    /// Shortest time between two of them so far, which is the interval of the log.
+    interval: Option<Duration>,
+
     omitted: u8,
 }
 
@@ -44,10 +45,17 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// heard each other within that time. So a slow disk or a full link only brings the heartbeats back.
     pub(super) fn omits_heartbeats(&mut self, now: Instant) -> bool {
         let crowd = &mut self.crowd;
-        let (since, before) = core::mem::replace(&mut crowd.last, (now, self.log.status().last));
+        let Some((since, before)) = crowd.last.replace((now, self.log.status().last)) else {
+            return false;
+        };
+        let (gap, interval) = (now.since(since), crowd.interval);
+        crowd.interval = Some(interval.map_or(gap, |interval| interval.min(gap)));
+        // After a pause, the entries may be old news. An election timeout lasts three intervals.
+        let is_on_time = interval.is_some_and(|interval| gap <= interval * 3 / 2);
+
         let omits = crowd.is_there
             && crowd.omitted < OMITTED_MAX
-            && now.since(since) <= RECENT
+            && is_on_time
             && self.log.peers().iter().all(|peer| peer.matched > before);
         crowd.omitted = if omits { crowd.omitted + 1 } else { 0 };
         omits

@@ -8,6 +8,8 @@ fn sent(is_crowded: bool, steps: &[(u64, u64, u64)]) -> Vec<bool> {
     let mut bench = Bench::new();
     bench.replica.set_crowded(is_crowded);
     bench.order(Order::Lead(1)).order(Order::Beat);
+    // These show the interval.
+    bench.after(50).after(50).seen();
     let step = |&(millis, last, matched): &(u64, u64, u64)| {
         bench
             .order(Order::Last(last))
@@ -31,7 +33,7 @@ fn confirmed_entries_stand_for_two_of_three_heartbeats() {
 
 #[test]
 fn a_heartbeat_leaves_unless_a_recent_entry_is_confirmed() {
-    let (slow_peer, no_entry, pause) = ((50, 9, 5), (50, 5, 5), (101, 9, 9));
+    let (slow_peer, no_entry, pause) = ((50, 9, 5), (50, 5, 5), (76, 9, 9));
     for step in [slow_peer, no_entry, pause] {
         assert_eq!(sent(true, &[(50, 5, 1), step]), [false, true], "{step:?}");
     }

@@ -142,10 +142,9 @@ impl State {
             bandwidth,
         );
         let parts = Arc::new(starting.await?);
-        for name in &parts.found {
+        for name in parts.journal.directory.logs()? {
             self.logs.on_stored(name.as_str());
         }
-
         let present = lock(&self.config);
         for (id, address) in present
             .peers

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{ClusterId, Incarnation, Life, NodeId};
-use quorate_host::{LogName, Settings, open_beside_first_log};
+use quorate_host::{Settings, open_beside_first_log};
 use quorate_journal::JournalError;
 use quorate_transport::{
     CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,
@@ -40,8 +40,6 @@ const COMPACTION_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct SharedParts {
     /// Cluster of the named logs.
     pub(crate) cluster: ClusterId,
-    /// Logs that were on disk at the start.
-    pub(crate) found: Vec<LogName>,
     pub(crate) clocks: Clocks,
     pub(crate) journal: Arc<SharedWriter>,
     pub(crate) journal_check: Checked,
@@ -68,15 +66,9 @@ impl SharedParts {
             let (opened, cluster) =
                 open_beside_first_log(open()?, &first, &settings, environment())?;
             let identity = (opened.journal.incarnation(), opened.journal.life());
-            let found = opened.directory.logs()?;
-            Ok::<_, JournalError>((
-                SharedWriter::start(opened, failure)?,
-                identity,
-                cluster,
-                found,
-            ))
+            Ok::<_, JournalError>((SharedWriter::start(opened, failure)?, identity, cluster))
         });
-        let (journal, identity, cluster, found) = opening.await?;
+        let (journal, identity, cluster) = opening.await?;
         let (journal, router, clocks) = (Arc::new(journal), Router::new(), Clocks::new());
         let checker = FileChecker::start().map_err(StartError::Thread)?;
         let mut bound = transport_config(config);
@@ -118,7 +110,6 @@ impl SharedParts {
             tending: (stop, tokio::spawn(tending.in_current_span())),
             bandwidth,
             cluster,
-            found,
             clocks,
             journal,
             checker,

@@ -212,7 +212,6 @@ impl World<'_> {
             self.trace.mark("entries stood for a heartbeat");
             rested_in.get_or_insert(status.epoch);
         }
-
         if is_resting {
             self.trace.mark("a log rested");
             rested_in.get_or_insert(status.epoch);

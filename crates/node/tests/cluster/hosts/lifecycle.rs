@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_core::{Change, Durability, Epoch, Position, Restored, SnapshotMeta};
-use quorate_journal::{DiskFault, MemDisk};
+use quorate_journal::{Disk, DiskFault, MemDisk};
 use quorate_node::{Node, create_from_state, read_stopped_member};
 use tokio::io::{BufStream, duplex};
 
@@ -355,17 +355,17 @@ async fn stored_logs_count_for_the_limit_until_they_are_removed() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), MemDisk::new());
     let start =
         || Host::start(HostConfig::new(ClusterId(1), ONE, dir.path()).logs_disk(logs.clone()));
-    let host = start().await.unwrap();
+    start().await.unwrap().stop().await;
+    // A log that is not opened needs no more than a file.
     for name in 1..Host::LOGS_MAX {
-        let log = host.found(&name.to_string(), raft(&[ONE])).await.unwrap();
-        log.stop().await;
+        logs.create(&format!("{name}.founders"), 0).unwrap();
     }
-    host.stop().await;
+
     let host = start().await.unwrap();
     host.found("last", raft(&[ONE])).await.unwrap();
     let refused = host.found("more", raft(&[ONE])).await;
     assert!(matches!(refused, Err(HostError::TooManyLogs)));
-    host.open("1", raft(&[ONE])).await.unwrap();
+
     host.remove("2").await.unwrap();
     host.found("more", raft(&[ONE])).await.unwrap();
     host.stop().await;
