@@ -244,7 +244,7 @@ impl<D: Disk> Admission<D> {
         self.advance(now)?;
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
-        outcome.accepted = accepted && self.ending.is_none() && self.own.record.covers(&wanted);
+        outcome.accepted = accepted && self.ending.is_none() && self.own.record.covers(&wanted, id);
         Ok(outcome)
     }
 

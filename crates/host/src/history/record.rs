@@ -277,14 +277,16 @@ impl Record {
         replaced.map(|(id, _)| *id).collect()
     }
 
-    /// Returns `true` if this record has the standing and the admissions of `wanted`.
+    /// Returns `true` if this record has the standing and the admissions of `wanted`, and its start of `peer`.
     ///
-    /// Only these must be durable before a message is accepted. So a directory of an older release
-    /// goes on although its disk has no room for the record.
-    pub(super) fn covers(&self, wanted: &Self) -> bool {
+    /// Only these must be durable before a message of that peer is accepted. A directory of an older
+    /// release knows no starts, and goes on although its disk has no room for the record.
+    pub(super) fn covers(&self, wanted: &Self, peer: NodeId) -> bool {
+        let start = |record: &Self| record.peers.get(&peer).map_or(Life::ZERO, |it| it.start);
         let admission = |known: &KnownDisk| (known.admission, known.disk);
         let mut peers = wanted.peers.iter();
         self.standing == wanted.standing
+            && [Life::ZERO, start(wanted)].contains(&start(self))
             && peers.all(|(id, known)| self.peers.get(id).map(admission) == Some(admission(known)))
     }
 }

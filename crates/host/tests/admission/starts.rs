@@ -21,6 +21,19 @@ fn a_member_without_syncs_keeps_its_vote_over_a_boot_only_after_a_clean_stop() {
     assert_eq!(votes, [true, false]);
 }
 
+/// It would count what that start confirms, and later accept a copy of the directory from before it.
+#[test]
+fn a_start_of_a_peer_is_accepted_only_once_it_is_recorded() {
+    let [mut full, mut peer] = founded();
+    full.disk.set_copy_on_write(true);
+    full.disk.set_capacity(Some(0));
+    assert!(full.meet(&mut peer).accepted, "this start is known");
+    peer.start().unwrap();
+    assert!(!full.meet(&mut peer).accepted);
+    full.disk.set_capacity(None);
+    assert!(full.meet(&mut peer).accepted);
+}
+
 #[test]
 fn a_later_start_in_the_log_restarts_only_a_member_that_can_store_its_number() {
     let (mut stored, later) = (Member::new(1, &[1]), Life(9_000_000));
