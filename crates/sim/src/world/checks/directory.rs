@@ -49,7 +49,7 @@ pub(in crate::world) struct Facts {
     pub must_be_kept: bool,
     /// `true` once a start has had the permission to set its records aside.
     pub may_lose_records: bool,
-    /// `true` if it has stored that it is the only voter, and if it has ever been that.
+    /// `true` if it has stored that it is the only voter, and if it has ever been the only new one.
     pub is_alone: bool,
     pub was_alone: bool,
     /// `true` once its admission has seen a change of members, or accepted one that is no founder.
@@ -203,8 +203,10 @@ impl World<'_> {
     pub(in crate::world) fn note_voters(&mut self, at: At) {
         let (configured, facts) = (self.running(at).state.status.configured, &self[at].facts);
         if configured != facts.configured || facts.last_start == self.now {
+            // Also in a joint configuration, whose successor it could have committed by itself since.
+            let is_last = self.running(at).engine.configuration().voters() == [self.id_of(at)];
             let (is_alone, facts) = (self.is_only_voter(at), &mut self[at].facts);
-            facts.was_alone |= is_alone;
+            facts.was_alone |= is_last;
             facts.is_alone &= is_alone;
         }
     }
