@@ -64,7 +64,6 @@ impl<D: Disk> Admission<D> {
         {
             return false;
         }
-        self.reported.remove(&id);
         self.own.record.forget_starts();
         self.learn_from(other);
         true

@@ -244,8 +244,21 @@ impl<D: Disk> Admission<D> {
         self.advance(now)?;
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
-        outcome.accepted = accepted && self.ending.is_none() && self.own.record.covers(&wanted, id);
+        outcome.accepted = accepted && self.ending.is_none() && self.has_recorded(&wanted, id);
         Ok(outcome)
+    }
+
+    /// Returns `true` if all is durable that accepting `peer` needs of the `wanted` record.
+    /// Otherwise logs why that peer is refused.
+    fn has_recorded(&mut self, wanted: &Record, peer: NodeId) -> bool {
+        let is_recorded = self.own.record.covers(wanted, peer);
+        if is_recorded {
+            self.reported.remove(&peer);
+        } else {
+            let text = "its disk id or its start cannot be recorded: free some space on this member's disk";
+            self.report(peer, text.to_owned());
+        }
+        is_recorded
     }
 
     /// Notes that peer `id` has dialled this member. Call it before [`Self::meet`].

@@ -153,11 +153,7 @@ impl<D: Disk> Admission<D> {
         }
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
-        outcome.accepted = self.own.record.covers(&wanted, id);
-        if !outcome.accepted {
-            let text = "its disk id cannot be recorded: free some space on this member's disk";
-            self.report(id, text.to_owned());
-        }
+        outcome.accepted = self.has_recorded(&wanted, id);
         Ok(outcome)
     }
 
