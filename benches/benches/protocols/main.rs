@@ -44,7 +44,9 @@ fn main() {
         Some(&|| in_memory.stop()),
     );
     drop(in_memory);
-    (suite.turns, suite.iterations_min) = (1, 16);
+    // A turn of four commits for each client has the rate of a longer one, but meets fewer stalls
+    // of the disk than the trimming removes.
+    (suite.row_time, suite.turns, suite.iterations_min) = (Duration::from_secs(2), 1, 4);
     let with_fsync = clusters(Durability::Fsync);
     suite.compare(
         "clusters with fsync",
