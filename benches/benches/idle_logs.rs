@@ -9,16 +9,15 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use quorate_benches::cluster::Tally;
+use quorate_benches::cluster::{Tally, VOTERS};
 use quorate_benches::journal::directory;
 use quorate_benches::raw::{Usage, disk, memory};
-use quorate_core::{ClusterId, NodeId};
+use quorate_core::ClusterId;
 use quorate_node::{Host, HostConfig, LogConfig, Node};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tokio::task::JoinSet;
 
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Time after which tokio has ended the threads that opened the logs.
 const SETTLING: Duration = Duration::from_secs(17);
 const MEASURED: Duration = Duration::from_secs(10);

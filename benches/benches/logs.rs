@@ -3,7 +3,6 @@
 //!
 //! With the argument `founding`, it measures the time until 250 and 1,000 new logs all serve instead.
 //!
-
 //! The benchmark creates its directories in the current one, or in `QUORATE_BENCH_DIR`.
 
 mod suite;
@@ -33,10 +32,8 @@ fn founding(runtime: &Runtime) {
         runtime.block_on(logs.stop());
         took.as_secs_f64()
     });
-    let (mut table, rows) = (
-        Comparison::default(),
-        Row::each(&["250 logs", "1,000 logs"], times),
-    );
+    let mut table = Comparison::default();
+    let rows = Row::each(&["250 logs", "1,000 logs"], times);
     table.push("founding", Unit::Time("s"), rows);
     print!("{table}");
 }

@@ -10,20 +10,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_benches::cluster::{Service, closed_count, join, leader};
+use quorate_benches::cluster::{Nodes, Service, VOTERS, closed_count};
 use quorate_benches::journal::directory;
 use quorate_benches::workloads::Workload;
-use quorate_core::{
-    ApplyContext, ClusterId, Durability, NodeId, TypedStateMachine, encode_command,
-};
-use quorate_node::{Node, NodeConfig};
+use quorate_core::{ApplyContext, Durability, TypedStateMachine, encode_command};
+use quorate_node::Node;
 use quorate_raft::{Raft, RaftConfig};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
 use self::suite::Suite;
-
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Counters(BTreeMap<String, u64>);
@@ -68,20 +64,13 @@ fn main() {
     let mut suite = Suite::new(Duration::from_secs(1));
     (suite.row_time, suite.turn) = (Duration::from_secs(6), Duration::from_millis(20));
     for durability in [Durability::Fsync, Durability::Memory] {
-        let (dir, mut members) = (directory(), Vec::new());
-        for id in VOTERS {
-            let config = match durability {
-                Durability::Memory => NodeConfig::in_memory(ClusterId(7), id),
-                _ => NodeConfig::new(ClusterId(7), id, dir.path().join(id.to_string())),
-            };
-            let raft = RaftConfig::for_voters(&VOTERS);
-            let start = |config| Node::start::<Raft>(config, raft, Counters::default);
-            runtime.block_on(join(&mut members, config, start));
-        }
-        let node = runtime.block_on(leader(&members));
+        let (dir, raft) = (directory(), || RaftConfig::for_voters(&VOTERS));
+        let configs = VOTERS.map(|id| Nodes::config(id, durability, dir.path()));
+        let start = |config| Node::start::<Raft>(config, raft(), Counters::default);
+        let nodes = runtime.block_on(Nodes::start_each(configs.into(), start));
         for clients in [64, 1024] {
             let both = [("no check", false), ("execute", true)].map(|(name, checks)| {
-                let (node, commits) = (node.clone(), clients as u64);
+                let (node, commits) = (nodes.leader().clone(), clients as u64);
                 let leader = Leader { node, checks };
                 Workload::new(name, commits, move |iterations| {
                     runtime.block_on(closed_count(&leader, clients, 0, iterations * commits))
@@ -90,9 +79,7 @@ fn main() {
             let group = format!("typed {durability}");
             suite.compare(&group, &format!("{clients} clients"), both.into());
         }
-        for member in members {
-            runtime.block_on(member.stop());
-        }
+        runtime.block_on(nodes.stop());
     }
     suite.finish();
 }

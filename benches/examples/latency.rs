@@ -10,7 +10,6 @@
 
 use std::error::Error;
 use std::path::Path;
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;

@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use quorate_benches::cluster::{Service, Tally, join, leader};
-use quorate_benches::journal::directory;
-use quorate_core::{ClusterId, NodeId, ReplicationMode, RequestError};
+use quorate_benches::cluster::{Nodes, Service, Tally, VOTERS};
+use quorate_core::{Durability, NodeId, ReplicationMode, RequestError};
 use quorate_load::Latency;
 use quorate_node::{Node, NodeConfig};
 use quorate_raft::{Raft, RaftConfig};
@@ -15,84 +14,64 @@ use quorate_replication::{Learner, LearnerConfig, Linked, LinkedConfig};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Time limit for an election, and for members to catch up.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Members with Raft that sync their writes.
-pub(crate) struct Cluster {
-    /// The voters, then the learners.
-    pub(crate) members: Vec<Node<Tally>>,
-    /// The leader at the start.
-    pub(crate) leader: Node<Tally>,
-    _dir: TempDir,
+/// Starts three voters with Raft that sync their writes, and this number of learners.
+pub(crate) async fn start(mode: ReplicationMode, learners: u64, dir: &TempDir) -> Nodes {
+    let learners: Vec<_> = (4..4 + learners).map(NodeId).collect();
+    let configs = VOTERS.iter().chain(&learners).map(|id| {
+        let mut config = Nodes::config(*id, Durability::Fsync, dir.path());
+        config.replica.request_timeout = Duration::from_secs(30);
+        config
+    });
+    let start = async |config: NodeConfig| {
+        let (id, learners) = (config.id, learners.clone());
+        if learners.contains(&id) {
+            let log = move |life| LearnerConfig::new(id, life, &VOTERS, &learners);
+            return Node::start_with::<Learner<Raft>>(config, log, Tally::default).await;
+        }
+        let raft = RaftConfig {
+            // Elections must work with a delay of 100 ms on every link.
+            election_timeout: Duration::from_secs(1),
+            heartbeat_interval: Duration::from_millis(100),
+            seed: id.get(),
+            ..RaftConfig::new(id, &VOTERS)
+        };
+        let log = move |life| LinkedConfig {
+            learners,
+            ..LinkedConfig::new(raft, id, life, &VOTERS, mode)
+        };
+        Node::start_with::<Linked<Raft>>(config, log, Tally::default).await
+    };
+    let nodes = timeout(TIMEOUT, Nodes::start_each(configs.collect(), start));
+    nodes.await.expect("a member leads")
 }
 
-impl Cluster {
-    /// Starts three voters and this number of learners.
-    pub(crate) async fn start(mode: ReplicationMode, learners: u64) -> Self {
-        let (dir, mut members) = (directory(), Vec::new());
-        let learners: Vec<_> = (4..4 + learners).map(NodeId).collect();
-        for &id in VOTERS.iter().chain(&learners) {
-            let mut config = NodeConfig::new(ClusterId(1), id, dir.path().join(id.to_string()));
-            config.replica.request_timeout = Duration::from_secs(30);
-            let learners = learners.clone();
-            if learners.contains(&id) {
-                let log = move |life| LearnerConfig::new(id, life, &VOTERS, &learners);
-                let start = |config| Node::start_with::<Learner<Raft>>(config, log, Tally::default);
-                join(&mut members, config, start).await;
-                continue;
-            }
-            let raft = RaftConfig {
-                // Elections must work with a delay of 100 ms on every link.
-                election_timeout: Duration::from_secs(1),
-                heartbeat_interval: Duration::from_millis(100),
-                seed: id.get(),
-                ..RaftConfig::new(id, &VOTERS)
-            };
-            let log = move |life| LinkedConfig {
-                learners,
-                ..LinkedConfig::new(raft, id, life, &VOTERS, mode)
-            };
-            let start = |config| Node::start_with::<Linked<Raft>>(config, log, Tally::default);
-            join(&mut members, config, start).await;
+/// Waits until all members have applied the same entries. Returns `true` if they have in time,
+/// and their states are equal.
+pub(crate) async fn settles(nodes: &Nodes) -> bool {
+    let is_settled = || {
+        let statuses = nodes
+            .members()
+            .iter()
+            .map(|it| it.status().borrow().clone());
+        let statuses: Vec<_> = statuses.collect();
+        let last = statuses.iter().map(|status| status.log.last).max();
+        statuses.iter().all(|status| Some(status.applied) == last)
+    };
+    let began = Instant::now();
+    while !is_settled() {
+        if began.elapsed() > TIMEOUT {
+            return false;
         }
-        let leader = timeout(TIMEOUT, leader(&members[..VOTERS.len()])).await;
-        Self {
-            leader: leader.expect("a member leads"),
-            members,
-            _dir: dir,
-        }
+        sleep(Duration::from_millis(20)).await;
     }
-
-    /// Waits until all members have applied the same entries. Returns `true` if they have in time,
-    /// and their states are equal.
-    pub(crate) async fn settles(&self) -> bool {
-        let is_settled = || {
-            let statuses = self.members.iter().map(|it| it.status().borrow().clone());
-            let statuses: Vec<_> = statuses.collect();
-            let last = statuses.iter().map(|status| status.log.last).max();
-            statuses.iter().all(|status| Some(status.applied) == last)
-        };
-        let began = Instant::now();
-        while !is_settled() {
-            if began.elapsed() > TIMEOUT {
-                return false;
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-        let mut digests = Vec::new();
-        for member in &self.members {
-            digests.push(member.digest().await.expect("it runs"));
-        }
-        digests.iter().all(|digest| *digest == digests[0])
+    let mut digests = Vec::new();
+    for member in nodes.members() {
+        digests.push(member.digest().await.expect("it runs"));
     }
-
-    pub(crate) async fn stop(self) {
-        for member in &self.members {
-            member.stop().await;
-        }
-    }
+    digests.iter().all(|digest| *digest == digests[0])
 }
 
 /// Clients that spread over some members. They repeat a rejected command.

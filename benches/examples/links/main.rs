@@ -13,6 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use quorate_benches::cluster::{closed_count, closed_loop};
+use quorate_benches::journal::directory;
 use quorate_core::{NodeId, ReadLevel, ReplicationMode};
 use quorate_load::comparison::{Comparison, Row, Unit};
 use quorate_load::rounds::{Ratio, alternate};
@@ -20,7 +21,7 @@ use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
-use self::cluster::{Clients, Cluster};
+use self::cluster::{Clients, settles, start};
 
 fn main() -> ExitCode {
     let runtime = Runtime::new().expect("a runtime starts");
@@ -61,8 +62,9 @@ fn delay(runtime: &Runtime, modes: &[ReplicationMode]) -> bool {
         "{DELAY:?} on every link and way, {CLIENTS} clients, commands of {BYTES} B, 3 members, raft, fsync; medians of {ROUNDS} rounds"
     );
     let rate = async |mode, is_delayed: bool| {
-        let cluster = Cluster::start(mode, 0).await;
-        for (own, member) in (1..).zip(&cluster.members) {
+        let dir = directory();
+        let cluster = start(mode, 0, &dir).await;
+        for (own, member) in (1..).zip(cluster.members()) {
             for peer in (1..=3).filter(|peer| is_delayed && *peer != own) {
                 let fault = LinkFault::delay(DELAY);
                 member
@@ -70,10 +72,10 @@ fn delay(runtime: &Runtime, modes: &[ReplicationMode]) -> bool {
                     .set(NodeId(peer), TrafficDirection::Out, fault);
             }
         }
-        let clients = Clients::of([cluster.leader.clone()]);
+        let clients = Clients::of([cluster.leader().clone()]);
         // This load lets the send window adapt to the delay.
         closed_loop(&clients, CLIENTS, BYTES, LASTS / 4).await;
-        let clients = Clients::of([cluster.leader.clone()]);
+        let clients = Clients::of([cluster.leader().clone()]);
         let rate = closed_loop(&clients, CLIENTS, BYTES, LASTS).await;
         cluster.stop().await;
         rate * clients.outcomes().acknowledged_share()
@@ -99,18 +101,19 @@ async fn learners() -> bool {
         "bytes that the leader hands to its sockets, 32 MB in commands of 4 KiB, 3 members, raft, mixed, fsync"
     );
     let measure = async |learners| {
-        let cluster = Cluster::start(ReplicationMode::Mixed, learners).await;
+        let dir = directory();
+        let cluster = start(ReplicationMode::Mixed, learners, &dir).await;
         let sent = || {
             cluster
-                .leader
+                .leader()
                 .links()
                 .iter()
                 .map(|link| link.bytes_sent)
                 .sum::<u64>()
         };
-        let (before, clients) = (sent(), Clients::of([cluster.leader.clone()]));
+        let (before, clients) = (sent(), Clients::of([cluster.leader().clone()]));
         closed_count(&clients, CLIENTS, BYTES, (32 << 20) / BYTES as u64).await;
-        let equal = cluster.settles().await;
+        let equal = settles(&cluster).await;
         let megabytes = (sent() - before) as f64 / 1e6;
         cluster.stop().await;
         (megabytes, equal)
@@ -133,25 +136,26 @@ async fn switch() -> bool {
     println!(
         "every link directed anew every {EVERY:?} for {LASTS:?}, {CLIENTS} clients on all 3 members, raft, fsync"
     );
-    let cluster = Cluster::start(ReplicationMode::Push, 0).await;
+    let dir = directory();
+    let cluster = start(ReplicationMode::Push, 0, &dir).await;
     let turn = async {
         for turn in 0.. {
             let modes = ReplicationMode::ALL.into_iter().cycle().skip(turn);
-            for (member, mode) in cluster.members.iter().zip(modes) {
+            for (member, mode) in cluster.members().iter().zip(modes) {
                 // If the queue is full, this change is skipped.
                 let _ = member.set_replication_mode(None, mode);
             }
             sleep(EVERY).await;
         }
     };
-    let clients = Clients::of(cluster.members.clone());
+    let clients = Clients::of(cluster.members());
     let rate = tokio::select! {
         rate = closed_loop(&clients, CLIENTS, 1 << 10, LASTS) => rate,
         () = turn => unreachable!("the modes change until the load ends"),
     };
-    let equal = cluster.settles().await;
+    let equal = settles(&cluster).await;
     let applied = cluster
-        .leader
+        .leader()
         .read(ReadLevel::Linearizable, |tally, _| tally.commands());
     let applied = applied.await.expect("there is a leader");
     cluster.stop().await;

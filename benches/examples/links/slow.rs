@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_benches::cluster::closed_count;
+use quorate_benches::cluster::{Nodes, closed_count};
+use quorate_benches::journal::directory;
 use quorate_core::{ActiveMode, LinkStatus, NodeId, ReplicationMode};
 use quorate_load::Latency;
 use quorate_load::rounds::{LEGEND, Ratio, alternate, median};
@@ -12,7 +13,7 @@ use quorate_transport::{Lane, LinkFault, TrafficDirection};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
-use crate::cluster::{Clients, Cluster};
+use crate::cluster::{Clients, settles, start};
 use crate::verdict;
 
 /// Size of a command. It is large enough that `mixed` mode sends headers without bodies.
@@ -88,13 +89,14 @@ pub(crate) fn run(runtime: &Runtime, modes: &[ReplicationMode]) -> bool {
 }
 
 async fn measure(mode: ReplicationMode, is_slow: bool) -> Seen {
-    let cluster = Cluster::start(mode, 0).await;
-    let (clients, mut seen) = (Clients::of([cluster.leader.clone()]), Seen::default());
+    let dir = directory();
+    let cluster = start(mode, 0, &dir).await;
+    let (clients, mut seen) = (Clients::of([cluster.leader().clone()]), Seen::default());
     let load = closed_count(&clients, CLIENTS, BYTES, WRITES);
     if is_slow {
-        let leader = cluster.leader.status().borrow().log.leader;
+        let leader = cluster.leader().status().borrow().log.leader;
         let follower = NodeId(leader.map_or(1, NodeId::get) % 3 + 1);
-        let faults = cluster.leader.faults();
+        let faults = cluster.leader().faults();
         faults.set(follower, TrafficDirection::Out, LinkFault::bandwidth(SLOW));
         let run = async {
             load.await;
@@ -102,7 +104,7 @@ async fn measure(mode: ReplicationMode, is_slow: bool) -> Seen {
             sleep(2 * LinkLimits::default().behind_after).await;
             faults.clear(follower, TrafficDirection::Out);
             let began = Instant::now();
-            let equal = cluster.settles().await;
+            let equal = settles(&cluster).await;
             let caught_up = began.elapsed();
             restored(&cluster, follower).await;
             (caught_up, equal)
@@ -120,14 +122,14 @@ async fn measure(mode: ReplicationMode, is_slow: bool) -> Seen {
 }
 
 /// Returns the state of the leader's link to a member.
-async fn link(cluster: &Cluster, to: NodeId) -> LinkStatus {
-    let links = cluster.leader.replication_links().await.expect("it runs");
+async fn link(cluster: &Nodes, to: NodeId) -> LinkStatus {
+    let links = cluster.leader().replication_links().await.expect("it runs");
     let link = links.into_iter().find(|link| link.peer == to);
     link.expect("it is a peer")
 }
 
 /// Waits until the link is back in its first mode, up to a timeout, and for a few more readings.
-async fn restored(cluster: &Cluster, follower: NodeId) {
+async fn restored(cluster: &Nodes, follower: NodeId) {
     let end = Instant::now() + 5 * LinkLimits::default().restore_after;
     let is_behind = |link: LinkStatus| {
         [ReplicationMode::Mixed, ReplicationMode::Auto].contains(&link.direction)
@@ -140,10 +142,10 @@ async fn restored(cluster: &Cluster, follower: NodeId) {
 }
 
 /// Records the state of the link until it is cancelled.
-async fn watch(cluster: &Cluster, follower: NodeId, seen: &mut Seen) {
+async fn watch(cluster: &Nodes, follower: NodeId, seen: &mut Seen) {
     loop {
         let LinkStatus { flying, flow, .. } = link(cluster, follower).await;
-        let lanes = cluster.leader.links().into_iter();
+        let lanes = cluster.leader().links().into_iter();
         let bulk = lanes.filter(|lane| lane.peer == follower && lane.lane == Lane::Bulk);
         let waiting = bulk.map(|lane| lane.bytes_waiting as u64).sum();
         (seen.held, seen.socket) = (seen.held.max(flying), seen.socket.max(waiting));

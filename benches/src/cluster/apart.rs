@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_core::{ClusterId, NodeId};
+use quorate_core::Durability;
 use quorate_load::raw::calm;
 use quorate_node::{Node, NodeConfig};
 use tempfile::TempDir;
@@ -11,14 +11,13 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot::{self, error::RecvError};
 use tokio::task::JoinSet;
 
-use super::{Tally, closed_loop, current_thread, nodes};
+use super::{Nodes, Service, Tally, VOTERS, closed_loop, current_thread};
 use crate::cores::Contender;
 
 /// Three members with journals, and a client on the calling thread.
 pub struct Apart {
     client: Runtime,
-    members: Vec<Node<Tally>>,
-    leader: Node<Tally>,
+    nodes: Nodes,
 }
 
 impl Apart {
@@ -35,23 +34,14 @@ impl Apart {
         L::Config: Send + 'static,
     {
         let client = current_thread();
-        let voters: Vec<_> = (1..=3).map(NodeId).collect();
-        let mut members: Vec<Node<Tally>> = Vec::new();
-        for id in &voters {
-            let mut config = NodeConfig::new(ClusterId(7), *id, dir.path().join(id.to_string()));
+        let configs = VOTERS.map(|id| {
+            let mut config = Nodes::config(id, Durability::Fsync, dir.path());
             config.pace.sync_here_max = sync_here_max;
-            let log = L::config(*id, &voters);
-            client.block_on(nodes::join(&mut members, config, |config| {
-                start::<L>(config, log)
-            }));
-        }
-        let leader = client.block_on(nodes::leader(&members));
+            config
+        });
+        let nodes = client.block_on(Nodes::start_each(configs.into(), start::<L>));
         client.block_on(calm(dir.path()));
-        Self {
-            client,
-            members,
-            leader,
-        }
+        Self { client, nodes }
     }
 
     /// Lets each of `clients` commit a command of `payload` bytes `times` times, one after the other. Returns the time of each.
@@ -62,15 +52,14 @@ impl Apart {
         self.client.block_on(async {
             let mut all = JoinSet::new();
             for _ in 0..clients {
-                let leader = self.leader.clone();
+                let nodes = self.nodes.clone();
                 all.spawn(async move {
                     let mut took = Vec::with_capacity(times);
                     for _ in 0..times {
                         let command = vec![7; payload].into();
                         let begun = Instant::now();
-                        let applied = leader.propose(command).await;
+                        nodes.commit(command).await;
                         took.push(begun.elapsed());
-                        applied.expect("the leader stays");
                     }
                     took
                 });
@@ -84,27 +73,23 @@ impl Apart {
     /// # Panics
     /// If a command is not committed.
     pub fn rate(&self, clients: usize, payload: usize, time: Duration) -> f64 {
-        let rate = closed_loop(&self.leader, clients, payload, time);
+        let rate = closed_loop(&self.nodes, clients, payload, time);
         self.client.block_on(rate)
     }
 
     /// Stops all members.
     pub fn stop(self) {
-        self.client.block_on(async {
-            for member in &self.members {
-                member.stop().await;
-            }
-        });
+        self.client.block_on(self.nodes.stop());
     }
 }
 
 /// Starts a member on a new thread, which ends with the member.
-async fn start<L>(config: NodeConfig, log: L::Config) -> Result<Node<Tally>, RecvError>
+async fn start<L>(config: NodeConfig) -> Result<Node<Tally>, RecvError>
 where
     L: Contender + Send + 'static,
     L::Config: Send + 'static,
 {
-    let (tell, started) = oneshot::channel();
+    let ((tell, started), log) = (oneshot::channel(), L::config(config.id, &VOTERS));
     thread::spawn(move || {
         current_thread().block_on(async {
             let member = Node::start::<L>(config, log, Tally::default).await;

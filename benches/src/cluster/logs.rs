@@ -5,17 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, NodeId};
+
+use quorate_core::Durability;
 use quorate_load::raw::calm;
-use quorate_node::{Host, HostConfig, LogConfig, Node, NodeConfig};
+use quorate_node::{Host, HostConfig, LogConfig, Node};
 use quorate_raft::{Raft, RaftConfig};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use super::nodes::leader;
-use super::{Service, Tally};
-
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+use super::nodes::CLUSTER;
+use super::{Nodes, Service, Tally, VOTERS};
 
 /// Logs whose leaders take the commands in turn.
 #[derive(Clone, Debug)]
@@ -28,8 +27,7 @@ pub struct Logs {
 #[derive(Debug)]
 struct Running {
     hosts: Vec<Host>,
-    members: Vec<Vec<Node<Tally>>>,
-    leaders: Vec<Node<Tally>>,
+    logs: Vec<Nodes>,
     next: AtomicUsize,
 }
 
@@ -44,7 +42,7 @@ impl Logs {
         let (mut hosts, mut foundings) = (Vec::<Host>::new(), JoinSet::new());
         for id in VOTERS {
             let earlier = VOTERS.into_iter().zip(hosts.iter().map(Host::address));
-            let config = HostConfig::new(ClusterId(7), id, dir.path().join(id.to_string()));
+            let config = HostConfig::new(CLUSTER, id, dir.path().join(id.to_string()));
             let host = Host::start(config.peers(earlier)).await;
             hosts.push(host.expect("a host starts"));
         }
@@ -63,7 +61,9 @@ impl Logs {
             });
         }
         let (members, took) = (foundings.join_all().await, begun.elapsed());
-        (Self::led(hosts, members, dir).await, took)
+        calm(dir.path()).await;
+        let logs = members.into_iter().map(Nodes::led).collect();
+        (Self::new(hosts, logs).await, took)
     }
 
     /// Starts `count` logs of three separate nodes.
@@ -71,45 +71,33 @@ impl Logs {
     /// More than 16 get small segments and ten times the timeouts. With the defaults, 256 need 9 GiB of disk, and more than two cores
     /// for their heartbeats.
     pub async fn apart(count: usize, dir: &TempDir) -> Self {
-        let mut members = vec![Vec::<Node<Tally>>::new(); count];
-        for (number, members) in members.iter_mut().enumerate() {
-            for id in VOTERS {
-                let mut config =
-                    NodeConfig::new(ClusterId(7), id, dir.path().join(format!("{number}-{id}")));
-                let mut raft = RaftConfig {
-                    seed: number as u64,
-                    ..RaftConfig::for_voters(&VOTERS)
-                };
-                if count > 16 {
+        let start = |number: usize| {
+            let mut raft = RaftConfig::for_voters(&VOTERS);
+            let mut configs = VOTERS.map(|id| {
+                Nodes::config(id, Durability::Fsync, &dir.path().join(number.to_string()))
+            });
+            raft.seed = number as u64;
+            if count > 16 {
+                for config in &mut configs {
                     config.journal.segment_bytes = 1 << 20;
                     config.journal.record_bytes_max = 1 << 19;
                     config.journal.reserve_bytes = 1 << 16;
                     config.replica.command_bytes_max = 1 << 16;
-                    raft.election_timeout *= 10;
-                    raft.heartbeat_interval *= 10;
                 }
-                let earlier = members.iter().map(|member| member.address().to_owned());
-                config.peers = VOTERS.into_iter().zip(earlier).collect();
-                let member = Node::start::<Raft>(config, raft, Tally::default).await;
-                members.push(member.expect("a member starts: 256 logs need `ulimit -n 20000`"));
+                raft.election_timeout *= 10;
+                raft.heartbeat_interval *= 10;
             }
-        }
-        Self::led(Vec::new(), members, dir).await
+            let start = move |config| Node::start::<Raft>(config, raft.clone(), Tally::default);
+            Nodes::start_each(configs.into(), start)
+        };
+        let this = Self::new(Vec::new(), (0..count).map(start).collect()).await;
+        calm(dir.path()).await;
+        this
     }
 
-    async fn led(hosts: Vec<Host>, members: Vec<Vec<Node<Tally>>>, dir: &TempDir) -> Self {
-        calm(dir.path()).await;
-        let mut leaders = Vec::new();
-        for members in &members {
-            leaders.push(leader(members).await);
-        }
-        let running = Arc::new(Running {
-            hosts,
-            members,
-            leaders,
-            next: AtomicUsize::new(0),
-        });
-        let client = None;
+    async fn new(hosts: Vec<Host>, starting: JoinSet<Nodes>) -> Self {
+        let (logs, next) = (starting.join_all().await, AtomicUsize::new(0));
+        let (running, client) = (Arc::new(Running { hosts, logs, next }), None);
         Self { running, client }
     }
 
@@ -124,18 +112,18 @@ impl Logs {
         for host in &self.running.hosts {
             host.stop().await;
         }
-        for member in self.running.members.iter().flatten() {
-            member.stop().await;
+        for log in &self.running.logs {
+            log.clone().stop().await;
         }
     }
 }
 
 impl Service for Logs {
     async fn commit(&self, command: Bytes) {
-        let Running { leaders, next, .. } = &*self.running;
+        let Running { logs, next, .. } = &*self.running;
         let in_turn = || next.fetch_add(1, Ordering::Relaxed);
-        let leader = &leaders[self.client.unwrap_or_else(in_turn) % leaders.len()];
-        commit_surely(leader, command).await;
+        let log = &logs[self.client.unwrap_or_else(in_turn) % logs.len()];
+        commit_surely(log.leader(), command).await;
     }
 
     fn for_client(&self, number: usize) -> Self {

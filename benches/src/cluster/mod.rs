@@ -11,16 +11,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_core::NodeId;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
 pub use self::apart::Apart;
 pub use self::logs::Logs;
-pub use self::nodes::{Links, Nodes, join, leader};
+pub use self::nodes::{Links, Nodes};
 pub use self::tally::Tally;
 
 /// Numbers of clients to measure.
 pub const CLIENTS: [usize; 5] = [1, 64, 256, 1024, 4096];
+
+/// The voters of most clusters.
+pub const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A cluster that commits commands.
 pub trait Service: Clone + Send + Sync + 'static {

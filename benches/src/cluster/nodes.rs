@@ -1,6 +1,8 @@
 //! Cluster of Quorate nodes, connected over loopback or in memory.
 
 use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +19,8 @@ use tokio::time::sleep;
 
 use super::{Service, Tally};
 use crate::cores::Contender;
+
+pub(super) const CLUSTER: ClusterId = ClusterId(7);
 
 /// Connection between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +44,17 @@ impl fmt::Display for Links {
 }
 
 /// Members of a cluster in this process. Clients use the leader.
-#[derive(Clone, Debug)]
-pub struct Nodes {
-    members: Vec<Node<Tally>>,
-    leader: Node<Tally>,
+#[derive(Debug)]
+pub struct Nodes<S: StateMachine = Tally> {
+    members: Arc<[Node<S>]>,
+    leader: usize,
+}
+
+impl<S: StateMachine> Clone for Nodes<S> {
+    fn clone(&self) -> Self {
+        let members = Arc::clone(&self.members);
+        Self { members, ..*self }
+    }
 }
 
 impl Nodes {
@@ -98,75 +109,94 @@ impl Nodes {
             Links::Pipes => Some(MemoryNetwork::new()),
             Links::Direct => Some(MemoryNetwork::direct()),
         };
-        let mut members: Vec<Node<Tally>> = Vec::new();
-        for id in &voters {
-            let cluster = ClusterId(7);
-            let mut config = match durability {
-                Durability::Memory => NodeConfig::in_memory(cluster, *id),
-                _ => NodeConfig::new(cluster, *id, dir.path().join(id.to_string())),
-            };
-            config.journal.durability = durability;
+        let configs = voters.iter().map(|id| {
+            let mut config = Self::config(*id, durability, dir.path());
             if let Some(memory) = &memory {
                 config.network = Network::Memory(memory.clone());
                 config.listen = format!("member-{id}");
             }
-            let (own, all) = (*id, voters.clone());
-            let log = move |life| log(own, &all, life);
-            let start = |config| Node::start_with::<L>(config, log, Tally::default);
-            join(&mut members, config, start).await;
+            config
+        });
+        let start = |config: NodeConfig| {
+            let (id, voters) = (config.id, voters.clone());
+            Node::start_with::<L>(config, move |life| log(id, &voters, life), Tally::default)
+        };
+        Self::start_each(configs.collect(), start).await
+    }
+
+    /// Returns the default settings of member `id`, with a directory below `dir`.
+    pub fn config(id: NodeId, durability: Durability, dir: &Path) -> NodeConfig {
+        let mut config = match durability {
+            Durability::Memory => NodeConfig::in_memory(CLUSTER, id),
+            _ => NodeConfig::new(CLUSTER, id, dir.join(id.to_string())),
+        };
+        config.journal.durability = durability;
+        config
+    }
+}
+
+impl<S: StateMachine> Nodes<S> {
+    /// Starts a member for each of `configs`, whose ids count from 1, and waits until all know a
+    /// leader.
+    ///
+    /// # Panics
+    /// If a member does not start.
+    pub async fn start_each<E: fmt::Debug, F: Future<Output = Result<Node<S>, E>>>(
+        configs: Vec<NodeConfig>,
+        start: impl Fn(NodeConfig) -> F,
+    ) -> Self {
+        let mut members: Vec<Node<S>> = Vec::new();
+        for mut config in configs {
+            // The system chooses the ports, so an address is known only after the start.
+            let addresses = members.iter().map(|member| member.address().to_owned());
+            config.peers.extend((1..).map(NodeId).zip(addresses));
+            let (id, member) = (config.id, start(config).await);
+            let member = member.expect("a member starts: 256 logs need `ulimit -n 20000`");
+            for other in &members {
+                other.set_peer(id, member.address());
+            }
+            members.push(member);
         }
-        let leader = leader(&members).await;
-        Self { members, leader }
+        Self::led(members).await
+    }
+
+    /// Waits until every member knows a leader.
+    pub(super) async fn led(members: Vec<Node<S>>) -> Self {
+        loop {
+            let status = |member: &Node<S>| member.status().borrow().log;
+            let known = members.iter().all(|member| status(member).leader.is_some());
+            let leader = members
+                .iter()
+                .position(|it| status(it).role == RoleKind::Leader);
+            if let Some(leader) = leader.filter(|_| known) {
+                let members = members.into();
+                return Self { members, leader };
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Returns the members, in the order of their ids.
+    pub fn members(&self) -> &[Node<S>] {
+        &self.members
     }
 
     /// Returns the leader at the start.
-    pub fn leader(&self) -> &Node<Tally> {
-        &self.leader
+    pub fn leader(&self) -> &Node<S> {
+        &self.members[self.leader]
     }
 
     /// Stops all members.
     pub async fn stop(self) {
-        for member in &self.members {
+        for member in self.members() {
             member.stop().await;
         }
     }
 }
 
-/// Starts the next member with `start`, and tells it and the others each other's addresses, because
-/// the system chooses the ports. The ids of `members` count from 1.
-///
-/// # Panics
-/// If it does not start.
-pub async fn join<S: StateMachine, E: fmt::Debug, F: Future<Output = Result<Node<S>, E>>>(
-    members: &mut Vec<Node<S>>,
-    mut config: NodeConfig,
-    start: impl FnOnce(NodeConfig) -> F,
-) {
-    let addresses = members.iter().map(|member| member.address().to_owned());
-    config.peers.extend((1..).map(NodeId).zip(addresses));
-    let member = start(config).await.expect("a member starts");
-    for other in members.iter() {
-        other.set_peer(NodeId(members.len() as u64 + 1), member.address());
-    }
-    members.push(member);
-}
-
-/// Waits until every member knows a leader, and returns that.
-pub async fn leader<S: StateMachine>(members: &[Node<S>]) -> Node<S> {
-    loop {
-        let status = |member: &Node<S>| member.status().borrow().log;
-        let known = members.iter().all(|member| status(member).leader.is_some());
-        let leads = |member: &&Node<S>| status(member).role == RoleKind::Leader;
-        if let Some(leader) = members.iter().find(leads).filter(|_| known) {
-            return leader.clone();
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 impl Service for Nodes {
     async fn commit(&self, command: Bytes) {
-        self.leader.commit(command).await;
+        self.leader().commit(command).await;
     }
 }
 

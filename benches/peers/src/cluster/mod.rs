@@ -5,21 +5,22 @@
 //! depends on the system and the number of clients. All are compared with the better result of openraft.
 
 mod openraft;
-mod place;
 
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use quorate_benches::cluster::{CLIENTS, Links, Nodes, Service, closed_loop};
+use quorate_benches::cluster::{CLIENTS, Links, Nodes, Service, closed_loop, current_thread};
 use quorate_benches::comparison::{Comparison, Row, Unit};
 use quorate_core::Durability;
 use quorate_load::rounds::alternate;
 use quorate_paxos::Paxos;
 use quorate_raft::Raft;
 use tempfile::TempDir;
+use tokio::runtime::{Handle, Runtime};
 
 use self::openraft::Openraft;
-use self::place::Place;
+
 use crate::ranking::behind_best_peer;
 
 /// Parameters of the measurement.
@@ -51,7 +52,7 @@ struct Contender<'a> {
 impl<'a> Contender<'a> {
     fn new<S: Service>(
         name: [&'static str; 2],
-        place: &'a Place,
+        runtime: &'a Handle,
         service: &S,
         plan: &'a Plan,
     ) -> Self {
@@ -59,13 +60,21 @@ impl<'a> Contender<'a> {
         let rate = move |clients| {
             let time = Duration::from_millis(plan.millis);
             let (service, payload) = (service.clone(), plan.payload);
-            place.run(async move { closed_loop(&service, clients, payload, time).await })
+            run_on(runtime, async move {
+                closed_loop(&service, clients, payload, time).await
+            })
         };
         Self {
             name,
             rate: Box::new(rate),
         }
     }
+}
+
+/// Runs `work` on a thread of the runtime, and waits for its result.
+fn run_on<F: Future<Output: Send> + Send + 'static>(runtime: &Handle, work: F) -> F::Output {
+    let outcome = runtime.block_on(runtime.spawn(work));
+    outcome.expect("the work does not panic")
 }
 
 /// Measures everything and prints the table.
@@ -77,10 +86,16 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
         "three members in one process, memory only, {} B commands; in a runtime of several threads, and in one of one\n",
         plan.payload
     );
-    let places = [("threads", Place::threads()?), ("one", Place::one()?)];
+    let (threads, one) = (Runtime::new()?, current_thread());
+    let places = [
+        ("threads", threads.handle().clone()),
+        ("one", one.handle().clone()),
+    ];
+    // Heartbeats have to go on between two measurements. The thread ends with the process.
+    thread::spawn(move || one.block_on(std::future::pending::<()>()));
     let (mut contenders, mut clusters) = (Vec::new(), Vec::new());
     for (runtime, place) in &places {
-        let (raft, paxos, openraft) = place.run(async {
+        let (raft, paxos, openraft) = run_on(place, async {
             let dir = TempDir::new()?;
             let raft = Nodes::start::<Raft>(3, Durability::Memory, Links::Direct, &dir).await;
             let paxos = Nodes::start::<Paxos>(3, Durability::Memory, Links::Direct, &dir).await;
@@ -106,7 +121,7 @@ pub(crate) fn run(plan: &Plan) -> Result<()> {
     }
     print!("{table}");
     for (place, raft, paxos, openraft) in clusters {
-        place.run(async move {
+        run_on(place, async move {
             raft.stop().await;
             paxos.stop().await;
             openraft.stop().await
