@@ -8,10 +8,12 @@ use quorate_load::rounds::LEGEND;
 use quorate_load::table::Columns;
 use quorate_netsim::{Condition, ROOM, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{fastest, lossy_policy, millis, outage, rate, ties, with_speed};
+use crate::ranking::{fastest, lossy_policy, millis, outage, rate, speed, with_speed};
 
 /// Seeds for each policy and site. More would narrow the intervals, but somebody waits for them.
 const SEEDS: usize = 3;
+/// Share of the highest rate from which on a simpler policy is preferred.
+const NEARLY: f64 = 0.95;
 /// Largest number of sites.
 const SITES_MAX: usize = 9;
 
@@ -184,12 +186,13 @@ pub(crate) fn advise(arguments: &Arguments) -> Result<String, String> {
     Ok(lines.join("\n"))
 }
 
-/// Returns the simplest of the policies that are as good as the best, with its best leader.
+/// Returns the simplest of the policies that are nearly as fast as the best, with its best leader.
 fn choose<'a, 'b>(
     results: impl Iterator<Item = &'a (&'b str, Row)> + Clone,
 ) -> Option<&'a (&'b str, Row)> {
     let best = fastest(results.clone().map(|(_, row)| row))?;
-    let good = results.filter(|(_, row)| ties(row, best));
+    // Few seeds leave even large differences unclear, so a choice has to follow the estimate.
+    let good = results.filter(|(_, row)| speed(row, best).value() >= NEARLY);
     let order = safe_policies();
     let rank = |row: &Row| {
         order

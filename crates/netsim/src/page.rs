@@ -17,7 +17,7 @@ const INTRODUCTION: &str = "\
 This page shows which protocol and which replication mode is best on which network. `cargo xtask networks` prints it, with the same
 figures every time. [Choosing](../choosing.md) explains the results.
 
-The best policies are those within 5 % of the highest rate, among those that lose no write. In `partition`, they are those that serve
+The best policies lose no write, and are not shown to be slower than the fastest such one. In `partition`, they are those that serve
 clients again. Figures are medians of five seeds. [Ratios](../performance.md#ratios-and-verdicts) are to `raft/push`, with their 95 % confidence interval.";
 
 /// Rates that were measured on real servers, as [`REAL`] describes.

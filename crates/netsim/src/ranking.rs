@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use quorate_core::{Policy, Protocol, ReadLevel, WriteAck};
-use quorate_load::rounds::{Ratio, median};
+use quorate_load::rounds::{Ratio, Verdict, median};
 use quorate_load::table::Columns;
 use quorate_netsim::{Figures, OUTAGE_MAX, Row};
-
-/// Share of the highest rate from which on a policy counts as equally good.
-const TIE: f64 = 0.95;
 
 /// Returns the policy that acknowledges a write as soon as the primary has it.
 pub(crate) fn lossy_policy() -> Policy {
@@ -35,9 +32,9 @@ pub(crate) fn fastest<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Option<&'a
     rows.into_iter().max_by(|a, b| rate(a).total_cmp(&rate(b)))
 }
 
-/// Returns `true` if `row` is as good as `best`.
+/// Returns `true` unless the seeds show that `best` is faster than `row`, as `cargo bench` judges.
 pub(crate) fn ties(row: &Row, best: &Row) -> bool {
-    speed(row, best).value() >= TIE
+    speed(best, row).verdict() != Verdict::Higher
 }
 
 /// Returns the median of a time in milliseconds, with a decimal if there are less than ten.
