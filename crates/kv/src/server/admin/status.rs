@@ -71,12 +71,20 @@ impl StoreStatus {
 impl Status {
     /// Asks `node`, which was started with `policy`.
     pub(crate) async fn of(node: &Node<KvStore>, policy: Policy) -> Self {
-        // The digest is requested first, so that the status is at least as recent.
-        let digest = node.digest().await.ok();
-        let store = StoreStatus::of(node).await;
-        // A member that has stopped has neither.
-        let modes = node.replication_links().await.unwrap_or_default();
-        let progress = node.peers().await.unwrap_or_default();
+        // All at once, because each waits for a turn of the member, which is slow under overload.
+        let (digest, store, modes, progress) = tokio::join!(
+            node.digest(),
+            StoreStatus::of(node),
+            node.replication_links(),
+            node.peers(),
+        );
+        // A member that has stopped has none of them.
+        let (digest, modes, progress) = (
+            digest.ok(),
+            modes.unwrap_or_default(),
+            progress.unwrap_or_default(),
+        );
+        // This comes last, so that it is at least as recent as the digest.
         let status = node.status().borrow().clone();
         let first = modes.first().map(|link| link.direction);
         let common = first.filter(|first| modes.iter().all(|link| link.direction == *first));

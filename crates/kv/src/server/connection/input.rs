@@ -29,6 +29,8 @@ pub(crate) const READ_BYTES: usize = 16 << 10;
 const BUDGET_WAIT: Duration = Duration::from_secs(1);
 /// Size of the input that a connection may hold without taking it from the budget, in bytes.
 const FREE_INPUT_BYTES: usize = 64 << 10;
+/// Bytes that count for each argument beside its own, because a command with many short keys is no small one.
+const ARGUMENT_BYTES: usize = 32;
 
 /// Input of a connection.
 pub(crate) struct Input {
@@ -42,6 +44,10 @@ pub(crate) struct Input {
     pub(crate) admitted: AdmissionResult,
     /// `true` if the client has ever sent a command on data.
     pub(crate) asks_for_data: bool,
+    /// `true` after the first request with an immediate answer, such as `PING`.
+    has_greeted: bool,
+    /// Size of the last read from the socket, of its arguments and of the answers since, in bytes.
+    pub(crate) recent_bytes: usize,
 }
 
 impl Input {
@@ -54,6 +60,8 @@ impl Input {
             charged: 0,
             admitted: AdmissionResult::Served,
             asks_for_data: false,
+            has_greeted: false,
+            recent_bytes: 0,
         }
     }
 
@@ -63,8 +71,14 @@ impl Input {
         while requests.len() < ROUND_REQUESTS_MAX && weight < ROUND_WEIGHT_MAX {
             match self.scanner.next(&mut self.buffer) {
                 Ok(Some(frame)) => {
+                    self.recent_bytes += frame.count() * ARGUMENT_BYTES;
                     let (request, bytes) = self.request(frame);
-                    self.asks_for_data |= !matches!(request, Request::Alone(_));
+                    self.asks_for_data |= match request {
+                        Request::Alone(_) => false,
+                        // Many programs test a new connection with `PING`. More of them can be a load.
+                        Request::Ready(_) => std::mem::replace(&mut self.has_greeted, true),
+                        _ => true,
+                    };
                     requests.push(request);
                     weight += bytes;
                 }
@@ -208,11 +222,30 @@ mod tests {
     }
 
     #[test]
+    fn many_short_keys_count_as_a_large_request_also_when_they_are_refused() {
+        let retry_after = Duration::from_secs(1);
+        let long = format!("*201\r\n$4\r\nMSET\r\n{}", "$1\r\nk\r\n".repeat(200));
+        for admitted in [
+            AdmissionResult::Served,
+            AdmissionResult::Refused { retry_after },
+        ] {
+            let mut input = Input::new(&Limits::default(), ServerMetrics::default());
+            input.admitted = admitted;
+            input
+                .buffer
+                .extend_from_slice(format!("{long}GET k\n").as_bytes());
+            assert_eq!(input.take_round().0.len(), 2);
+            assert_eq!(input.recent_bytes, 203 * ARGUMENT_BYTES);
+        }
+    }
+
+    #[test]
     fn an_operator_is_told_from_a_client_by_what_it_asks() {
         let mut input = Input::new(&Limits::default(), ServerMetrics::default());
         for (asked, asks_for_data) in [
             ("HELLO 3\nCLIENT SETINFO LIB-NAME x\n", false),
             ("QUORATE STATUS\n", false),
+            ("PING\nQUORATE STATUS\n", false),
             ("PING\n", true),
             ("QUORATE STATUS\n", true),
         ] {

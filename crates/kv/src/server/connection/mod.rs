@@ -110,8 +110,6 @@ pub(crate) struct Connection<M> {
     backup: Option<Backup<KvSnapshot>>,
     /// Size of the answers since other tasks could last run, in bytes.
     worked: usize,
-    /// Size of the last read from the socket and of the answers since, in bytes.
-    recent_bytes: usize,
     input: Input,
     output: Output,
 }
@@ -154,7 +152,6 @@ impl<M: Member> Connection<M> {
             scan: None,
             listening: None,
             worked: 0,
-            recent_bytes: 0,
             backup: None,
             input,
             output: Output::default(),
@@ -260,7 +257,7 @@ impl<M: Member> Connection<M> {
                 }
                 () = woken(self.listening.as_ref()) => continue,
             }
-            let (asks_for_data, recent_bytes) = (self.input.asks_for_data, self.recent_bytes);
+            let (asks_for_data, recent_bytes) = (self.input.asks_for_data, self.input.recent_bytes);
             self.input.admitted = self
                 .shared
                 .admission
@@ -277,8 +274,8 @@ impl<M: Member> Connection<M> {
             }
             if let Some(read) = self.stream.read_now(&mut self.input.buffer).await {
                 self.output.excuse();
-                self.recent_bytes = read?;
-                return Ok(self.recent_bytes > 0);
+                self.input.recent_bytes = read?;
+                return Ok(self.input.recent_bytes > 0);
             }
         }
     }
@@ -311,7 +308,7 @@ impl<M: Member> Connection<M> {
     /// Queues an answer, and lets other tasks run after much work. Another thread encodes a large one.
     async fn reply(&mut self, answer: Answer) -> io::Result<()> {
         let (weight, protocol) = (answer.weight(), self.caller.protocol);
-        self.recent_bytes += weight + ANSWER_BYTES;
+        self.input.recent_bytes += weight + ANSWER_BYTES;
         if weight > 2 * WORK_BYTES {
             let encoded = spawn_blocking(move || {
                 let mut encoded = BytesMut::new();

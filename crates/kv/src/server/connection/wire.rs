@@ -154,6 +154,19 @@ impl Frame {
         }
     }
 
+    /// Returns the number of arguments, without parsing them.
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::Words(words) => words.len(),
+            Self::Array(array) => {
+                let line = length_line(&array[1..], ProtocolError::Arguments);
+                line.ok()
+                    .flatten()
+                    .map_or(0, |(count, _)| count.unsigned_abs() as usize)
+            }
+        }
+    }
+
     /// Returns the arguments, at least one. The first is the name.
     pub(crate) fn arguments(self) -> SmallVec<[Bytes; 6]> {
         match self {

@@ -16,8 +16,8 @@ use crate::workspace::Origin;
 
 /// Limit of the latency (p99) of admitted requests.
 ///
-/// A request waits for admission for at most 100 ms. A member admits no more than it completes in 250 ms, at the best rate of
-/// the last second. On a host that has become half as fast since, all of that takes twice as long.
+/// A request waits for admission for at most 250 ms. A member admits no more than it completes in
+/// 250 ms, at the best rate of the last second. The rest is for a host that has slowed down since.
 const BOUND: Duration = Duration::from_millis(700);
 /// Time limit for recovery: the admitted requests have to be completed first.
 const RECOVERY: Duration = Duration::from_secs(1);
