@@ -1,12 +1,12 @@
 //! The page that compares all policies.
 
-use quorate_core::{Protocol, ReplicationMode, WriteAck};
-use quorate_load::rounds::median;
+use quorate_core::{Policy, Protocol, ReplicationMode, WriteAck};
+use quorate_load::rounds::{Verdict, median};
 use quorate_load::table::{Columns, Table};
 use quorate_netsim::growth::{self, Size};
 use quorate_netsim::{Condition, Failure, Figures, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{fastest, lossy_policy, outage, rate, speed, ties, with_speed};
+use crate::ranking::{fastest, lossy_policy, outage, rate, speed, with_speed};
 
 /// Seeds for each policy under each condition, as the texts below say.
 pub(crate) const SEEDS: usize = 5;
@@ -17,7 +17,7 @@ const INTRODUCTION: &str = "\
 This page shows which protocol and which replication mode is best on which network. `cargo xtask networks` prints it, with the same
 figures every time. [Choosing](../choosing.md) explains the results.
 
-The best policies lose no write, and are not shown to be slower than the fastest such one. In `partition`, they are those that serve
+The best policies lose no write, and are equal within 5 % to the fastest such one, or the seeds leave that unclear. In `partition`, they are those that serve
 clients again. Figures are medians of five seeds. [Ratios](../performance.md#ratios-and-verdicts) are to `raft/push`, with their 95 % confidence interval.";
 
 /// Rates that were measured on real servers, as [`REAL`] describes.
@@ -145,21 +145,17 @@ fn summary(condition: &Condition, rows: &[Row]) -> Vec<String> {
     let safe = rows.iter().filter(is_safe);
     let best = fastest(safe.clone()).expect("a policy finds a leader");
     let is_partition = condition.failure == Failure::Partition;
-    let winners = safe.filter(|row| {
-        if is_partition {
-            return row.runs.iter().all(|run| run.outage.is_some());
-        }
-        ties(row, best)
-    });
-    let winners: Vec<_> = winners.map(|row| row.policy).collect();
-    let protocols = Protocol::ALL.map(|one| {
-        let wins = winners.iter().any(|policy| policy.protocol == one);
-        wins.then_some(one.name())
-    });
-    let modes = ReplicationMode::ALL.map(|one| {
-        let wins = winners.iter().any(|policy| policy.strategy == one);
-        wins.then_some(one.name())
-    });
+    let verdict = |row: &Row| match is_partition {
+        false => speed(row, best).verdict(),
+        true if row.runs.iter().all(|run| run.outage.is_some()) => Verdict::Equal,
+        true => Verdict::Lower,
+    };
+    let rows_with = |name, has: &dyn Fn(Policy) -> bool| {
+        let rows = safe.clone().filter(|row| has(row.policy));
+        (name, rows.map(verdict).collect())
+    };
+    let protocols = Protocol::ALL.map(|one| rows_with(one.name(), &|it| it.protocol == one));
+    let modes = ReplicationMode::ALL.map(|one| rows_with(one.name(), &|it| it.strategy == one));
     let Condition { name, about, .. } = *condition;
     let mut cells = vec![format!("[{name}](#{name})"), about.to_owned()];
     cells.extend([list(&protocols), list(&modes)]);
@@ -170,13 +166,18 @@ fn summary(condition: &Condition, rows: &[Row]) -> Vec<String> {
     cells
 }
 
-fn list(names: &[Option<&str>]) -> String {
-    let present: Vec<_> = names.iter().flatten().copied().collect();
-    if present.len() == names.len() {
-        "any".to_owned()
-    } else {
-        present.join(", ")
+/// Names the protocols or modes that are not beaten, given the verdicts of their rows against the best.
+pub(crate) fn list(all: &[(&str, Vec<Verdict>)]) -> String {
+    let ties = |verdicts: &[Verdict]| verdicts.contains(&Verdict::Equal);
+    if all.iter().all(|(_, verdicts)| ties(verdicts)) {
+        return "any".to_owned();
     }
+    let named = all.iter().filter_map(|(name, verdicts)| {
+        let is_beaten = verdicts.iter().all(|verdict| *verdict == Verdict::Lower);
+        let doubt = if ties(verdicts) { "" } else { " (unclear)" };
+        (!is_beaten).then(|| format!("{name}{doubt}"))
+    });
+    named.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the figures of all policies under one condition.

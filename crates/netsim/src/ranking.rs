@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{Policy, Protocol, ReadLevel, WriteAck};
-use quorate_load::rounds::{Ratio, Verdict, median};
+use quorate_load::rounds::{Ratio, median};
 use quorate_load::table::Columns;
 use quorate_netsim::{Figures, OUTAGE_MAX, Row};
 
@@ -30,11 +30,6 @@ pub(crate) fn speed(row: &Row, other: &Row) -> Ratio {
 /// Returns the row with the highest rate.
 pub(crate) fn fastest<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Option<&'a Row> {
     rows.into_iter().max_by(|a, b| rate(a).total_cmp(&rate(b)))
-}
-
-/// Returns `true` unless the seeds show that `best` is faster than `row`, as `cargo bench` judges.
-pub(crate) fn ties(row: &Row, best: &Row) -> bool {
-    speed(best, row).verdict() != Verdict::Higher
 }
 
 /// Returns the median of a time in milliseconds, with a decimal if there are less than ten.

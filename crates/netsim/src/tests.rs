@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use quorate_core::Policy;
+use quorate_load::rounds::Verdict::{Equal, Lower, Unclear};
 use quorate_netsim::{Condition, Figures, ROOM, growth, measure, measure_all};
 
 use crate::{Command, advice, chart, page};
@@ -220,9 +221,23 @@ fn acknowledgement_by_the_primary_alone_loses_writes() {
 #[test]
 fn page_names_the_winners_and_is_the_same_every_time() {
     let conditions = [named("far-lossy")];
-    let page = page::page(&conditions, &[], 1);
+    let page = page::page(&conditions, &[], page::SEEDS);
     assert!(page.contains("256 B | paxos | any |"), "{page}");
-    assert_eq!(page, page::page(&conditions, &[], 1));
+    assert_eq!(
+        page::page(&conditions, &[], 1),
+        page::page(&conditions, &[], 1)
+    );
+}
+
+#[test]
+fn a_policy_is_among_the_best_without_doubt_only_if_the_seeds_show_it() {
+    let all = [
+        ("a", vec![Lower, Equal]),
+        ("b", vec![Lower, Unclear]),
+        ("c", vec![Lower]),
+    ];
+    assert_eq!(page::list(&all), "a, b (unclear)");
+    assert_eq!(page::list(&all[..1]), "any");
 }
 
 #[test]
