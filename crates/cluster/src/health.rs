@@ -314,7 +314,13 @@ fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Opti
              up: if that stays so, rescue the log"
         )
     } else if live < needed {
-        format!("it needs {needed} live copies, and has {live}")
+        // A copy that is held back may wait for something that only an operator can bring about.
+        let held = |host: &NodeId| match &survey.heard.copy(*host, copy)?.condition {
+            Condition::Held(why) => Some(format!(". The copy on host {host} is closed: {why}")),
+            _ => None,
+        };
+        let held = log.hosts.iter().find_map(held).unwrap_or_default();
+        format!("it needs {needed} live copies, and has {live}{held}")
     } else if policy.protocol.is_consensus()
         || (policy.write_ack == WriteAck::Quorum && survey.catalog.is_managed)
     {

@@ -376,8 +376,11 @@ fn a_sole_voter_waits_for_an_heir_whose_copy_is_held() {
             "it waits for a quorum of the catalog".to_owned(),
         ))
     });
-    bench.run(1);
+    bench.run(2);
     assert!(!bench.keeper.serves(COPY));
+    let health = bench.keeper.health().to_string();
+    let reason = "and has 0. The copy on host 1 is closed: it waits for host 2";
+    assert!(health.contains(reason), "{health}");
 }
 
 #[test]
