@@ -73,6 +73,11 @@ impl Network {
         (self.now.blocked[one] >> other | self.now.blocked[other] >> one) & 1 == 1
     }
 
+    /// Returns `true` if any link of a member is cut. Faults name only the first members.
+    pub(crate) fn has_cut(&self, member: usize) -> bool {
+        member < HOSTS_MAX && (0..HOSTS_MAX).any(|other| self.is_cut(member, other))
+    }
+
     pub(crate) fn end(&mut self, index: usize) {
         self.on.retain(|(on, _)| *on != index);
         self.sum_up();

@@ -331,8 +331,8 @@ impl World<'_> {
         let facts = &cluster.logs[cluster.indexes[&CopyId::new(id, log.birth)]];
         let mut old = log.hosts.iter().filter(|it| !change.hosts.contains(it));
         let is_early = |host: &NodeId| {
-            let ran = cluster.places[index(*host)].ran;
-            ran.after(cluster.replace_after) > self.now.after(Duration::from_secs(1))
+            let heard = cluster.places[index(*host)].was_audible;
+            heard.after(cluster.replace_after) > self.now.after(Duration::from_secs(1))
         };
         let is_known = cluster
             .script

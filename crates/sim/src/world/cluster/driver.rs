@@ -167,7 +167,15 @@ impl World<'_> {
             self.show_copy(at);
         }
         let (member, now) = (self.hosts[host].member, self.now);
-        self.cluster_mut().places[member].ran = now;
+        let is_cut = self.network.has_cut(member);
+        let place = &mut self.cluster_mut().places[member];
+        (place.ran, place.was_cut) = (now, is_cut.then_some(now).or(place.was_cut));
+        if place
+            .was_cut
+            .is_none_or(|it| it.after(Duration::from_secs(1)) <= now)
+        {
+            place.was_audible = now;
+        }
         let one = &mut self.hosts[host];
         let driver = one.driver.as_mut().expect("the host runs");
         match &one.slots[0].running {

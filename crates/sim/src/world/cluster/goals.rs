@@ -57,7 +57,21 @@ impl World<'_> {
             .map(|it| it.quorum().is_ok_and(|it| it.reached(is_whole)));
         let has_copy = places.iter().any(|at| is_whole(self.id_of(*at)));
         let has_died = self.cluster().places.iter().any(|it| it.is_dead);
-        (self.cluster().logs[log].is_hit || has_died) && !(has_copy && quorums.all(|has| has))
+        let lacks_quorum = !(has_copy && quorums.all(|has| has));
+        ((self.cluster().logs[log].is_hit || has_died) && lacks_quorum)
+            || self.waits_for_dead_heir(log)
+    }
+
+    /// Returns `true` if the only voter of a log has stopped, and the host that a move was about to
+    /// give a vote is dead. The voter then cannot learn that its files are the latest.
+    fn waits_for_dead_heir(&self, log: usize) -> bool {
+        let cluster = self.cluster();
+        let is_dead = |host: &NodeId| cluster.places[index(*host)].is_dead;
+        let is_closed = |host: NodeId| self[self.place(index(host), log)].running.is_none();
+        let entry = cluster.truth.log_of(cluster.logs[log].copy);
+        entry.is_some_and(|it| {
+            matches!(it.hosts[..], [only] if is_closed(only)) && it.heirs.iter().any(is_dead)
+        })
     }
 
     /// Returns `true` if only an operator can bring a log to its goals.

@@ -77,6 +77,10 @@ struct Place {
     life: u64,
     /// Time of the last turn of its keeper.
     ran: Moment,
+    /// Time of the last such turn at which one of its links was cut.
+    was_cut: Option<Moment>,
+    /// Time of the last such turn that the others could notice: its links had had time to connect.
+    was_audible: Moment,
 }
 
 #[derive(Default)]

@@ -487,6 +487,8 @@ impl World<'_> {
                 Cue::PutBack,
                 wait(8),
                 Cue::Start(*heir),
+                // An order may have made this host the only voter of the catalog, too.
+                Cue::Rescue(host),
             ]);
         }
         Ok(())
