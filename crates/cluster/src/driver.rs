@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Configuration, NodeId, Policy, RoleKind, SnapshotFetch, Status, TypedStateMachine,
+    Change, Configuration, NodeId, Policy, Position, RoleKind, SnapshotFetch, Status,
+    TypedStateMachine,
 };
 
 use crate::catalog::{Catalog, CopyId};
+use crate::view::thresholds::STALL;
 
 /// Logs of a host at one moment. They include the results of all tasks that are reported as done.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +50,7 @@ impl CopyState {
 /// State of an open copy.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct LogState {
     /// Status of the protocol.
     pub status: Status,
@@ -68,6 +71,20 @@ pub struct LogState {
     /// Progress of the other members. Needed only if [`Keeper::watches`](crate::Keeper::watches)
     /// the copy.
     pub peers: Vec<Peer>,
+    /// Last log index that it has applied. Default: the commit index.
+    pub applied: Position,
+    /// Time for which its event loop has been within the state machine. All else is that old.
+    #[doc(hidden)]
+    pub applying_for: Duration,
+    /// Reason for which its last snapshot was not written.
+    #[doc(hidden)]
+    pub snapshot_failure: Option<&'static str>,
+    /// Reason for which its state takes no commands.
+    #[doc(hidden)]
+    pub state_failure: Option<&'static str>,
+    /// `true` if the last snapshot that it has fetched did not fit on the disk.
+    #[doc(hidden)]
+    pub lacks_room_to_fetch: bool,
 }
 
 impl LogState {
@@ -83,11 +100,29 @@ impl LogState {
             is_full: false,
             is_exhausted: false,
             peers: Vec::new(),
+            applied: status.committed,
+            applying_for: Duration::ZERO,
+            snapshot_failure: None,
+            state_failure: None,
+            lacks_room_to_fetch: false,
         }
     }
 
     pub(crate) fn leads(&self) -> bool {
-        self.status.role == RoleKind::Leader
+        // The others may have elected another leader since a hanging copy has last looked.
+        self.status.role == RoleKind::Leader && !self.hangs()
+    }
+
+    pub(crate) fn hangs(&self) -> bool {
+        self.applying_for >= STALL
+    }
+
+    /// Returns `true` while it checks a fetched snapshot, or builds its state from that.
+    pub(crate) fn is_loading(&self) -> bool {
+        let is_fetched = self
+            .fetch
+            .is_some_and(|fetch| fetch.stored >= fetch.snapshot.bytes);
+        is_fetched || self.applied < self.status.compacted
     }
 
     /// Returns `true` if the configuration is committed, and not joint.
@@ -107,14 +142,14 @@ pub struct Peer {
     /// The member.
     pub id: NodeId,
     /// Last log index that it has on disk.
-    pub matched: quorate_core::Position,
+    pub matched: Position,
     /// Time since its last message.
     pub silent_for: Duration,
 }
 
 impl Peer {
     /// Returns the progress with these parts.
-    pub const fn new(id: NodeId, matched: quorate_core::Position, silent_for: Duration) -> Self {
+    pub const fn new(id: NodeId, matched: Position, silent_for: Duration) -> Self {
         Self {
             id,
             matched,

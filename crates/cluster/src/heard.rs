@@ -7,12 +7,11 @@ use std::time::Duration;
 use quorate_core::{Instant, NodeId};
 
 use crate::catalog::CopyId;
-use crate::report::{Condition, CopyReport, Report};
+use crate::downtime::Downtime;
+use crate::report::{Condition, CopyReport, Phase, Report};
+use crate::view::Standing;
+use crate::view::thresholds::{LINK_CUT, SILENCE};
 
-/// Time without a report after which a host is silent.
-pub(crate) const SILENCE: Duration = Duration::from_secs(3);
-/// Time without a direct report after which a host asks the voters to pass them on.
-const DIRECT: Duration = Duration::from_millis(1500);
 /// Largest number of hosts whose reports are kept.
 const HOSTS_MAX: usize = 256;
 
@@ -24,6 +23,8 @@ pub(crate) struct Heard {
     /// Time from which on this host has listened without a break.
     began: Instant,
     hosts: BTreeMap<NodeId, Entry>,
+    /// `true` if something has changed on which the view depends.
+    has_news: bool,
 }
 
 #[derive(Debug)]
@@ -34,6 +35,15 @@ struct Entry {
     direct_at: Option<Instant>,
     /// Serial number that its catalog has yet to reach, and since when.
     lacks: Option<(u64, Instant)>,
+    /// Random number of the run before that of the report.
+    former_run: Option<u64>,
+    downtime: Downtime,
+}
+
+impl Entry {
+    fn is_heard(&self, now: Instant) -> bool {
+        now.since(self.at) < SILENCE && self.report.phase() != Phase::Ended
+    }
 }
 
 impl Heard {
@@ -42,6 +52,7 @@ impl Heard {
             now,
             began: now,
             hosts: BTreeMap::new(),
+            has_news: true,
         }
     }
 
@@ -51,8 +62,14 @@ impl Heard {
             // This process has stood still, which says nothing about the others.
             self.began = now;
         }
-        self.now = now;
+        let before = std::mem::replace(&mut self.now, now);
         for entry in self.hosts.values_mut() {
+            self.has_news |= entry.is_heard(before) != entry.is_heard(now);
+            if entry.is_heard(now) {
+                entry
+                    .downtime
+                    .pass(now.since(before.max(self.began)), &entry.report);
+            }
             entry.lacks.take_if(|it| it.0 <= entry.report.serial);
             if entry.report.serial < serial {
                 entry.lacks.get_or_insert((serial, now));
@@ -69,25 +86,67 @@ impl Heard {
         if known.is_none() && self.hosts.len() >= HOSTS_MAX {
             return;
         }
-        let same_run = known.filter(|it| it.report.run == report.run);
-        let direct_at = known.and_then(|it| it.direct_at);
-        let mut entry = Entry {
+        let entry = self.hosts.entry(report.id).or_insert_with(|| Entry {
+            number: 0,
+            report: Arc::default(),
             at: now,
-            direct_at: is_direct.then_some(now).or(direct_at),
-            lacks: same_run.and_then(|it| it.lacks),
-            number,
-            report,
-        };
-        if let Some(later) = same_run.filter(|it| it.number >= number) {
-            (entry.number, entry.report) = (later.number, Arc::clone(&later.report));
+            direct_at: None,
+            lacks: None,
+            former_run: None,
+            downtime: Downtime::default(),
+        });
+        let has_restarted = entry.report.run != report.run;
+        let absence = now.since(entry.at.max(self.began));
+        if has_restarted || absence >= SILENCE {
+            // An older host does not announce its stops. The last report of a run can arrive after
+            // the first of the next, which is no further crash.
+            let was_unplanned = entry.report.details.is_some() && !entry.report.is_stopping();
+            let has_crashed =
+                has_restarted && was_unplanned && entry.former_run != Some(report.run);
+            entry
+                .downtime
+                .on_return(&entry.report, absence, has_crashed);
         }
-        self.hosts.insert(entry.report.id, entry);
+        self.has_news |= !entry.is_heard(self.now);
+        entry.at = now;
+        entry.direct_at = is_direct.then_some(now).or(entry.direct_at);
+        if has_restarted {
+            entry.lacks = None;
+            entry.former_run = Some(entry.report.run);
+        } else if number <= entry.number {
+            return;
+        }
+        if entry.report != report {
+            self.has_news = true;
+            entry.downtime.on_news(&report);
+        }
+        entry.number = number;
+        entry.report = report;
+    }
+
+    /// Returns `true` if a report has changed, or a host has fallen silent, since the last call.
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
     }
 
     /// Returns the report of a host that is not silent.
     pub(crate) fn report(&self, host: NodeId) -> Option<&Report> {
         let entry = self.hosts.get(&host)?;
-        (self.now.since(entry.at) < SILENCE).then_some(&entry.report)
+        entry.is_heard(self.now).then_some(&entry.report)
+    }
+
+    /// Returns `true` if the last report of a host, however old, was of this version.
+    pub(crate) fn is_current(&self, host: NodeId) -> bool {
+        self.hosts
+            .get(&host)
+            .is_some_and(|entry| entry.report.details.is_some())
+    }
+
+    /// Returns `true` if each host that is not silent was heard after this time.
+    pub(crate) fn has_heard_all_after(&self, time: Instant) -> bool {
+        self.hosts
+            .values()
+            .all(|entry| entry.at > time || !entry.is_heard(self.now))
     }
 
     /// Returns the reports of all hosts that are not silent.
@@ -100,10 +159,69 @@ impl Heard {
         self.report(host)?.copies.get(&copy)
     }
 
-    /// Returns `true` if a host is not silent, and its copy counts.
-    pub(crate) fn is_live(&self, host: NodeId, copy: CopyId) -> bool {
+    /// Returns `true` if a copy votes and stores entries. It may be far behind in applying them.
+    pub(crate) fn counts(&self, host: NodeId, copy: CopyId) -> bool {
         let copy = self.copy(host, copy);
-        copy.is_some_and(|it| it.condition == Condition::Whole)
+        copy.is_some_and(|copy| copy.condition == Condition::Whole && copy.stores())
+    }
+
+    pub(crate) fn is_live(&self, host: NodeId, copy: CopyId) -> bool {
+        self.standing(host, copy) == Standing::Live
+    }
+
+    pub(crate) fn standing(&self, host: NodeId, copy: CopyId) -> Standing {
+        match self.report(host) {
+            None => Standing::Silent,
+            Some(_) if self.is_in_crash_loop(host, copy) => Standing::Stalled,
+            Some(report) => report
+                .copies
+                .get(&copy)
+                .map_or(Standing::CatchingUp, CopyReport::standing),
+        }
+    }
+
+    pub(crate) fn is_in_crash_loop(&self, host: NodeId, copy: CopyId) -> bool {
+        self.hosts
+            .get(&host)
+            .is_some_and(|entry| entry.downtime.is_in_crash_loop(copy))
+    }
+
+    /// Returns `true` if a host is silent, or most of its copies are stalled. One log that halts
+    /// everywhere says nothing about its hosts.
+    pub(crate) fn is_down(&self, host: NodeId) -> bool {
+        self.report(host).is_none_or(|report| {
+            let troubled = self.hosts[&host].downtime.copies();
+            let stalled = troubled.filter(|copy| self.standing(host, *copy) == Standing::Stalled);
+            2 * stalled.count() > report.copies.len()
+        })
+    }
+
+    /// Returns the time for which a copy has been stalled or silent since it was last stable.
+    pub(crate) fn downtime(&self, host: NodeId, copy: CopyId) -> Duration {
+        let past = self
+            .hosts
+            .get(&host)
+            .map_or(Duration::ZERO, |entry| entry.downtime.of(copy));
+        match self.report(host) {
+            Some(_) => past,
+            None => past + self.silent_for(host),
+        }
+    }
+
+    /// Begins the downtime of all copies anew.
+    pub(crate) fn forgive(&mut self) {
+        for entry in self.hosts.values_mut() {
+            entry.downtime.forgive();
+        }
+    }
+
+    /// Returns `true` if two hosts hear each other directly.
+    pub(crate) fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
+        let hears = |host, peer| {
+            self.report(host)
+                .is_some_and(|report| report.hears.contains(&peer))
+        };
+        one == other || (hears(one, other) && hears(other, one))
     }
 
     /// Returns `true` if a host says that it has nothing of a log in memory. Silence is never loss.
@@ -131,7 +249,7 @@ impl Heard {
 
     /// Returns the hosts whose reports arrive directly.
     pub(crate) fn direct(&self) -> BTreeSet<NodeId> {
-        let is_recent = |at| self.now.since(at) < DIRECT;
+        let is_recent = |at| self.now.since(at) < LINK_CUT;
         let hosts = self.hosts.iter();
         let hosts = hosts.filter(|(_, entry)| entry.direct_at.is_some_and(is_recent));
         hosts.map(|(id, _)| *id).collect()

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! catalog   hosts, logs, goals                        a value that the entries of one log change
-//! planner   catalog + reports ─► changes              at the leader of that log
+//! view      catalog + reports ─► verdicts             on every host; all others read it
+//! planner   view ─► changes                           at the leader of that log
 //! keeper    catalog + reports + own logs ─► actions   on every host
 //! ```
 //! This crate has no threads, sockets, files or clocks. A driver shows the [`Keeper`] the logs of
@@ -24,20 +25,21 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
+mod downtime;
 mod driver;
-mod health;
 mod heard;
 mod keeper;
 mod planner;
 mod report;
 mod settings;
+mod view;
 
 pub use catalog::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
     Order, Outcome,
 };
 pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
-pub use health::{Health, HostHealth, LogHealth};
 pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use settings::Settings;
+pub use view::{CopyHealth, Health, HostHealth, LogHealth, Standing};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::{NodeId, Position};
+use quorate_core::{Epoch, NodeId, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord};
@@ -47,6 +47,41 @@ pub(crate) struct Report {
     pub(crate) is_full: bool,
     pub(crate) kinds: BTreeSet<String>,
     pub(crate) copies: BTreeMap<CopyId, CopyReport>,
+    /// `None` from an older host, also if that has only passed the report on.
+    #[serde(skip)]
+    pub(crate) details: Option<Details>,
+}
+
+/// Part of a report that older hosts do not know. It travels behind the message, followed by the
+/// [`Progress`] of each copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Details {
+    pub(crate) phase: Phase,
+    /// Stopping hosts to which it passes no lead any more.
+    pub(crate) noted_stops: BTreeSet<NodeId>,
+}
+
+/// Step of a planned stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    #[default]
+    Running,
+    /// The host passes its leads on.
+    Stopping,
+    /// The host is about to close its copies, and counts as silent at once.
+    Ended,
+}
+
+impl Report {
+    pub(crate) fn phase(&self) -> Phase {
+        self.details
+            .as_ref()
+            .map_or(Phase::Running, |details| details.phase)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.phase() != Phase::Running
+    }
 }
 
 /// State of one copy.
@@ -64,9 +99,98 @@ pub(crate) struct CopyReport {
     /// Log index of its configuration, if it is in memory and counts, but too many of its voters are
     /// empty for a quorum, or are stranded with a later configuration.
     pub(crate) stranded_at: Option<Position>,
+    /// `None` in a report without [`Details`].
+    #[serde(skip)]
+    pub(crate) progress: Option<Progress>,
 }
 
-/// Use that a copy is to its log.
+/// Judgement of a host on the progress of one of its copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) pace: Pace,
+    /// `true` if it takes part in commits. It does so also after its state machine has panicked.
+    pub(crate) stores: bool,
+    /// `true` if it takes the requests of clients.
+    pub(crate) serves: bool,
+    /// `true` if it has applied all that was committed when it opened, and goes on applying.
+    pub(crate) applies: bool,
+    pub(crate) lead: Option<Lead>,
+}
+
+/// Distance of a copy from the commit index of its leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pace {
+    #[default]
+    CatchingUp,
+    Live,
+    Stalled(Stall),
+}
+
+/// Reason for which an open copy makes no progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stall {
+    Hangs,
+    GetsNoData,
+    /// It does not hear this host, which leads.
+    CutOff(NodeId),
+    NoRoomToFetch,
+    /// Its state cannot be saved or used, for this reason.
+    Failure(String),
+}
+
+/// Facts that only the leader of a log has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lead {
+    pub(crate) epoch: Epoch,
+    /// `None` after a start, until it has learned that.
+    pub(crate) committed: Option<CommitIndex>,
+    /// `true` if it has entries to commit, and has long committed none.
+    pub(crate) is_blocked: bool,
+    /// The voters, and in a joint configuration also the former ones. Empty if the catalog has them.
+    pub(crate) voters: Vec<Vec<NodeId>>,
+}
+
+/// Commit index in a report. All compare as equal, so that a write is no news: news send a report
+/// early, and let each host compute its view again.
+#[derive(Clone, Copy, Debug, Eq, Serialize, Deserialize)]
+pub(crate) struct CommitIndex(pub(crate) Position);
+
+impl PartialEq for CommitIndex {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// Of an older host, only the condition is known. A whole copy is taken to do everything.
+impl CopyReport {
+    pub(crate) fn pace(&self) -> Option<&Pace> {
+        Some(&self.progress.as_ref()?.pace)
+    }
+
+    pub(crate) fn lead(&self) -> Option<&Lead> {
+        self.progress.as_ref()?.lead.as_ref()
+    }
+
+    pub(crate) fn stores(&self) -> bool {
+        self.does(|progress| progress.stores)
+    }
+
+    pub(crate) fn serves(&self) -> bool {
+        self.does(|progress| progress.serves)
+    }
+
+    pub(crate) fn applies(&self) -> bool {
+        self.does(|progress| progress.applies)
+    }
+
+    fn does(&self, work: fn(&Progress) -> bool) -> bool {
+        self.progress
+            .as_ref()
+            .map_or(self.condition == Condition::Whole, work)
+    }
+}
+
+/// Step of a copy on its way into its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Condition {
     /// It is on disk, and its state is not known yet.
@@ -113,13 +237,35 @@ pub(crate) enum Verdict {
 
 impl Message {
     pub(crate) fn encode(&self) -> Bytes {
-        let bytes = postcard::to_extend(self, Vec::new());
-        bytes.expect("numbers and lists can be encoded").into()
+        let mut bytes = append(self, Vec::new());
+        if let Self::Report(_, report) | Self::Relay(_, report) = self
+            && let Some(details) = &report.details
+        {
+            bytes = append(details, bytes);
+            for copy in report.copies.values() {
+                bytes = append(&copy.progress, bytes);
+            }
+        }
+        bytes.into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        Some(postcard::take_from_bytes(bytes).ok()?.0)
+        let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
+        if let Self::Report(_, report) | Self::Relay(_, report) = &mut message
+            && let Ok((details, mut rest)) = postcard::take_from_bytes(rest)
+        {
+            let report = Arc::make_mut(report);
+            report.details = Some(details);
+            for copy in report.copies.values_mut() {
+                (copy.progress, rest) = postcard::take_from_bytes(rest).ok()?;
+            }
+        }
+        Some(message)
     }
+}
+
+fn append(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
+    postcard::to_extend(value, bytes).expect("numbers and lists can be encoded")
 }
 
 /// Returns the FNV-1a hash of a name.
@@ -142,6 +288,7 @@ mod tests {
             mebibytes: 6,
             orphan: Some(Position(7)),
             stranded_at: None,
+            progress: None,
         };
         let report = Report {
             id: NodeId(1),

@@ -138,7 +138,8 @@ pub use offline::{
 };
 #[cfg(feature = "policy")]
 pub use quorate_cluster::{
-    Catalog, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec, UnmetGoal,
+    Catalog, CopyHealth, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec,
+    Standing as CopyStanding, UnmetGoal,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 pub use quorate_host::engine::{JournalStatus, RuntimeLimits};

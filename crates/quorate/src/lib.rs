@@ -81,7 +81,8 @@ pub use quorate_node::{
 };
 #[cfg(feature = "policy")]
 pub use quorate_node::{
-    Cluster, ClusterConfig, ClusterEnd, ClusterError, Health, HostHealth, LogHealth, LogSpec,
+    Cluster, ClusterConfig, ClusterEnd, ClusterError, CopyHealth, CopyStanding, Health, HostHealth,
+    LogHealth, LogSpec,
 };
 #[cfg(feature = "paxos")]
 pub use quorate_paxos::{Paxos, PaxosConfig};

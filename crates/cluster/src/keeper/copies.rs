@@ -10,10 +10,11 @@ use quorate_core::parts::list_limit;
 use quorate_core::{Instant, NodeId, Position};
 
 use super::leader::Duty;
+use super::progress::Tracker;
 use super::{Keeper, LINGER, TICK};
 use crate::catalog::{CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
-use crate::report::{Condition, CopyReport};
+use crate::report::{Condition, CopyReport, Phase, Progress};
 
 /// Time before a copy that has failed is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
@@ -46,6 +47,8 @@ pub(super) struct Kept {
     /// Time since which it follows no leader.
     pub(super) orphan_since: Option<Instant>,
     pub(super) duty: Option<Duty>,
+    pub(super) tracker: Tracker,
+    pub(super) progress: Progress,
 }
 
 impl Kept {
@@ -166,6 +169,8 @@ impl Keeper {
             self.give_birth(id, log, state);
         } else if self.catalog.is_inherited {
             // Older programs lead in another way, so all changes wait until those are gone.
+        } else if self.phase != Phase::Running {
+            // It takes no lead, and leaves the duties to the next leader.
         } else if state.history.is_none() && kept.founds && log.is_in_memory() {
             // Only a founder that knew of no history may wait for other founders.
             self.give(id, Task::Remove);

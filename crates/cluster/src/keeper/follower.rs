@@ -9,9 +9,8 @@ use super::Keeper;
 use super::copies::Kept;
 use crate::catalog::{CopyId, Log};
 use crate::driver::{LogState, Task};
+use crate::view::thresholds::STALL;
 
-/// Time without a leader after which a copy says so.
-const ORPHAN_AFTER: Duration = Duration::from_secs(5);
 /// Time for which one backup tries to become the primary before the next does.
 const PROMOTION_TURN: Duration = Duration::from_secs(2);
 
@@ -19,7 +18,7 @@ impl Kept {
     /// Returns `true` if the copy has long heard no leader.
     pub(super) fn is_orphan(&self, now: Instant) -> bool {
         let since = self.orphan_since.filter(|_| self.is_whole);
-        since.is_some_and(|since| now.since(since) >= ORPHAN_AFTER)
+        since.is_some_and(|since| now.since(since) >= STALL)
     }
 }
 
@@ -37,7 +36,7 @@ impl Keeper {
         }
         let may_promote = kept.is_orphan(now) && !log.policy.protocol.is_consensus();
         if let Some(since) = kept.orphan_since.filter(|_| may_promote) {
-            self.promote(id, log, state, now.since(since + ORPHAN_AFTER));
+            self.promote(id, log, state, now.since(since + STALL));
         } else if log.change.is_some() || !log.leaving.is_empty() {
             self.relieve(id, state);
         }

@@ -8,8 +8,8 @@ use quorate_core::{Instant, NodeId, Policy};
 use super::{Keeper, LISTENING};
 use crate::catalog::{Catalog, CopyId, HostState, Order};
 use crate::driver::{Action, Local, Opening, Task};
-use crate::heard::SILENCE;
 use crate::report::{Call, Report, Verdict, hash_name};
+use crate::view::thresholds::SILENCE;
 
 /// Largest number of hosts that wait to be added. Further ones get no answer until some have gone.
 const OUTSIDERS_MAX: usize = 2 * Catalog::HOSTS_MAX;

@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::{AutoPromotion, Epoch, Instant, NodeId, VotingRole};
+use quorate_core::{AutoPromotion, Epoch, Instant, NodeId, Position, VotingRole};
 
 use super::members::{Members, Step};
 use super::{Keeper, LINGER};
 use crate::catalog::{Change, CopyId, HostState, Log, Order};
 use crate::driver::{LogState, Task};
-use crate::planner::CHANGE_TIMEOUT;
-use crate::report::Condition;
+use crate::report::{Condition, Pace, Stall};
+use crate::view::Standing;
+use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE};
 
 /// Time between the signs of life of a host that runs a change.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Time without a further byte after which the fetch of a snapshot is given up.
-const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// Number of snapshots after which a new host counts as too slow: the log has dropped the entries
 /// behind each before it had arrived.
 const ATTEMPTS_MAX: u64 = 4;
@@ -31,10 +30,12 @@ pub(super) struct Duty {
     began: Instant,
     /// Time of the last sign of life.
     reported: Option<Instant>,
-    /// Last time at which the members were steady, and all that the change needs answered.
-    fit_at: Instant,
-    /// Bytes of a snapshot that each new host has stored, and since when.
-    fetched: BTreeMap<NodeId, (u64, Instant)>,
+    /// Last time at which all hosts that the change needs were reached.
+    reached_at: Instant,
+    /// Last time at which the change has made progress.
+    advanced_at: Instant,
+    /// Log index of the configuration at that time, and the bytes that the new hosts had fetched.
+    progress: (Position, u64),
 }
 
 impl Duty {
@@ -45,8 +46,9 @@ impl Duty {
             changes,
             began: now,
             reported: None,
-            fit_at: now,
-            fetched: BTreeMap::new(),
+            reached_at: now,
+            advanced_at: now,
+            progress: (Position::ZERO, 0),
         }
     }
 }
@@ -89,26 +91,35 @@ impl Keeper {
 
     /// Passes on the lead of a copy that is of no use. A primary would keep it for good.
     pub(super) fn resign(&mut self, id: CopyId, state: &LogState) {
-        let is_fit = |it: &NodeId| *it != self.id() && self.heard.is_live(*it, id);
-        let next = state.configuration.voters().into_iter().find(is_fit);
+        let next = self.successor(id, state, &BTreeMap::new());
         if let Some(next) = next.filter(|_| self.catalog.is_managed) {
             self.give(id, Task::Transfer(next));
         }
     }
 
     fn members<'a>(&self, id: CopyId, state: &'a LogState) -> Members<'a> {
-        let (own, all) = (self.id(), state.configuration.members().iter());
-        let behind = all
-            .clone()
-            .map(|it| it.id)
-            .filter(|it| self.heard.is_behind(*it));
-        let whole = all.filter(|it| it.id == own || self.heard.is_live(it.id, id));
+        let own = self.id();
+        let heard = &self.heard;
+        let all = state.configuration.members().iter().map(|member| member.id);
+        let those =
+            |test: &dyn Fn(NodeId) -> bool| all.clone().filter(|host| test(*host)).collect();
         Members {
             own,
             state,
-            behind: behind.collect(),
-            whole: whole.map(|it| it.id).collect(),
+            reached: those(&|host| self.reaches(host)),
+            whole: those(&|host| host == own || heard.counts(host, id)),
+            live: those(&|host| heard.is_live(host, id)),
+            behind: those(&|host| heard.is_behind(host)),
         }
+    }
+
+    /// Returns `true` if a host and this one hear each other, and that host is not about to stop.
+    fn reaches(&self, host: NodeId) -> bool {
+        let stays = self
+            .heard
+            .report(host)
+            .is_some_and(|report| !report.is_stopping());
+        stays && self.heard.are_linked(self.id(), host)
     }
 
     fn watch(&mut self, id: CopyId) {
@@ -120,8 +131,12 @@ impl Keeper {
     fn take_step(&mut self, id: CopyId, log: &Log, step: Step) -> bool {
         match step {
             // An older copy of this one must be able to find out that it leads alone no more.
-            Step::Share(heir, _) if !log.heirs.contains(&heir) && !log.is_in_memory() => {
-                self.order(Order::Inherit(id, heir));
+            Step::Share(heirs, _)
+                if !heirs.iter().all(|heir| log.heirs.contains(heir)) && !log.is_in_memory() =>
+            {
+                for heir in heirs {
+                    self.order(Order::Inherit(id, heir));
+                }
             }
             Step::Do(task) | Step::Share(_, task) => self.give(id, task),
             Step::Wait | Step::WaitFor(_) => {}
@@ -150,25 +165,11 @@ impl Keeper {
         } else {
             None
         };
-        // On a narrow link, answers wait behind the data. `unfit` judges a host that fetches.
-        let fetches = |host| {
-            let copy = self.heard.copy(host, id);
-            copy.is_some_and(|it| matches!(it.condition, Condition::Fetching { stored, size, .. } if stored < size))
-        };
-        let silent = new
-            .clone()
-            .chain(awaited)
-            .find(|it| !members.answers(*it) && !fetches(*it));
-        if silent.is_none() && state.is_steady() {
-            duty.fit_at = now;
-        }
-        let lasts = now.since(duty.fit_at) >= CHANGE_TIMEOUT;
-        let stuck = silent.map_or_else(
-            || "a change of its members does not end".to_owned(),
-            |host| format!("host {host} does not answer"),
-        );
-        let unfit = new.clone().find_map(|host| self.unfit(id, host, duty));
-        if let Some(why) = unfit.or(lasts.then_some(stuck)) {
+        let needed: Vec<_> = new.clone().chain(awaited).collect();
+        let unfit = new.clone().find_map(|host| self.unfit(id, host));
+        let unreached = self.unreached(id, &needed, duty);
+        let stalled = self.stalled(id, state, &needed, duty);
+        if let Some(why) = unfit.or(unreached).or(stalled) {
             return self.order(Order::Undo(number, why));
         }
         if duty
@@ -197,26 +198,81 @@ impl Keeper {
     }
 
     /// Returns the reason for which a new host will not get its copy, if it has told one.
-    fn unfit(&self, id: CopyId, host: NodeId, duty: &mut Duty) -> Option<String> {
-        let (report, now) = (self.heard.report(host)?, self.now());
-        match &report.copies.get(&id)?.condition {
-            Condition::Whole => None,
-            _ if report.is_full => Some(format!("host {host} has no room")),
-            Condition::Failed { why, .. } => {
-                Some(format!("the copy on host {host} has failed: {why}"))
+    fn unfit(&self, id: CopyId, host: NodeId) -> Option<String> {
+        let report = self.heard.report(host)?;
+        if report.is_full {
+            return Some(format!(
+                "host {host} has no room: its disk or its memory is full"
+            ));
+        }
+        let copy = report.copies.get(&id)?;
+        match (&copy.condition, copy.pace()) {
+            (Condition::Failed { .. }, _) | (_, Some(Pace::Stalled(Stall::NoRoomToFetch))) => {
+                Some(copy.explain(host))
             }
-            Condition::Fetching { attempt, .. } if *attempt > ATTEMPTS_MAX => Some(format!(
+            (Condition::Fetching { attempt, .. }, _) if *attempt > ATTEMPTS_MAX => Some(format!(
                 "host {host} gets the data more slowly than clients write"
             )),
-            Condition::Fetching { stored, size, .. } if stored < size => {
-                let last = duty.fetched.entry(host).or_insert((*stored, now));
-                if last.0 != *stored {
-                    *last = (*stored, now);
-                }
-                (now.since(last.1) >= STALLED_AFTER).then(|| format!("no data reaches host {host}"))
-            }
-            _ => None,
+            _ => self
+                .heard
+                .is_in_crash_loop(host, id)
+                .then(|| format!("host {host} is in a crash loop")),
         }
+    }
+
+    /// Returns the reason to give a change up if one of the `needed` hosts is long out of reach.
+    fn unreached(&self, id: CopyId, needed: &[NodeId], duty: &mut Duty) -> Option<String> {
+        let is_reached = |host: &&NodeId| match self.heard.copy(**host, id) {
+            // On a narrow link, reports wait behind the data.
+            Some(copy) if matches!(copy.condition, Condition::Fetching { .. }) => true,
+            // It does not learn of the change.
+            None if self.heard.is_behind(**host) => false,
+            _ => self.reaches(**host),
+        };
+        let Some(host) = needed.iter().find(|host| !is_reached(host)) else {
+            duty.reached_at = self.now();
+            return None;
+        };
+        let lasts = self.now().since(duty.reached_at) >= MOVE_UNREACHABLE;
+        lasts.then(|| format!("host {host} does not answer"))
+    }
+
+    /// Returns the reason to give a change up if it has long made no progress.
+    fn stalled(
+        &self,
+        id: CopyId,
+        state: &LogState,
+        needed: &[NodeId],
+        duty: &mut Duty,
+    ) -> Option<String> {
+        let mut copies = needed
+            .iter()
+            .filter_map(|host| Some((*host, self.heard.copy(*host, id)?)));
+        // Older hosts do not judge their own progress, but tell these bytes.
+        let fetched = copies.clone().map(|(_, copy)| match copy.condition {
+            Condition::Fetching { stored, .. } => stored,
+            _ => 0,
+        });
+        let progress = (state.status.configured, fetched.fold(0, u64::wrapping_add));
+        let catches_up = copies.clone().any(|(_, copy)| match copy.condition {
+            Condition::Fetching { stored, size, .. } => stored >= size,
+            _ => copy.progress.is_some() && copy.standing() == Standing::CatchingUp,
+        });
+        if std::mem::replace(&mut duty.progress, progress) != progress
+            || (catches_up && state.is_steady())
+        {
+            duty.advanced_at = self.now();
+        }
+        if self.now().since(duty.advanced_at) < MOVE_STALLED {
+            return None;
+        }
+        Some(
+            match copies.find(|(_, copy)| copy.standing() != Standing::Live) {
+                Some((host, copy)) if copy.standing() == Standing::Stalled => copy.explain(host),
+                Some((host, _)) if state.is_steady() => format!("no data reaches host {host}"),
+                _ => "a change of its members does not end".to_owned(),
+            },
+        )
     }
 
     /// Returns the percentage of the data that a new host has, but less than all.
@@ -318,7 +374,7 @@ impl Keeper {
         // Where operators change the members, too, they add the hosts that do not report yet.
         let is_new = |id: &NodeId| {
             let is_wanted =
-                catalog.state_of(*id) != HostState::Leaving || self.survey().holds_any(*id);
+                catalog.state_of(*id) != HostState::Leaving || self.look().holds_any(*id);
             !self.settings.is_embedded || (self.heard.report(*id).is_some() && is_wanted)
         };
         let hosts = catalog.members().map(|it| it.0);

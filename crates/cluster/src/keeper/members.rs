@@ -2,22 +2,18 @@
 //!
 //! New hosts catch up as learners. One joint change then gives one of them the vote of an old host,
 //! which stays a learner until the catalog has let it go. So no step lowers the number of copies.
-
-use std::time::Duration;
+//! A sole voter gives votes to all new hosts in one change, because two voters stop if either does.
 
 use quorate_core::{Change, Member, NodeId, Position, VotingRole};
 
 use crate::driver::{LogState, Task};
 
-/// Time without a message after which a member counts as down.
-const DOWN_AFTER: Duration = Duration::from_millis(1500);
-
 /// Next step of a leader.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Do(Task),
-    /// The only voter gives this host a vote.
-    Share(NodeId, Task),
+    /// The only voter gives these hosts votes.
+    Share(Vec<NodeId>, Task),
     /// A change of the members is under way, or the voters are about to learn of it.
     Wait,
     /// This member has to answer or to catch up first.
@@ -30,20 +26,23 @@ pub(super) enum Step {
 pub(super) struct Members<'a> {
     pub(super) own: NodeId,
     pub(super) state: &'a LogState,
-    /// Members that say that their copies count.
+    /// Members whose hosts and this one hear each other, and are not about to stop.
+    pub(super) reached: Vec<NodeId>,
+    /// Members whose copies vote and store entries.
     pub(super) whole: Vec<NodeId>,
+    /// Members whose copies are live.
+    pub(super) live: Vec<NodeId>,
     /// Members that the catalog does not reach. They would do none of the duties of a leader.
     pub(super) behind: Vec<NodeId>,
 }
 
 impl Members<'_> {
-    pub(super) fn answers(&self, id: NodeId) -> bool {
-        let mut peers = self.state.peers.iter();
-        id == self.own || peers.any(|it| it.id == id && it.silent_for < DOWN_AFTER)
+    fn counts(&self, id: NodeId) -> bool {
+        self.reached.contains(&id) && self.whole.contains(&id)
     }
 
     pub(super) fn is_live(&self, id: NodeId) -> bool {
-        self.answers(id) && self.whole.contains(&id)
+        self.reached.contains(&id) && self.live.contains(&id)
     }
 
     pub(super) fn matched(&self, id: NodeId) -> Position {
@@ -83,46 +82,54 @@ impl Members<'_> {
             return Step::Do(add);
         }
         let (voters, configured) = (configuration.voters(), self.state.status.configured);
-        let mut lacking = goal.iter().copied().filter(|id| !voters.contains(id));
+        let lacking = goal.iter().copied().filter(|id| !voters.contains(id));
         // A host that lacks entries which this log has dropped needs another snapshot first.
         let needed = configured.max(self.state.status.compacted);
-        let new = (lacking.clone()).find(|id| self.is_live(*id) && self.matched(*id) >= needed);
-        if let Some(host) = lacking.next().filter(|_| new.is_none()) {
-            return Step::WaitFor(host);
+        let is_ready = |id: &NodeId| self.is_live(*id) && self.matched(*id) >= needed;
+        let (mut new, late): (Vec<_>, Vec<_>) = lacking.partition(is_ready);
+        let is_alone = voters == [own];
+        if let Some(host) = late.first().filter(|_| new.is_empty() || is_alone) {
+            return Step::WaitFor(*host);
+        } else if !is_alone {
+            new.truncate(1);
         }
         let old = voters.iter().filter(|id| **id != own && !goal.contains(id));
-        let may_live = |id: NodeId| self.whole.contains(&id) || self.answers(id);
+        let may_live = |id: NodeId| self.whole.contains(&id) || self.reached.contains(&id);
         let old = old
             .copied()
-            .min_by_key(|id| (self.is_live(*id), may_live(*id)));
-        let down = goal.iter().copied().find(|id| !self.is_live(*id));
-        let is_leaving = old.map_or(!goal.contains(&own), may_live);
-        if let Some(down) = down.filter(|_| new.is_none() && is_leaving) {
-            // A live copy would go, and none take its place.
-            return Step::WaitFor(down);
+            .min_by_key(|id| (self.is_live(*id), self.counts(*id), may_live(*id)));
+        let leaving = old.or((!goal.contains(&own)).then_some(own));
+        if let Some(leaving) = leaving.filter(|id| new.is_empty() && may_live(*id)) {
+            let is_worse = |id: &&NodeId| {
+                !self.counts(**id) || (self.live.contains(&leaving) && !self.is_live(**id))
+            };
+            if let Some(worse) = goal.iter().find(is_worse) {
+                // A copy would go although it is of more use than one that stays.
+                return Step::WaitFor(*worse);
+            }
         }
         let heirs = goal
             .iter()
-            .filter(|id| voters.contains(id) && self.is_live(**id));
+            .filter(|id| voters.contains(id) && self.counts(**id));
         if let Some(next) = heirs
-            .min_by_key(|id| self.behind.contains(id))
+            .min_by_key(|id| (self.behind.contains(id), !self.is_live(**id)))
             .filter(|_| old.is_none() && !goal.contains(&own))
         {
             // The next leader takes the vote of this one, so that the log is never without one.
             return Step::Do(Task::Transfer(*next));
         }
         let swap = self.edit(|member| {
-            if Some(member.id) == new {
+            if new.contains(&member.id) {
                 member.standing = VotingRole::Voter;
             } else if Some(member.id) == old {
                 member.standing = VotingRole::Learner;
             }
             true
         });
-        match (swap, new) {
-            (Some(swap), Some(new)) if voters == [own] => Step::Share(new, swap),
-            (Some(swap), _) => Step::Do(swap),
-            (None, _) => self.spread_configuration(),
+        match swap {
+            Some(swap) if is_alone => Step::Share(new, swap),
+            Some(swap) => Step::Do(swap),
+            None => self.spread_configuration(),
         }
     }
 
@@ -132,7 +139,7 @@ impl Members<'_> {
     /// later entry. Until then it would ask former voters, which may be gone.
     fn spread_configuration(&self) -> Step {
         let (status, voters) = (self.state.status, self.state.configuration.voters());
-        let live = voters.iter().filter(|id| self.is_live(**id));
+        let live = voters.iter().filter(|id| self.counts(**id));
         let matched: Vec<_> = live.map(|id| self.matched(*id)).collect();
         let least = matched.iter().copied().min().unwrap_or_default();
         if 2 * matched.len() <= voters.len() {

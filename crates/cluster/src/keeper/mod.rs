@@ -6,6 +6,8 @@
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
 //! | `follower.rs` | when a follower takes the lead |
+//! | `progress.rs` | whether an own copy is live, catching up or stalled |
+//! | `stopping.rs` | the steps of a planned stop |
 //! | `reports.rs` | what this host tells the others |
 
 mod copies;
@@ -13,12 +15,14 @@ mod follower;
 mod joining;
 mod leader;
 mod members;
+mod progress;
 mod reports;
+mod stopping;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_core::parts::list_limit;
@@ -29,10 +33,11 @@ use self::joining::Joining;
 use self::reports::Sent;
 use crate::catalog::{Catalog, CopyId, Order};
 use crate::driver::{Action, Local, LogState, Task};
-use crate::health::Health;
 use crate::heard::Heard;
-use crate::planner::{Forecast, Planner, Survey};
+use crate::planner::{Forecast, Planner};
+use crate::report::Phase;
 use crate::settings::Settings;
+use crate::view::{Health, View};
 
 /// Longest time between two turns while there is work, and while there is none.
 const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
@@ -41,6 +46,9 @@ const LISTENING: Duration = Duration::from_secs(5);
 /// Time for which a host stays in a log that it no longer serves, so that requests under way get
 /// their answers.
 const LINGER: Duration = Duration::from_secs(1);
+/// Longest time for which the view is kept although there are no news, while goals are not met, and
+/// while all are. Some reasons change with time alone.
+const VIEW_AGE_MAX: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 /// Largest number of orders in one entry. Further ones come up again in a later turn.
 const ORDERS_MAX: usize = 64;
 
@@ -83,6 +91,13 @@ pub struct Keeper {
     orders: Vec<Order>,
     actions: Vec<Action>,
     is_busy: bool,
+    phase: Phase,
+    /// Time at which a planned stop ends in any case.
+    stop_deadline: Instant,
+    /// View with the time at which it was computed, if somebody has asked since the last news.
+    view: OnceLock<(Arc<Health>, Instant)>,
+    /// View before those news.
+    former_view: Arc<Health>,
 }
 
 /// Actions on the catalog that are under way.
@@ -130,6 +145,10 @@ impl Keeper {
             orders: Vec::new(),
             actions: Vec::new(),
             is_busy: true,
+            phase: Phase::Running,
+            stop_deadline: now,
+            view: OnceLock::new(),
+            former_view: Arc::default(),
         }
     }
 
@@ -147,8 +166,11 @@ impl Keeper {
         let latest = self.heard.latest().map_or(0, |it| it.0);
         self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);
         self.due = self.catalog.due().map(|it| it.0).collect();
+        self.pass_leads(local);
         self.keep_copies(local);
+        self.judge_copies(local);
         self.report(local);
+        self.expire_view();
         if let Some(own) = own {
             if !self.catalog.is_inherited {
                 self.admit();
@@ -242,7 +264,7 @@ impl Keeper {
 
     /// Returns the choices of the planner for an order that has to name them at once.
     pub fn forecast(&self) -> Forecast<'_> {
-        Forecast::new(self.survey())
+        Forecast::new(self.look())
     }
 
     /// Returns `true` if the next turn needs the [peers](LogState::peers) of a copy.
@@ -257,9 +279,54 @@ impl Keeper {
         reports.all(|it| it.obeys >= serial)
     }
 
+    /// Returns the time since a host was last heard, directly or through others.
+    #[doc(hidden)]
+    pub fn silent_for(&self, host: NodeId) -> Duration {
+        self.heard.silent_for(host)
+    }
+
+    /// Returns `true` if all hosts of the cluster were last heard with this version.
+    #[doc(hidden)]
+    pub fn all_hosts_are_current(&self) -> bool {
+        self.catalog
+            .members()
+            .all(|(id, _)| self.heard.is_current(id))
+    }
+
+    /// Returns the [health](Keeper::health). It is computed only if something has changed, and stays
+    /// the same `Arc` while it is equal.
+    #[doc(hidden)]
+    pub fn view(&self) -> Arc<Health> {
+        let (view, _) = self.view.get_or_init(|| {
+            let health = self.health();
+            if health == *self.former_view {
+                return (Arc::clone(&self.former_view), self.now());
+            }
+            (Arc::new(health), self.now())
+        });
+        Arc::clone(view)
+    }
+
+    fn expire_view(&mut self) {
+        let is_old = self.view.get().is_some_and(|(view, at)| {
+            let age_max = if view.is_ok() {
+                VIEW_AGE_MAX.1
+            } else {
+                VIEW_AGE_MAX.0
+            };
+            self.now().since(*at) >= age_max
+        });
+        // The own report has the serial number of the catalog, so a new catalog is news, too.
+        if (self.heard.take_news() || is_old)
+            && let Some((view, _)) = self.view.take()
+        {
+            self.former_view = view;
+        }
+    }
+
     /// Returns the health of the cluster, as of the last turn.
     pub fn health(&self) -> Health {
-        let mut health = Health::of(&self.survey());
+        let mut health = Health::of(&self.look());
         if self.cluster.is_none() {
             // An empty host knows nothing about the goals, nor whether any data is lost.
             health.catalog.unmet =
@@ -284,10 +351,10 @@ impl Keeper {
             .max(self.later.as_ref().map_or(0, |it| it.0))
     }
 
-    fn survey(&self) -> Survey<'_> {
+    fn look(&self) -> View<'_> {
         let since = self.planner.as_ref().map_or(self.began, Planner::began);
         let (catalog, voters) = (&self.catalog, self.configuration.voters());
-        Survey::new(catalog, voters, &self.heard, &self.settings, since)
+        View::new(catalog, voters, &self.heard, &self.settings, since)
     }
 
     /// Notes the state of the catalog's log. Returns `false` while that has no history.
@@ -325,26 +392,29 @@ impl Keeper {
     fn plan(&mut self, own: &LogState) {
         let (now, epoch) = (self.now(), own.status.epoch);
         let planner = self.planner.take().filter(|it| it.epoch() == epoch);
-        if !own.leads() {
+        if !own.leads() || self.phase != Phase::Running {
             return;
         }
         let mut planner = planner.unwrap_or_else(|| Planner::new(now, epoch));
         if self.is_confirmed_since(planner.began()) {
             let (catalog, voters) = (&self.catalog, own.configuration.voters());
-            let mut survey = Survey::new(
+            let mut view = View::new(
                 catalog,
                 voters,
                 &self.heard,
                 &self.settings,
                 planner.began(),
             );
-            survey.braked_at = planner.braked_at();
+            view.braked_at = planner.braked_at();
             // Otherwise it would plan again what is under way.
             if !self.pending.proposal {
                 let members = &own.configuration;
-                planner.plan(&survey, members, self.wall, &mut self.orders);
+                planner.plan(&view, members, self.wall, &mut self.orders);
             }
-            let voters = survey.next_voters();
+            let voters = view.next_voters();
+            if view.is_braked() {
+                self.heard.forgive();
+            }
             self.is_busy |= self.catalog.open_changes().next().is_some();
             self.keep_members(own, &voters);
         }

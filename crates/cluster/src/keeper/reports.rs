@@ -10,7 +10,7 @@ use super::copies::Kept;
 use super::{Keeper, TICK};
 use crate::catalog::{CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
-use crate::report::{Condition, CopyReport, Message, Report, hash_name};
+use crate::report::{Condition, CopyReport, Details, Message, Report, hash_name};
 
 /// Longest time between two reports. One that differs from the last leaves sooner.
 const REPORT_EVERY: Duration = Duration::from_millis(450);
@@ -125,7 +125,9 @@ impl Keeper {
         if let Some((at, last)) = &self.sent.last {
             let has_news = *last != own;
             self.is_busy |= has_news;
-            if now.since(*at) < if has_news { TICK.0 } else { REPORT_EVERY } {
+            let pause = if has_news { TICK.0 } else { REPORT_EVERY };
+            // A host that has ended takes no further turn.
+            if now.since(*at) < pause && last.phase() == own.phase() {
                 return;
             }
         }
@@ -237,6 +239,10 @@ impl Keeper {
                 .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
             copies: copies.collect(),
+            details: Some(Details {
+                phase: self.phase,
+                noted_stops: self.noted_stops(),
+            }),
         }
     }
 
@@ -291,6 +297,7 @@ impl Keeper {
             orphan: state
                 .filter(|_| kept.is_orphan(self.now()))
                 .map(|it| it.status.last),
+            progress: Some(kept.progress.clone()),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use quorate_core::{NodeId, Timestamp};
 
-use super::survey::{Loads, Survey};
 use crate::catalog::{CopyId, HostState, Log, LogId, sorted};
+use crate::view::{Loads, View};
 
 /// Time for which a log stays after it was moved to even out the hosts, in milliseconds.
 const REST_MILLIS: u64 = 10 * 60 * 1000;
@@ -24,13 +24,14 @@ struct Movable<'a> {
 /// It plans all moves at once, and always takes from the fullest host and gives to the emptiest. So
 /// no copy goes to a host that has to pass it on, and a log moves all its copies in one change.
 pub(super) fn even_copies(
-    survey: &Survey<'_>,
+    view: &View<'_>,
     mut loads: Loads,
     wall: Timestamp,
     is_free: impl Fn(LogId) -> bool,
 ) -> Vec<(LogId, Vec<NodeId>)> {
-    loads.retain(|host, _| survey.is_usable(*host));
-    let mut logs = movable(survey, wall, is_free);
+    // A full host takes no copy, but gives copies away.
+    loads.retain(|host, _| view.is_working(*host));
+    let mut logs = movable(view, wall, is_free);
     // Indexes of the logs on each host.
     let mut held = BTreeMap::<NodeId, Vec<usize>>::new();
     for (index, one) in logs.iter().enumerate().rev() {
@@ -39,7 +40,7 @@ pub(super) fn even_copies(
             .for_each(|it| held.entry(*it).or_default().push(index));
     }
     // Each step lowers the sum of the squares of all loads, so this ends.
-    while let Some((from, at, to)) = next_move(survey, &loads, &logs, &held) {
+    while let Some((from, at, to)) = next_move(view, &loads, &logs, &held) {
         let index = held.entry(from).or_default().remove(at);
         let one = &mut logs[index];
         one.hosts.retain(|it| *it != from);
@@ -55,7 +56,7 @@ pub(super) fn even_copies(
 
 /// Returns the logs that may move, the largest first.
 fn movable<'a>(
-    survey: &Survey<'a>,
+    view: &View<'a>,
     wall: Timestamp,
     is_free: impl Fn(LogId) -> bool,
 ) -> Vec<Movable<'a>> {
@@ -65,18 +66,22 @@ fn movable<'a>(
             .evened_at
             .is_none_or(|at| at.plus_millis(REST_MILLIS) <= wall);
         let is_in_order = log.change.is_none() && log.wanted_hosts.is_empty();
-        let is_whole =
-            survey.live(copy, log) == log.copies.into() && log.hosts.len() == log.copies.into();
-        let is_led = survey.leader(copy, log).is_some();
+        // On a full disk, a copy is stalled because it cannot save its state. A move mends that.
+        let is_well = |host: &NodeId| {
+            view.heard.is_live(*host, copy)
+                || (view.is_full(*host) && view.heard.counts(*host, copy))
+        };
+        let is_whole = log.hosts.iter().all(is_well) && log.hosts.len() == log.copies.into();
+        let is_led = view.leader(copy, log).is_some();
         has_rested && is_in_order && is_whole && is_led && !log.is_pinned && is_free(*id)
     };
     let movable = |(id, log): (LogId, &'a Log)| Movable {
         id,
         log,
-        size: survey.size(CopyId::new(id, log.birth), log),
+        size: view.size(CopyId::new(id, log.birth), log),
         hosts: log.hosts.clone(),
     };
-    let mut logs: Vec<_> = survey
+    let mut logs: Vec<_> = view
         .catalog
         .all_logs()
         .filter(is_movable)
@@ -88,7 +93,7 @@ fn movable<'a>(
 
 /// Returns a host, the place of a log among those that it holds, and the host that gets that copy.
 fn next_move(
-    survey: &Survey<'_>,
+    view: &View<'_>,
     loads: &Loads,
     logs: &[Movable<'_>],
     held: &BTreeMap<NodeId, Vec<usize>>,
@@ -103,7 +108,7 @@ fn next_move(
         {
             let fits = |index: &usize| {
                 let one = &logs[*index];
-                one.size < full - empty && may_swap(survey, one, from, to)
+                one.size < full - empty && may_swap(view, one, from, to)
             };
             if let Some(at) = held.get(&from).and_then(|all| all.iter().rposition(fits)) {
                 return Some((from, at, to));
@@ -114,19 +119,19 @@ fn next_move(
 }
 
 /// Returns `true` if a log can move a copy without missing another goal.
-fn may_swap(survey: &Survey<'_>, one: &Movable<'_>, from: NodeId, to: NodeId) -> bool {
-    let (log, hosts, catalog) = (one.log, &one.hosts, survey.catalog);
+fn may_swap(view: &View<'_>, one: &Movable<'_>, from: NodeId, to: NodeId) -> bool {
+    let (log, hosts, catalog) = (one.log, &one.hosts, view.catalog);
     let stays_in_zone = catalog.zone_of(from) == catalog.zone_of(to);
     let keeps_zones = || {
         let leads_here = log.leader_zone.as_deref() == Some(catalog.zone_of(from));
-        !leads_here && survey.neighbours(to, hosts) <= survey.neighbours(from, hosts)
+        !leads_here && view.neighbours(to, hosts) <= view.neighbours(from, hosts)
     };
     let is_named = log.is_leader_named && log.leader == Some(from);
     !hosts.contains(&to)
         && !is_named
         && (stays_in_zone || keeps_zones())
-        && survey.can_take(to, log)
-        && survey.cut_links(to, hosts) == 0
+        && view.can_take(to, log)
+        && view.cut_links(to, hosts) == 0
 }
 
 /// Returns the logs that should prefer another leader. If it `evens`, no host keeps two more than
@@ -134,26 +139,25 @@ fn may_swap(survey: &Survey<'_>, one: &Movable<'_>, from: NodeId, to: NodeId) ->
 ///
 /// A silent host stays preferred, so that it gets its logs back after a restart.
 pub(super) fn choose_leaders(
-    survey: &Survey<'_>,
+    view: &View<'_>,
     evens: bool,
     is_live: impl Fn(NodeId, CopyId) -> bool,
 ) -> Vec<(LogId, NodeId)> {
-    let (mut leads, mut chosen) = (survey.leads(), Vec::new());
-    let logs = survey.catalog.all_logs();
+    let (mut leads, mut chosen) = (view.leads(), Vec::new());
+    let logs = view.catalog.all_logs();
     for (id, log) in logs.filter(|(_, log)| log.history.is_some() && log.change.is_none()) {
         let copy = CopyId::new(id, log.birth);
-        let is_fit = |host: &NodeId| survey.is_usable(*host) && is_live(*host, copy);
-        let Some(best) =
-            survey.choose_leader(log, log.hosts.iter().copied().filter(is_fit), &leads)
+        let is_fit = |host: &NodeId| view.is_usable(*host) && is_live(*host, copy);
+        let Some(best) = view.choose_leader(log, log.hosts.iter().copied().filter(is_fit), &leads)
         else {
             continue;
         };
         let count = |host| leads.get(&host).copied().unwrap_or(0);
         let present = log
             .leader
-            .filter(|it| survey.catalog.state_of(*it) == HostState::Active);
+            .filter(|it| view.catalog.state_of(*it) == HostState::Active);
         let is_better = present.is_none_or(|present| {
-            let in_zone = [present, best].map(|it| survey.is_in_leader_zone(it, log));
+            let in_zone = [present, best].map(|it| view.is_in_leader_zone(it, log));
             let is_uneven = evens && in_zone[0] == in_zone[1] && count(best) + 1 < count(present);
             !log.is_leader_named && (in_zone == [false, true] || is_uneven)
         });

@@ -5,23 +5,23 @@ use std::sync::Arc;
 
 use quorate_core::{NodeId, Timestamp};
 
-use super::survey::Failures;
-use super::{Need, Plan, Survey, balance};
+use super::{Need, Plan, balance};
 use crate::catalog::{Catalog, CopyId, Log, LogId, Order};
+use crate::view::{Failures, View};
 
 /// Number of passes over all logs that even out the leaders.
 const LEADER_ROUNDS: usize = 4;
 
 /// Cluster as it will be once the moves that were chosen here are done.
 pub struct Forecast<'a> {
-    present: Survey<'a>,
+    present: View<'a>,
     future: Catalog,
     /// Reason for the move of each log.
     moves: BTreeMap<LogId, String>,
 }
 
 impl<'a> Forecast<'a> {
-    pub(crate) fn new(present: Survey<'a>) -> Self {
+    pub(crate) fn new(present: View<'a>) -> Self {
         let mut future = present.catalog.clone();
         for (id, log) in &mut future.logs {
             let leader = present.leader(CopyId::new(*id, log.birth), log);
@@ -38,15 +38,14 @@ impl<'a> Forecast<'a> {
 
     /// Chooses the moves that the logs need for their goals, such as a drain.
     pub fn repair(&mut self) {
-        let (survey, mut orders) = (&self.present, Vec::new());
-        let (mut plan, mut moves) = (Plan::new(survey, &mut orders), Vec::new());
-        let logs = survey.catalog.all_logs();
+        let (view, mut orders) = (&self.present, Vec::new());
+        let (mut plan, mut moves) = (Plan::new(view, &mut orders), Vec::new());
+        let logs = view.catalog.all_logs();
         for (id, log) in logs.filter(|it| it.1.history.is_some() && it.1.change.is_none()) {
             let copy = CopyId::new(id, log.birth);
-            if let Need::Move { hosts, unmet } =
-                survey.need(copy, log, &plan.loads, &Failures::new())
+            if let Need::Move { hosts, unmet } = view.need(copy, log, &plan.loads, &Failures::new())
             {
-                plan.shift(survey.size(copy, log), &log.hosts, &hosts);
+                plan.shift(view.size(copy, log), &log.hosts, &hosts);
                 moves.push((id, hosts, unmet.why));
             }
         }
@@ -63,12 +62,10 @@ impl<'a> Forecast<'a> {
             let (log, stays) = (Arc::make_mut(log), !may_move(*id));
             (log.is_pinned, log.is_leader_named, log.evened_at) = (stays, stays, None);
         }
-        let survey = self.present.with(&self.future);
+        let view = self.present.with(&self.future);
         // Other hosts may report live copies of a log that this catalog does not know as founded.
-        let is_founded = |id| survey.catalog.logs[&id].history.is_some();
-        for (id, hosts) in
-            balance::even_copies(&survey, survey.loads(), Timestamp::ZERO, is_founded)
-        {
+        let is_founded = |id| view.catalog.logs[&id].history.is_some();
+        for (id, hosts) in balance::even_copies(&view, view.loads(), Timestamp::ZERO, is_founded) {
             self.assume(id, hosts, WHY.to_owned());
         }
         // A host that has passed a log on can take another in the next round.
@@ -91,16 +88,16 @@ impl<'a> Forecast<'a> {
     /// Returns the hosts for `count` new logs with so many `copies`, each with its leader first. They
     /// include those of `keep` that may get copies. They are fewer if too few hosts may.
     pub fn hosts(&self, count: usize, copies: u8, keep: &[NodeId]) -> Vec<Vec<NodeId>> {
-        let (survey, mut orders) = (self.present.with(&self.future), Vec::new());
-        let mut plan = Plan::new(&survey, &mut orders);
-        let kept = keep.iter().copied().filter(|it| survey.is_usable(*it));
+        let (view, mut orders) = (self.present.with(&self.future), Vec::new());
+        let mut plan = Plan::new(&view, &mut orders);
+        let kept = keep.iter().copied().filter(|it| view.is_usable(*it));
         let log = Log {
             copies,
             ..Log::default()
         };
         let choose = |_| {
             let kept = kept.clone().take(copies.into()).collect();
-            let hosts = survey.complete(&log, kept, &plan, &Failures::new());
+            let hosts = view.complete(&log, kept, &plan, &Failures::new());
             plan.shift(1, &[], &hosts);
             if let Some(leader) = hosts.first() {
                 *plan.leads.entry(*leader).or_default() += 1;

@@ -5,15 +5,15 @@
 //!
 //! | file | decides |
 //! |---|---|
-//! | `survey.rs` | which hosts are dead, and which may get copies |
+//! | `choice.rs` | which hosts get a copy, a new log or a lead |
 //! | `needs.rs` | the next move of one log, or the reason for which it has to wait |
 //! | `balance.rs` | moves and leaders that even out the hosts |
 //! | `forecast.rs` | the same choices, for an order that has to name them at once |
 
 mod balance;
+mod choice;
 mod forecast;
 mod needs;
-mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -25,13 +25,10 @@ use quorate_core::{Configuration, Epoch, Instant, NodeId, Timestamp};
 pub use self::forecast::Forecast;
 pub(crate) use self::needs::Need;
 pub use self::needs::{Goal, UnmetGoal};
-pub(crate) use self::survey::Survey;
-use self::survey::{Failures, Loads};
-use crate::catalog::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order};
-use crate::heard::SILENCE;
+use crate::catalog::{Catalog, Change, ChangeState, CopyId, HostState, Log, LogId, Order};
+use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE, SILENCE};
+use crate::view::{Failures, Loads, View};
 
-/// Time without a sign of life after which a change is undone.
-pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time before the second attempt. It doubles with each failure, up to the second value.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// Time for which the usable hosts must stay the same before they are evened out. Hosts that are
@@ -72,6 +69,8 @@ struct Attempts {
     last: Instant,
     /// Number of the failures with each new host.
     hosts: Failures,
+    /// `true` if the last one was to repair the log.
+    is_repair: bool,
 }
 
 impl Planner {
@@ -103,45 +102,42 @@ impl Planner {
     /// Adds the next orders. `members` are those of the catalog's log.
     pub(crate) fn plan(
         &mut self,
-        survey: &Survey<'_>,
+        view: &View<'_>,
         members: &Configuration,
         wall: Timestamp,
         orders: &mut Vec<Order>,
     ) {
-        let (catalog, now) = (survey.catalog, survey.now());
+        let (catalog, now) = (view.catalog, view.now());
         let is_recent = |(serial, at)| serial == catalog.serial && now.since(at) < PLAN_EVERY;
         if self.planned.is_some_and(is_recent) {
             return;
         }
         self.planned = Some((catalog.serial, now));
-        if survey.is_braked() {
+        if view.is_braked() {
             self.braked_at = now;
         }
-        self.watch(survey, orders);
-        keep_hosts(survey, members, orders);
-        let usable: Vec<_> = catalog
-            .active()
-            .filter(|id| survey.is_usable(*id))
-            .collect();
+        self.watch(view, orders);
+        keep_hosts(view, members, orders);
+        let usable: Vec<_> = catalog.active().filter(|id| view.is_usable(*id)).collect();
         if usable != self.usable.0 {
             self.usable = (usable, now);
         }
-        let mut plan = Plan::new(survey, orders);
-        self.found_logs(survey, &mut plan);
-        let is_repairing = self.repair(survey, &mut plan);
-        let is_joining = catalog.active().any(|id| survey.is_joining(id));
+        let mut plan = Plan::new(view, orders);
+        self.found_logs(view, &mut plan);
+        let is_repairing = self.repair(view, &mut plan);
+        let is_joining = catalog.active().any(|id| view.is_joining(id));
         let calm = if is_joining { CALM_WHILE_JOINING } else { CALM };
         let is_calm = now.since(self.usable.1) >= calm && !is_repairing;
-        let evens = catalog.is_managed && is_calm && survey.silent_holders() == 0;
+        let evens = catalog.is_managed && is_calm && view.down_holders == 0;
         if evens {
             let is_free = |id| !self.attempts.get(&id).is_some_and(|it| it.waits(now));
-            for (id, hosts) in balance::even_copies(survey, plan.loads.clone(), wall, is_free) {
-                plan.change(survey, id, hosts, "evening out the hosts".to_owned(), true);
+            for (id, hosts) in balance::even_copies(view, plan.loads.clone(), wall, is_free) {
+                plan.change(view, id, hosts, "evening out the hosts".to_owned(), true);
             }
         }
         if catalog.is_managed {
-            let is_live = |host, copy| survey.heard.is_live(host, copy);
-            let chosen = balance::choose_leaders(survey, evens, is_live);
+            let is_live = |host, copy| view.heard.is_live(host, copy);
+            let chosen = balance::choose_leaders(view, evens, is_live);
             orders.extend(chosen.into_iter().map(|(id, host)| Order::Prefer(id, host)));
         }
     }
@@ -149,13 +145,13 @@ impl Planner {
     /// Undoes the changes without a sign of life, and notes those that have ended.
     ///
     /// A wrong suspicion is safe, because the catalog takes only the first end.
-    fn watch(&mut self, survey: &Survey<'_>, orders: &mut Vec<Order>) {
-        let (catalog, now) = (survey.catalog, survey.now());
+    fn watch(&mut self, view: &View<'_>, orders: &mut Vec<Order>) {
+        let (catalog, now) = (view.catalog, view.now());
         let mut before = std::mem::take(&mut self.watched);
         for (number, change) in catalog.due() {
             let same = before.remove(&number).filter(|seen| seen.0 == change.state);
             let seen = same.unwrap_or_else(|| (change.state.clone(), now));
-            if now.since(seen.1) >= CHANGE_TIMEOUT {
+            if now.since(seen.1) >= timeout(view, change) {
                 orders.push(Order::Abandon(number, seen.0.clone()));
             }
             self.watched.insert(number, seen);
@@ -171,6 +167,8 @@ impl Planner {
                 let attempts = self.attempts.entry(change.log).or_default();
                 (attempts.count, attempts.last) = (attempts.count + 1, now);
                 attempts.blame(new);
+                // A move without a new host has failed, too.
+                attempts.hosts.entry(change.hosts[0]).or_default();
             } else {
                 tracing::info!(log = ?log.name, hosts = ?change.hosts, why = change.why, "moved");
                 self.attempts.remove(&change.log);
@@ -180,19 +178,19 @@ impl Planner {
     }
 
     /// Names founders for the logs that are new, whose founding hangs, or that memory has lost.
-    fn found_logs(&mut self, survey: &Survey<'_>, plan: &mut Plan<'_>) {
-        let (now, before) = (survey.now(), std::mem::take(&mut self.waiting));
+    fn found_logs(&mut self, view: &View<'_>, plan: &mut Plan<'_>) {
+        let (now, before) = (view.now(), std::mem::take(&mut self.waiting));
         // Hosts found only some logs at once, in this order.
         let mut has_queue_moved = false;
 
-        for (id, log) in survey.catalog.all_logs() {
+        for (id, log) in view.catalog.all_logs() {
             let copy = CopyId::new(id, log.birth);
-            let is_lost = survey.is_lost(copy, log);
-            if let Some(next) = survey.replacement(copy, log) {
+            let is_lost = view.is_lost(copy, log);
+            if let Some(next) = view.replacement(copy, log) {
                 plan.orders.push(Order::Replace(next));
             }
             has_queue_moved |= log.history.is_some() && before.contains_key(&(copy, false));
-            if (log.history.is_some() && !is_lost) || survey.catalog.is_being_filled(id, log) {
+            if (log.history.is_some() && !is_lost) || view.catalog.is_being_filled(id, log) {
                 continue;
             }
             let since = before
@@ -201,7 +199,7 @@ impl Planner {
             let since = *since.unwrap_or(&now);
             self.waiting.insert((copy, is_lost), since);
             let mut founders = log.founders.iter();
-            let is_gone = founders.any(|it| survey.heard.silent_for(*it) >= SILENCE);
+            let is_gone = founders.any(|it| view.heard.silent_for(*it) >= SILENCE);
             // A log without a history has taken no write, so it can as well begin on other hosts.
             let is_due = match log.history {
                 _ if log.is_restoring => false,
@@ -210,33 +208,36 @@ impl Planner {
                 None => is_gone || now.since(since) >= FOUNDING_MAX,
             };
             let attempts = self.attempts.entry(id).or_default();
-            if is_due && let Ok(founders) = survey.founders(log, plan, &attempts.hosts) {
+            if is_due && let Ok(founders) = view.founders(log, plan, &attempts.hosts) {
                 let late = log.founders.iter().filter(|_| !is_lost && !is_gone);
                 attempts.blame(late);
-                plan.found(survey, id, log, founders);
+                plan.found(view, id, log, founders);
             }
         }
     }
 
     /// Orders the moves that logs need. Returns `true` if there are any, also ones that wait a while.
-    fn repair(&self, survey: &Survey<'_>, plan: &mut Plan<'_>) -> bool {
+    fn repair(&mut self, view: &View<'_>, plan: &mut Plan<'_>) -> bool {
         let (mut is_repairing, none) = (false, Attempts::default());
-        let mut logs: Vec<_> = survey.catalog.all_logs().collect();
+        let mut logs: Vec<_> = view.catalog.all_logs().collect();
         logs.retain(|(_, log)| log.history.is_some() && log.change.is_none());
         // Those that are closest to losing their quorum go first.
-        logs.sort_by_cached_key(|(id, log)| survey.live(CopyId::new(*id, log.birth), log));
+        logs.sort_by_cached_key(|(id, log)| view.live(CopyId::new(*id, log.birth), log));
         for (id, log) in logs {
             let attempts = self.attempts.get(&id).unwrap_or(&none);
-            match survey.need(
+            match view.need(
                 CopyId::new(id, log.birth),
                 log,
                 &plan.loads,
                 &attempts.hosts,
             ) {
                 Need::Move { hosts, unmet } => {
-                    is_repairing = true;
-                    if !attempts.waits(survey.now()) {
-                        plan.change(survey, id, hosts, unmet.why, false);
+                    // An order that keeps failing holds up neither a repair nor the evening out.
+                    let is_repair = unmet.goal == Goal::Copies;
+                    is_repairing |= unmet.goal != Goal::Hosts || attempts.count == 0;
+                    if !attempts.waits(view.now()) || (is_repair && !attempts.is_repair) {
+                        self.attempts.entry(id).or_default().is_repair = is_repair;
+                        plan.change(view, id, hosts, unmet.why, false);
                     }
                 }
                 _ if log.is_restoring && log.hosts.len() > usize::from(log.copies) / 2 => {
@@ -262,10 +263,23 @@ impl Attempts {
     }
 }
 
+/// Returns the time without a sign of life after which a change is undone.
+fn timeout(view: &View<'_>, change: &Change) -> Duration {
+    let log = &view.catalog.logs[&change.log];
+    let leader = view.leader(CopyId::new(change.log, log.birth), log);
+    let is_reached = leader.is_some_and(|host| view.heard.are_linked(view.settings.id, host));
+    // A sign of life is an entry of the catalog, so slow disks delay it.
+    if is_reached && change.source.is_none() {
+        MOVE_STALLED
+    } else {
+        MOVE_UNREACHABLE
+    }
+}
+
 /// Notes new addresses and zones, and removes the leaving hosts that have nothing left.
-fn keep_hosts(survey: &Survey<'_>, members: &Configuration, orders: &mut Vec<Order>) {
-    let catalog = survey.catalog;
-    for report in survey.heard.reports() {
+fn keep_hosts(view: &View<'_>, members: &Configuration, orders: &mut Vec<Order>) {
+    let catalog = view.catalog;
+    for report in view.heard.reports() {
         let known = catalog.hosts.get(&report.id);
         // The founders are members of the log before the catalog has them.
         let differs = known.map_or(members.contains(report.id), |host| {
@@ -279,8 +293,8 @@ fn keep_hosts(survey: &Survey<'_>, members: &Configuration, orders: &mut Vec<Ord
         .members()
         .iter()
         .filter(|it| !catalog.hosts.contains_key(&it.id));
-    for member in unknown.filter(|it| survey.heard.silent_for(it.id) >= SILENCE) {
-        let address = survey
+    for member in unknown.filter(|it| view.heard.silent_for(it.id) >= SILENCE) {
+        let address = view
             .settings
             .seeds
             .get(&member.id)
@@ -290,7 +304,7 @@ fn keep_hosts(survey: &Survey<'_>, members: &Configuration, orders: &mut Vec<Ord
     let leaving = catalog
         .members()
         .filter(|(_, it)| it.state == HostState::Leaving);
-    let empty = leaving.filter(|(id, _)| !survey.holds_any(*id) && !members.votes(*id));
+    let empty = leaving.filter(|(id, _)| !view.holds_any(*id) && !members.votes(*id));
     orders.extend(empty.map(|(id, _)| Order::Remove(id)));
 }
 
@@ -306,20 +320,20 @@ pub(crate) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub(crate) fn new(survey: &Survey<'_>, orders: &'a mut Vec<Order>) -> Self {
+    pub(crate) fn new(view: &View<'_>, orders: &'a mut Vec<Order>) -> Self {
         let mut this = Self {
             orders,
-            loads: survey.loads(),
-            leads: survey.leads(),
+            loads: view.loads(),
+            leads: view.leads(),
             sending: Loads::new(),
             getting: Loads::new(),
         };
-        for (_, change) in survey
+        for (_, change) in view
             .catalog
             .open_changes()
             .filter(|it| it.1.source.is_none())
         {
-            this.occupy(survey, change.log, &change.hosts, true);
+            this.occupy(view, change.log, &change.hosts, true);
         }
         this
     }
@@ -330,19 +344,13 @@ impl<'a> Plan<'a> {
 
     /// Counts a move to `hosts` among those that run. Unless it `has_begun`, it returns `false` and
     /// counts nothing if one of its hosts has enough to do.
-    fn occupy(
-        &mut self,
-        survey: &Survey<'_>,
-        id: LogId,
-        hosts: &[NodeId],
-        has_begun: bool,
-    ) -> bool {
-        let log = &survey.catalog.logs[&id];
+    fn occupy(&mut self, view: &View<'_>, id: LogId, hosts: &[NodeId], has_begun: bool) -> bool {
+        let log = &view.catalog.logs[&id];
         let copy = CopyId::new(id, log.birth);
         // Large moves would only slow each other down, while their logs grow.
-        let weight = (survey.size(copy, log) / 32).clamp(1, MOVES_MAX / 2);
+        let weight = (view.size(copy, log) / 32).clamp(1, MOVES_MAX / 2);
         let (sender, new) = (
-            survey.leader(copy, log),
+            view.leader(copy, log),
             hosts.iter().filter(|it| !log.hosts.contains(it)),
         );
         let is_free = |all: &Loads, host| all.get(host).unwrap_or(&0) + weight <= MOVES_MAX;
@@ -356,21 +364,14 @@ impl<'a> Plan<'a> {
     }
 
     /// Orders a move, unless it has to wait for others. The hosts are reckoned with it either way.
-    fn change(
-        &mut self,
-        survey: &Survey<'_>,
-        id: LogId,
-        hosts: Vec<NodeId>,
-        why: String,
-        evens: bool,
-    ) {
-        let log = &survey.catalog.logs[&id];
+    fn change(&mut self, view: &View<'_>, id: LogId, hosts: Vec<NodeId>, why: String, evens: bool) {
+        let log = &view.catalog.logs[&id];
         self.shift(
-            survey.size(CopyId::new(id, log.birth), log),
+            view.size(CopyId::new(id, log.birth), log),
             &log.hosts,
             &hosts,
         );
-        if self.occupy(survey, id, &hosts, false) {
+        if self.occupy(view, id, &hosts, false) {
             self.orders.push(Order::Change {
                 log: id,
                 after: log.placed,
@@ -382,9 +383,9 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn found(&mut self, survey: &Survey<'_>, id: LogId, log: &Log, founders: Vec<NodeId>) {
-        let size = survey.size(CopyId::new(id, log.birth), log);
-        self.shift(size, survey.catalog.next_hosts(log), &founders);
+    fn found(&mut self, view: &View<'_>, id: LogId, log: &Log, founders: Vec<NodeId>) {
+        let size = view.size(CopyId::new(id, log.birth), log);
+        self.shift(size, view.catalog.next_hosts(log), &founders);
         *self.leads.entry(founders[0]).or_default() += 1;
         self.orders.push(Order::Found {
             copy: CopyId::new(id, log.birth + u32::from(!log.founders.is_empty())),

@@ -4,9 +4,8 @@ use std::fmt;
 
 use quorate_core::{NodeId, WriteAck};
 
-use super::survey::{Failures, Loads, Survey};
 use crate::catalog::{CopyId, HostState, Log, sorted};
-use crate::report::Condition;
+use crate::view::{Failures, Loads, Standing, View};
 
 /// Something that a cluster sees to for each log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,27 +82,33 @@ impl Need {
     }
 }
 
-/// One log in a survey.
+/// One log in a view.
 struct Case<'a> {
-    survey: &'a Survey<'a>,
+    view: &'a View<'a>,
     copy: CopyId,
     log: &'a Log,
     loads: &'a Loads,
     failures: &'a Failures,
 }
 
-impl Survey<'_> {
+impl View<'_> {
     /// Returns the next step for a log that has a history, and no open change.
     pub(crate) fn need(&self, copy: CopyId, log: &Log, loads: &Loads, failures: &Failures) -> Need {
         let case = Case {
-            survey: self,
+            view: self,
             copy,
             log,
             loads,
             failures,
         };
-        let need = case.named().or(|| case.shrink()).or(|| case.replace());
-        let need = need.or(|| case.grow()).or(|| case.wait_for_copies());
+        // An order that has failed may never succeed, and the log must not wait for it with fewer copies.
+        let urgent = if failures.is_empty() {
+            Need::Nothing
+        } else {
+            case.repair()
+        };
+        let need = urgent.or(|| case.named()).or(|| case.repair());
+        let need = need.or(|| case.shrink()).or(|| case.wait_for_copies());
         match (need.or(|| case.spread()), case.obstacle()) {
             (Need::Move { mut unmet, .. }, Some(obstacle)) => {
                 unmet.why = format!("{}, but {obstacle}", unmet.why);
@@ -130,7 +135,11 @@ impl Survey<'_> {
 
 impl Case<'_> {
     fn is_live(&self, host: NodeId) -> bool {
-        self.survey.heard.is_live(host, self.copy)
+        self.standing(host) == Standing::Live
+    }
+
+    fn standing(&self, host: NodeId) -> Standing {
+        self.view.standing(host, self.copy, self.log)
     }
 
     fn without(&self, host: NodeId) -> Vec<NodeId> {
@@ -150,7 +159,7 @@ impl Case<'_> {
         unmet: &UnmetGoal,
     ) -> Option<Need> {
         let new = self
-            .survey
+            .view
             .choose(candidates, &stay, self.loads, self.failures)?;
         Some(Need::Move {
             hosts: sorted(stay.into_iter().chain([new])),
@@ -160,7 +169,7 @@ impl Case<'_> {
 
     /// Returns the move to these hosts and one more, or the wait for such a host.
     fn with_another(&self, stay: Vec<NodeId>, mut unmet: UnmetGoal) -> Need {
-        let need = self.with_one_of(stay, self.survey.candidates(self.log), &unmet);
+        let need = self.with_one_of(stay, self.view.candidates(self.log), &unmet);
         need.unwrap_or_else(|| {
             unmet.why += ", and no other host can take a copy: add one";
             Need::Wait(unmet)
@@ -169,12 +178,14 @@ impl Case<'_> {
 
     /// Returns the reason for which the members of the log cannot change.
     fn obstacle(&self) -> Option<&'static str> {
-        let (live, all) = (self.survey.live(self.copy, self.log), self.log.hosts.len());
+        let counts = |host: &&NodeId| self.view.heard.counts(**host, self.copy);
+        let voting = self.log.hosts.iter().filter(counts).count();
+        let all = self.log.hosts.len();
         // After a change that was undone, former new hosts may still be the voters.
-        let has_majority = 2 * live > all || !self.log.leaving.is_empty();
-        if !has_majority || self.survey.leader(self.copy, self.log).is_none() {
+        let has_majority = 2 * voting > all || !self.log.leaving.is_empty();
+        if !has_majority || self.view.leader(self.copy, self.log).is_none() {
             Some("the log has no quorum")
-        } else if live < all && self.log.policy.write_ack == WriteAck::All {
+        } else if voting < all && self.log.policy.write_ack == WriteAck::All {
             Some("at the level `all`, a move needs all hosts: start one under the missing id")
         } else {
             None
@@ -183,26 +194,44 @@ impl Case<'_> {
 
     /// Returns the reason for which a host has to lose its copy.
     fn must_leave(&self, host: NodeId) -> Option<UnmetGoal> {
-        let survey = self.survey;
-        let state = survey.catalog.hosts.get(&host).map(|it| it.state);
+        let view = self.view;
+        let state = view.catalog.hosts.get(&host).map(|it| it.state);
         if state.is_some_and(|it| it != HostState::Active) {
             return Some(Goal::Drain.unmet(format!("host {host} is drained")));
-        } else if !survey.catalog.is_managed || survey.is_braked() {
+        } else if !view.catalog.is_managed || view.is_braked() {
             return None;
         }
-        match survey.heard.copy(host, self.copy).map(|it| &it.condition) {
-            _ if survey.is_dead(host) => Some(Goal::Copies.unmet(format!("host {host} is dead"))),
-            Some(Condition::Failed {
-                why,
-                is_lasting: true,
-            }) => Some(Goal::Copies.unmet(format!("the copy on host {host} has failed: {why}"))),
-            _ => None,
+        if view.is_dead(host) {
+            return Some(Goal::Copies.unmet(format!("host {host} is dead")));
+        }
+        let is_due = view.is_overdue(host, self.copy) && self.would_replacing_help(host);
+        is_due.then(|| Goal::Copies.unmet(view.explain(host, self.copy, self.log)))
+    }
+
+    /// Returns `false` if all copies are stalled, so that a new one would stall in the same way.
+    fn would_replacing_help(&self, host: NodeId) -> bool {
+        let mut hosts = self.log.hosts.iter();
+        self.view.is_full(host) || hosts.any(|other| self.standing(*other) < Standing::Stalled)
+    }
+
+    /// Returns the move that gives the log a copy which it lacks, or is about to lose.
+    fn repair(&self) -> Need {
+        let hosts = &self.log.hosts;
+        let staying = hosts
+            .iter()
+            .filter(|host| self.must_leave(**host).is_none());
+        if staying.count() >= self.log.copies.into() {
+            Need::Nothing
+        } else if hosts.len() == 1 {
+            self.grow().or(|| self.replace())
+        } else {
+            self.replace().or(|| self.grow())
         }
     }
 
     fn named(&self) -> Need {
         let (wanted, log) = (&self.log.wanted_hosts, self.log);
-        let is_fit = |host: &NodeId| log.hosts.contains(host) || self.survey.can_take(*host, log);
+        let is_fit = |host: &NodeId| log.hosts.contains(host) || self.view.can_take(*host, log);
         match wanted.iter().find(|host| !is_fit(host)) {
             _ if wanted.is_empty() => Need::Nothing,
             Some(host) => {
@@ -216,11 +245,11 @@ impl Case<'_> {
     }
 
     fn shrink(&self) -> Need {
-        let (survey, hosts) = (self.survey, &self.log.hosts);
-        let leader = survey.leader(self.copy, self.log);
+        let (view, hosts) = (self.view, &self.log.hosts);
+        let leader = view.leader(self.copy, self.log);
         let least_useful = hosts.iter().copied().max_by_key(|host| {
             let is_leaving = self.must_leave(*host).is_some();
-            let crowd = survey.neighbours(*host, hosts);
+            let crowd = view.neighbours(*host, hosts);
             (
                 is_leaving,
                 !self.is_live(*host),
@@ -234,7 +263,7 @@ impl Case<'_> {
             return Need::Nothing;
         };
         let unmet = Goal::Copies.unmet(format!("it has {} copies, not {wanted}", hosts.len()));
-        if self.is_live(host) && survey.live(self.copy, self.log) < hosts.len() {
+        if self.is_live(host) && view.live(self.copy, self.log) < hosts.len() {
             return Need::Wait(unmet);
         }
         let hosts = self.without(host);
@@ -259,62 +288,79 @@ impl Case<'_> {
             return Need::Nothing;
         }
         let why = format!("it has {} of {wanted} copies", hosts.len());
-        self.with_another(hosts.clone(), Goal::Copies.unmet(why))
-    }
-
-    /// Explains a copy that does not count, and is not to be replaced yet.
-    fn wait_for_copies(&self) -> Need {
-        let survey = self.survey;
-        let Some(host) = self.log.hosts.iter().copied().find(|it| !self.is_live(*it)) else {
-            return self.wait_for_link();
+        let mut unmet = Goal::Copies.unmet(why);
+        let first = self.with_another(hosts.clone(), unmet.clone());
+        // Two voters stop if either does, so one voter gets two more at once.
+        let (Need::Move { hosts: two, .. }, 1, 3..) = (&first, hosts.len(), wanted) else {
+            return first;
         };
-        let copy = |what: &str| format!("the copy on host {host} {what}");
-        let condition = survey.heard.copy(host, self.copy).map(|it| &it.condition);
-        let why = match condition {
-            _ if survey.heard.report(host).is_none() => {
-                let next = if self.obstacle().is_some() {
-                    "start it".to_owned()
-                } else if survey.candidates(self.log).next().is_none() {
-                    "start it, or add a host that can replace it".to_owned()
-                } else if !survey.catalog.is_managed {
-                    "start it, or drain it".to_owned()
-                } else if survey.is_braked() {
-                    "so many are that none is replaced: start them, or drain those that are dead"
-                        .to_owned()
-                } else {
-                    format!("it is replaced after {:?}", survey.settings.replace_after)
-                };
-                format!("host {host} is silent: {next}")
+        let others = self
+            .view
+            .candidates(self.log)
+            .filter(|host| !two.contains(host));
+        match self.with_one_of(two.clone(), others, &unmet) {
+            Some(three) => three,
+            // It serves nothing until it has a majority of its copies, like a new log.
+            None if self.log.is_restoring => first,
+            None => {
+                unmet.why += ", and grows once two more hosts can take a copy: add or start one";
+                Need::Wait(unmet)
             }
-            Some(Condition::Failed { why, .. }) => copy(&format!("has failed: {why}")),
-            Some(Condition::Held(why)) => copy(&format!("is closed: {why}")),
-            Some(Condition::Closed) | None => copy("is being opened"),
-            Some(_) => copy("catches up"),
-        };
-        Need::Wait(Goal::Copies.unmet(why))
+        }
     }
 
-    /// Explains a copy that gets no entries. It stays, because a cut link moves nothing.
-    fn wait_for_link(&self) -> Need {
-        let host = self.survey.cut_off(self.copy, self.log).first().copied();
-        let ends = host.zip(self.survey.leader(self.copy, self.log));
-        ends.map_or(Need::Nothing, |(host, leader)| {
-            let why = format!(
-                "host {host} does not hear host {leader}, which leads it: check their link"
-            );
-            Need::Wait(Goal::Copies.unmet(why))
-        })
+    /// Explains the worst copy that is not live, and is not to be replaced yet.
+    fn wait_for_copies(&self) -> Need {
+        let view = self.view;
+        let hosts = self
+            .log
+            .hosts
+            .iter()
+            .rev()
+            .map(|host| (self.standing(*host), *host));
+        let worst = hosts.max_by_key(|(standing, _)| *standing);
+        let Some((standing, host)) = worst.filter(|(standing, _)| *standing != Standing::Live)
+        else {
+            return Need::Nothing;
+        };
+        let why = view.explain(host, self.copy, self.log);
+        let replace_after = view.settings.replace_after;
+        let hindrance = self.hindrance(host);
+        Need::Wait(Goal::Copies.unmet(match (standing, hindrance) {
+            (Standing::Silent, Some(advice)) => format!("{why}: {advice}"),
+            (Standing::Silent, None) => format!("{why}: it is replaced after {replace_after:?}"),
+            (Standing::Stalled, None) => {
+                format!("{why}. The copy is replaced after {replace_after:?}")
+            }
+            _ => why,
+        }))
+    }
+
+    /// Returns the advice for a silent host if the cluster will not replace its copy by itself.
+    fn hindrance(&self, host: NodeId) -> Option<&'static str> {
+        let view = self.view;
+        if self.obstacle().is_some() || !self.would_replacing_help(host) {
+            Some("start it")
+        } else if view.candidates(self.log).next().is_none() {
+            Some("start it, or add a host that can replace it")
+        } else if !view.catalog.is_managed {
+            Some("start it, or drain it")
+        } else if view.is_braked() {
+            Some("so many are that none is replaced: start them, or drain those that are dead")
+        } else {
+            None
+        }
     }
 
     /// Moves a copy to a zone that has fewer, or to the one in which the log should be led.
     fn spread(&self) -> Need {
-        let (survey, log, hosts) = (self.survey, self.log, &self.log.hosts);
-        let is_whole = survey.live(self.copy, log) == hosts.len();
-        if !survey.catalog.is_managed || log.is_pinned || !is_whole {
+        let (view, log, hosts) = (self.view, self.log, &self.log.hosts);
+        let is_whole = view.live(self.copy, log) == hosts.len();
+        if !view.catalog.is_managed || log.is_pinned || !is_whole {
             return Need::Nothing;
         }
-        let is_leading = |host: &NodeId| survey.is_in_leader_zone(*host, log);
-        let crowd = |host: &NodeId| survey.neighbours(*host, hosts);
+        let is_leading = |host: &NodeId| view.is_in_leader_zone(*host, log);
+        let crowd = |host: &NodeId| view.neighbours(*host, hosts);
         let old = hosts
             .iter()
             .copied()
@@ -324,13 +370,12 @@ impl Case<'_> {
         };
         let (stay, lacks_leader) = (self.without(old), !hosts.iter().any(is_leading));
         let is_better = |new: &NodeId| {
-            survey.cut_links(*new, hosts) == 0
-                && (survey.neighbours(*new, &stay) < crowd(&old)
-                    || (lacks_leader && is_leading(new)))
+            view.cut_links(*new, hosts) == 0
+                && (view.neighbours(*new, &stay) < crowd(&old) || (lacks_leader && is_leading(new)))
         };
-        let zone = survey.catalog.zone_of(old);
+        let zone = view.catalog.zone_of(old);
         let unmet = Goal::Zones.unmet(format!("its copy in zone {zone:?} belongs into another"));
-        let better = survey.candidates(log).filter(is_better);
+        let better = view.candidates(log).filter(is_better);
         self.with_one_of(stay.clone(), better, &unmet)
             .unwrap_or(Need::Nothing)
     }

@@ -94,8 +94,8 @@ impl Bench {
             }
             self.heard.advance(now, self.catalog.serial);
             let (voters, mut orders) = ((1..=3).map(NodeId).collect(), Vec::new());
-            let survey = Survey::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
-            (self.planner).plan(&survey, &Configuration::default(), wall, &mut orders);
+            let view = View::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
+            (self.planner).plan(&view, &Configuration::default(), wall, &mut orders);
             for (number, change) in self.catalog.open_changes() {
                 moves.push((self.millis / 1_000, change.log.get(), change.hosts[0].get()));
                 orders.push(end(number));
@@ -179,8 +179,8 @@ fn the_health_tells_copies_that_may_have_the_data_from_lost_ones() {
         }
         let (now, voters) = (Instant::ZERO, vec![NodeId(1)]);
         bench.heard.note(now, number, Arc::new(report), true);
-        let survey = Survey::new(&bench.catalog, voters, &bench.heard, &settings, now);
-        let health = crate::Health::of(&survey);
+        let view = View::new(&bench.catalog, voters, &bench.heard, &settings, now);
+        let health = crate::Health::of(&view);
         assert_eq!(health.logs[0].waiting_copies, waiting, "{number}");
         let is_empty = bench
             .heard
@@ -229,9 +229,9 @@ impl Bench {
             }
             self.heard.advance(now, self.catalog.serial);
             let voters = (1..=3).map(NodeId).collect();
-            let survey = Survey::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
+            let view = View::new(&self.catalog, voters, &self.heard, &settings, Instant::ZERO);
             orders.clear();
-            (self.planner).plan(&survey, members, Timestamp::ZERO, &mut orders);
+            (self.planner).plan(&view, members, Timestamp::ZERO, &mut orders);
         }
         orders
     }

@@ -101,6 +101,8 @@ pub enum Notice<S> {
     RecordsDamaged,
     /// The admission has founded the cluster.
     Founded,
+    /// The snapshot being fetched does not fit on the disk.
+    NoRoomToFetch(SnapshotMeta),
 }
 
 /// Request of a client or an operator. The driver chooses the ticket, which the answer repeats.
@@ -216,6 +218,10 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Notice::Received { snapshot, upto } => Event::Received { snapshot, upto },
             Notice::Fetched(snapshot) => Event::Fetched { snapshot },
             Notice::FetchFailed(snapshot) => Event::FetchFailed { snapshot },
+            Notice::NoRoomToFetch(snapshot) => {
+                self.space.on_no_room_to_fetch(self.replica.snapshot());
+                Event::FetchFailed { snapshot }
+            }
             Notice::Loaded(restored) => {
                 self.replica.loaded(*restored, &mut self.effects);
                 let failed = self.replica.failed_command().cloned();

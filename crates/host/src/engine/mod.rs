@@ -41,6 +41,7 @@ pub use self::snapshots::{
     SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker, load_snapshot,
 };
 use self::space::Space;
+pub use self::space::Troubles;
 
 /// Running member of one log.
 pub struct Engine<L: ReplicatedLog, S: StateMachine> {

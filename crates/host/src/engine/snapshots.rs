@@ -355,7 +355,10 @@ fn not_received<S>(snapshot: SnapshotMeta, error: SnapshotError) -> Step<S> {
         return Err(error.into());
     }
     tracing::warn!(%error, "received snapshot not stored: waiting for another offer");
-    Ok(Some(Notice::FetchFailed(snapshot)))
+    Ok(Some(match error {
+        SnapshotError::Full { .. } => Notice::NoRoomToFetch(snapshot),
+        _ => Notice::FetchFailed(snapshot),
+    }))
 }
 
 /// Loads a snapshot as a state, with those that it continues.

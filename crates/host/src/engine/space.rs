@@ -24,6 +24,20 @@ pub(super) struct Space {
     snapshot_failed: Option<Failed>,
     /// Set if the last snapshot was not written, because its type could not decode it.
     undecodable: Option<Failed>,
+    /// Set if the last snapshot of another member did not fit.
+    unfetched: Option<Failed>,
+}
+
+/// Troubles of a running member that its status does not show.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Troubles {
+    /// Reason for which its last snapshot was not written.
+    pub snapshot: Option<&'static str>,
+    /// Reason for which its state takes no commands.
+    pub state: Option<&'static str>,
+    /// `true` if the last snapshot that it has fetched did not fit on the disk.
+    pub lacks_room_to_fetch: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +57,11 @@ impl Space {
         } else {
             self.snapshot_failed = Some(Failed { newest });
         }
+    }
+
+    /// Records that a fetched snapshot did not fit beside `newest`.
+    pub(super) const fn on_no_room_to_fetch(&mut self, newest: Option<SnapshotMeta>) {
+        self.unfetched = Some(Failed { newest });
     }
 
     /// Decides if the disk counts as full. Returns that only if it has changed.
@@ -75,6 +94,28 @@ impl Space {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
+    /// Returns the troubles that the status does not show.
+    #[doc(hidden)]
+    pub fn troubles(&self) -> Troubles {
+        const UNDECODABLE: &str =
+            "it cannot save its state, because the type does not decode what it has encoded";
+        const NO_ROOM: &str =
+            "it cannot save its state, because the disk is full or too many files are open";
+        const DIFFERS: &str = "its state differs from that of the other copies";
+        let space = &self.space;
+        // Any later snapshot ends a failure.
+        let lasts = |failed: Option<Failed>| {
+            failed.is_some_and(|failed| failed.newest == self.replica.snapshot())
+        };
+        let undecodable = lasts(space.undecodable).then_some(UNDECODABLE);
+        let differs = self.replica.differs_since().map(|_| DIFFERS);
+        Troubles {
+            snapshot: undecodable.or(lasts(space.snapshot_failed).then_some(NO_ROOM)),
+            state: differs.or(undecodable.filter(|_| space.is_unstorable)),
+            lacks_room_to_fetch: lasts(space.unfetched),
+        }
+    }
+
     /// Tells the replica and the operator about changes.
     pub(super) fn follow_space(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
         let spare_bytes = driver.io().spare_bytes();

@@ -31,11 +31,18 @@ impl<S: StateMachine> AnyNode for Node<S> {
         let space = self.disk_space();
         let mut state = LogState::new(status.log, status.configuration);
         state.history = history.id.map(HistoryId::get);
-        let is_restarting = self.handle.run().is_restarting.load(Ordering::Relaxed);
+        let run = self.handle.run();
+        let is_restarting = run.is_restarting.load(Ordering::Relaxed);
         state.is_returning =
             self.state_comparison().returning || (is_restarting && !self.has_ended());
         state.snapshot_bytes = status.snapshot.map_or(0, |it| it.bytes);
         state.fetch = self.snapshot_fetch();
+        state.applied = status.applied;
+        state.applying_for = run.applying.lasted();
+        let troubles = self.handle.storage.borrow().troubles;
+        state.snapshot_failure = troubles.snapshot;
+        state.state_failure = troubles.state;
+        state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.is_full = space.is_full || space.is_memory_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         state

@@ -61,6 +61,8 @@ pub struct Driver<P: Program> {
     tasks: JoinSet<Event<P>>,
     asker: Asker<P>,
     questions: mpsc::Receiver<Event<P>>,
+    /// Tells of the end of each turn.
+    turns: watch::Sender<()>,
 }
 
 /// Handle that asks a running [`Driver`].
@@ -82,6 +84,42 @@ impl<P: Program> Asker<P> {
         let event: Event<P> = Box::new(move |driver| drop(answer.send(look(driver))));
         self.0.send(event).await.ok()?;
         seen.await.ok()
+    }
+
+    /// Begins a planned stop, and waits until the host has passed its leads on, at most for 5 s.
+    /// Other hosts count it as silent afterwards.
+    pub async fn pass_leads(&self) {
+        self.ask(|driver| driver.keeper.stop()).await;
+        self.until(|keeper| keeper.has_stopped().then_some(()))
+            .await;
+    }
+
+    /// Checks that this host can stop now without stopping a log. It waits for a new report of each
+    /// other host, or until that is silent.
+    ///
+    /// # Errors
+    /// A log that would stop, and the reason.
+    pub async fn ok_to_stop(&self) -> Result<(), String> {
+        let verdict = async {
+            let asked = self.ask(|driver| driver.mailbox.clocks.now()).await?;
+            self.until(move |keeper| keeper.ok_to_stop(asked)).await
+        };
+        // A host that has ended is of no use to any log.
+        verdict.await.unwrap_or(Ok(()))
+    }
+
+    /// Asks after each turn until there is an answer. Returns `None` if the driver has ended.
+    async fn until<T: Send + 'static>(
+        &self,
+        look: impl Fn(&Keeper) -> Option<T> + Copy + Send + 'static,
+    ) -> Option<T> {
+        loop {
+            let asked = self.ask(move |driver| (look(&driver.keeper), driver.turns.subscribe()));
+            match asked.await? {
+                (Some(answer), _) => return Some(answer),
+                (None, mut turns) => turns.changed().await.ok()?,
+            }
+        }
     }
 }
 
@@ -119,6 +157,7 @@ impl<P: Program> Driver<P> {
             tasks: JoinSet::new(),
             asker: Asker(asker),
             questions,
+            turns: watch::Sender::new(()),
         })
     }
 
@@ -198,6 +237,7 @@ impl<P: Program> Driver<P> {
             if let Some(log) = self.log.as_ref().filter(|_| self.news.is_some()) {
                 self.mailbox.link_first_log(log);
             }
+            self.turns.send_replace(());
             if let Err(reason) = self.wait().await {
                 return ClusterEnd::Failed(reason);
             }

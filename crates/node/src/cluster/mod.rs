@@ -138,11 +138,16 @@ impl Cluster {
             stop,
             ended,
         };
+        let asker = driver.asker();
+        let stopped = async move {
+            let _ = stopping.changed().await;
+            asker.pass_leads().await;
+        };
         let run = async move {
             let end = tokio::select! {
                 end = driver.run() => end,
                 () = port::serve(service, listener, config.port) => ClusterEnd::Asked,
-                _ = stopping.changed() => ClusterEnd::Asked,
+                () = stopped => ClusterEnd::Asked,
             };
             // Clients are turned away first.
             driver.program.view.send_replace(View::default());
@@ -183,13 +188,14 @@ impl Cluster {
 
     /// Returns the health of the cluster, as this host sees it. It needs no quorum.
     pub async fn health(&self) -> Health {
-        self.ask(|driver| driver.keeper().health())
-            .await
-            .unwrap_or_else(|ended| {
+        match self.ask(|driver| driver.keeper().view()).await {
+            Ok(health) => Arc::unwrap_or_clone(health),
+            Err(ended) => {
                 let mut health = Health::default();
                 health.problems.push(ended.to_string());
                 health
-            })
+            }
+        }
     }
 
     /// Waits until all logs serve and [are in place](Health::is_settled), however long that takes.
@@ -231,8 +237,21 @@ impl Cluster {
         end.unwrap_or(ClusterEnd::Failed(StopReason::Aborted))
     }
 
-    /// Stops this host, which stays in the cluster. Afterwards another process may use the
-    /// directory and the ports. Clients that it has returned go on through the other hosts.
+    /// Checks that this host can stop now without stopping a log: each of its logs keeps a quorum
+    /// of live copies that hear each other. It waits for new reports of the other hosts, up to 5 s.
+    ///
+    /// The answer reserves nothing, and holds for one stop. Ask again before the next host stops.
+    ///
+    /// # Errors
+    /// A log that would stop, and the reason.
+    pub async fn ok_to_stop(&self) -> Result<(), String> {
+        self.0.driver.ok_to_stop().await
+    }
+
+    /// Stops this host, which stays in the cluster. It passes its leads on first, for at most 5 s.
+    ///
+    /// Afterwards another process may use the directory and the ports. Clients that it has returned
+    /// go on through the other hosts.
     pub async fn shutdown(&self) {
         self.0.stop.send_replace(());
         self.stopped().await;

@@ -171,6 +171,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         publisher.publish_storage(Storage {
             space: replica.disk_space(now),
             fetch: replica.snapshot_fetch(),
+            troubles: self.engine.troubles(),
         });
     }
 }

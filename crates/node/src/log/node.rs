@@ -27,6 +27,7 @@ use crate::log::retries::NO_ANSWER;
 use crate::log::session::{Session, SessionConfig};
 use crate::log::status::{Leadership, NodeStatus};
 use crate::runtime::file_check::LastCheck;
+use crate::runtime::heartbeats::Applying;
 use crate::runtime::links::Links;
 use crate::runtime::memory::{Part, Share};
 use crate::runtime::park::lock;
@@ -70,6 +71,7 @@ pub(crate) struct Run {
     pub(crate) links: Arc<Links>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) file_check: LastCheck,
+    pub(crate) applying: Applying,
     /// Set once this run has ended, and the host prepares the next one.
     pub(crate) is_restarting: AtomicBool,
 }

@@ -28,6 +28,7 @@ use crate::log::task::Started;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::file_check::LastCheck;
+use crate::runtime::heartbeats::Applying;
 use crate::runtime::{blocking, lane_limits};
 
 /// Everything of a log that is the same in all its runs.
@@ -107,6 +108,7 @@ impl<S: StateMachine> Log<S> {
             outputs: Outputs::new(self.io(identity, &connected, members, verifier), snapshots),
             checked: None,
         };
+        run.applying = started.outputs.io.heartbeats.applying(parts.clocks);
         if let Some(files) = files {
             started.outputs.io.writer = Some(files.writer);
             started.queues.durable = Some(Durable::new(files.durable));
@@ -180,6 +182,7 @@ impl Connected {
             links: Arc::clone(&self.links),
             verifier: Arc::clone(verifier),
             file_check: LastCheck::default(),
+            applying: Applying::default(),
             is_restarting: false.into(),
         }
     }

@@ -7,7 +7,7 @@ use quorate_core::{
     Configuration, DiskSpace, Epoch, Health, Incarnation, Life, NodeId, Position, RoleKind,
     SnapshotFetch, SnapshotMeta, StateMachine, Status, TransferReason,
 };
-use quorate_host::engine::JournalStatus;
+use quorate_host::engine::{JournalStatus, Troubles};
 use tokio::sync::watch;
 
 use crate::log::comparison::StateComparison;
@@ -107,6 +107,7 @@ impl Leadership {
 pub(crate) struct Storage {
     pub(crate) space: DiskSpace,
     pub(crate) fetch: Option<SnapshotFetch>,
+    pub(crate) troubles: Troubles,
 }
 
 impl<S: StateMachine> Node<S> {

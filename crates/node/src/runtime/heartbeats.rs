@@ -51,6 +51,21 @@ struct Shared {
     sent: Mutex<Vec<Heartbeat>>,
 }
 
+/// Handle by which other tasks see that an event loop is within its state machine.
+#[derive(Default)]
+pub(crate) struct Applying(Option<(Weak<Shared>, Clocks)>);
+
+impl Applying {
+    /// Returns the time for which it has been there. Zero if it is not.
+    pub(crate) fn lasted(&self) -> Duration {
+        let lasted = self.0.as_ref().and_then(|(shared, clocks)| {
+            let since = shared.upgrade()?.applying.load(Ordering::Relaxed);
+            (since != 0).then(|| clocks.now().since(Instant::from_nanos(since)))
+        });
+        lasted.unwrap_or_default()
+    }
+}
+
 /// Last heartbeat of a kind to a member.
 struct Heartbeat {
     to: NodeId,
@@ -116,6 +131,10 @@ impl Heartbeats {
             sent.retain(|one| at.since(one.at) < OLD);
             sent.push(heartbeat);
         }
+    }
+
+    pub(crate) fn applying(&self, clocks: Clocks) -> Applying {
+        Applying(Some((Arc::downgrade(&self.shared), clocks)))
     }
 
     /// Records that commands are applied from now on.

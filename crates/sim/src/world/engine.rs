@@ -340,6 +340,11 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         let replica = self.engine.replica();
         state.snapshot_bytes = replica.snapshot().map_or(0, |it| it.bytes);
         state.fetch = replica.snapshot_fetch();
+        state.applied = replica.applied();
+        let troubles = self.engine.troubles();
+        state.snapshot_failure = troubles.snapshot;
+        state.state_failure = troubles.state;
+        state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         let space = replica.disk_space(Instant::ZERO);
         state.is_exhausted = space.is_full && space.is_exhausted;
         if let Some(now) = now {

@@ -104,7 +104,7 @@ impl World<'_> {
                 }
             }
             Notice::SnapshotFailed => self.line(at, |_| "no snapshot stored".to_owned()),
-            Notice::FetchFailed(snapshot) => {
+            Notice::FetchFailed(snapshot) | Notice::NoRoomToFetch(snapshot) => {
                 self.line(at, |_| format!("not fetched: {snapshot:?}"));
             }
             _ => {}

@@ -189,7 +189,7 @@ impl World<'_> {
                 .count()
         };
         let is_known = self.cluster().script.is_calm_since(self.now, FRESH);
-        let holds = new.len() <= 1
+        let holds = (new.len() <= 1 || before.len() == 1)
             && new.iter().all(|it| self.was_live(**it, at.log))
             && after.len() >= before.len().min(wanted)
             && (!is_known || live(&after, Duration::ZERO) >= live(&before, FRESH).min(wanted));

@@ -1,13 +1,30 @@
-//! The catalog together with what is heard: the facts on which plans and the health rest.
+//! The one view of a cluster: a pure function of the catalog, the reports and the clock.
+//!
+//! The planner reads a [`View`]. Routing, status, metrics and probes read its result, a [`Health`].
+//!
+//! | file | decides |
+//! |---|---|
+//! | `thresholds.rs` | after which time something counts as down |
+//! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
+//! | `service.rs` | whether a log takes writes |
+//! | `stop.rs` | whether a host may stop |
+
+mod health;
+mod service;
+mod standing;
+mod stop;
+pub(crate) mod thresholds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
-use super::Plan;
+pub use self::health::{Health, HostHealth, LogHealth};
+pub use self::standing::{CopyHealth, Standing};
+use self::thresholds::SILENCE;
 use crate::catalog::{Catalog, CopyId, HostState, Log};
-use crate::heard::{Heard, SILENCE};
+use crate::heard::Heard;
 use crate::report::{Condition, Report};
 use crate::settings::Settings;
 
@@ -17,21 +34,23 @@ pub(crate) type Loads = BTreeMap<NodeId, u64>;
 pub(crate) type Failures = BTreeMap<NodeId, u64>;
 
 /// State of a cluster, as one host sees it.
-pub(crate) struct Survey<'a> {
+pub(crate) struct View<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) heard: &'a Heard,
     pub(crate) settings: &'a Settings,
     /// The log of the catalog, described like any other.
     pub(crate) own_log: Log,
     /// Time at which the planner, or else the keeper, has begun.
-    since: Instant,
+    pub(crate) since: Instant,
     /// Time before which no silence counts: hosts that were cut off together come back one by one.
     pub(crate) braked_at: Instant,
     /// Hosts that hold copies or votes.
     holders: BTreeSet<NodeId>,
+    /// Number of those that are silent or stalled.
+    pub(crate) down_holders: usize,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> View<'a> {
     pub(crate) fn new(
         catalog: &'a Catalog,
         voters: Vec<NodeId>,
@@ -48,17 +67,9 @@ impl<'a> Survey<'a> {
                     .chain(catalog.next_hosts(log)),
             );
         }
-        // Founders that the catalog has yet to learn of keep their votes.
-        let unknown = voters.iter().filter(|id| !catalog.hosts.contains_key(id));
-        let hosts = catalog.active().count() + unknown.count();
-        let kept = if settings.is_embedded {
-            voters.len()
-        } else {
-            0
-        };
         let own_log = Log {
             name: "catalog".to_owned(),
-            copies: hosts.clamp(1, kept.max(catalog.voters.into())) as u8,
+            copies: wanted_voters(catalog, &voters, settings),
             hosts: voters,
             history: Some(Log::UNRECORDED),
             ..Log::default()
@@ -70,17 +81,18 @@ impl<'a> Survey<'a> {
             own_log,
             since,
             braked_at: since,
+            down_holders: holders.iter().filter(|host| heard.is_down(**host)).count(),
             holders,
         }
     }
 
-    /// Returns the survey of the same hosts with another catalog.
-    pub(crate) fn with<'b>(&self, catalog: &'b Catalog) -> Survey<'b>
+    /// Returns the view of the same hosts with another catalog.
+    pub(crate) fn with<'b>(&self, catalog: &'b Catalog) -> View<'b>
     where
         'a: 'b,
     {
         let voters = self.own_log.hosts.clone();
-        Survey::new(catalog, voters, self.heard, self.settings, self.since)
+        View::new(catalog, voters, self.heard, self.settings, self.since)
     }
 
     pub(crate) const fn now(&self) -> Instant {
@@ -91,19 +103,10 @@ impl<'a> Survey<'a> {
         self.holders.contains(&host)
     }
 
-    /// Returns the number of silent hosts that hold copies or votes.
-    pub(crate) fn silent_holders(&self) -> usize {
-        let silent = self
-            .holders
-            .iter()
-            .filter(|it| self.heard.report(**it).is_none());
-        silent.count()
-    }
-
-    /// Returns `true` if so many hosts are silent that a cut link is likelier than their death.
+    /// Returns `true` if so many hosts are silent or stalled that a common cause is likelier than
+    /// their death: a cut link, or a faulty release.
     pub(crate) fn is_braked(&self) -> bool {
-        let silent = self.silent_holders();
-        silent >= 2 && 3 * silent >= self.holders.len()
+        self.down_holders >= 2 && 3 * self.down_holders >= self.holders.len()
     }
 
     /// Returns the time for which a host has been silent, as far as it counts for its replacement.
@@ -118,14 +121,35 @@ impl<'a> Survey<'a> {
         self.silent_for(host) >= self.settings.replace_after.max(SILENCE)
     }
 
+    /// Returns `true` if a copy is stalled or silent, and has been so for long enough to be replaced.
+    pub(crate) fn is_overdue(&self, host: NodeId, copy: CopyId) -> bool {
+        let downtime = self
+            .heard
+            .downtime(host, copy)
+            .min(self.now().since(self.braked_at));
+        downtime >= self.settings.replace_after.max(SILENCE)
+            && matches!(
+                self.heard.standing(host, copy),
+                Standing::Stalled | Standing::Silent
+            )
+    }
+
+    /// Returns `true` if a host is active, runs and follows the catalog. It may be full.
+    pub(crate) fn is_working(&self, host: NodeId) -> bool {
+        let runs = |report: &Report| report.is_confirmed && !report.is_stopping();
+        self.catalog.state_of(host) == HostState::Active
+            && self.heard.report(host).is_some_and(runs)
+            && !self.heard.is_behind(host)
+            && !self.heard.is_in_crash_loop(host, CopyId::CATALOG)
+    }
+
+    pub(crate) fn is_full(&self, host: NodeId) -> bool {
+        self.heard.report(host).is_some_and(|report| report.is_full)
+    }
+
     /// Returns `true` if a host may get copies and leaderships.
     pub(crate) fn is_usable(&self, host: NodeId) -> bool {
-        self.catalog.state_of(host) == HostState::Active
-            && self
-                .heard
-                .report(host)
-                .is_some_and(|it| it.is_confirmed && !it.is_full)
-            && !self.heard.is_behind(host)
+        self.is_working(host) && !self.is_full(host)
     }
 
     /// Returns `true` if an active host runs, and is not usable only because it lacks the catalog.
@@ -139,36 +163,28 @@ impl<'a> Survey<'a> {
         self.is_usable(host) && self.heard.report(host).is_some_and(knows)
     }
 
-    /// Returns the number of the hosts of a log whose copies count.
+    /// Returns the number of the hosts of a log whose copies are live.
     pub(crate) fn live(&self, copy: CopyId, log: &Log) -> usize {
-        log.hosts
-            .iter()
-            .filter(|it| self.heard.is_live(**it, copy))
-            .count()
+        let is_live = |host: &&NodeId| self.standing(**host, copy, log) == Standing::Live;
+        log.hosts.iter().filter(is_live).count()
     }
 
-    /// Returns a host that says that it leads a log.
+    /// Returns the hosts of a log, with those that it moves to or has just left. Some may repeat.
+    fn hosts_of<'b>(&'b self, log: &'b Log) -> impl Iterator<Item = NodeId> + 'b {
+        let new = self
+            .catalog
+            .change_of(log)
+            .map_or(&[][..], |(_, change)| &change.hosts);
+        log.hosts.iter().chain(new).chain(&log.leaving).copied()
+    }
+
+    /// Returns a host that says that it leads a log, and can move it.
     pub(crate) fn leader(&self, copy: CopyId, log: &Log) -> Option<NodeId> {
-        let mut hosts = log
-            .hosts
-            .iter()
-            .chain(self.catalog.next_hosts(log))
-            .chain(&log.leaving);
-        hosts
-            .find(|it| self.heard.copy(**it, copy).is_some_and(|it| it.leads))
-            .copied()
-    }
-
-    /// Returns the hosts whose copies hear no leader, although the log has one.
-    pub(crate) fn cut_off(&self, copy: CopyId, log: &Log) -> Vec<NodeId> {
-        let is_orphan = |it: &NodeId| {
+        self.hosts_of(log).find(|host| {
             self.heard
-                .copy(*it, copy)
-                .is_some_and(|it| it.orphan.is_some())
-        };
-        let mut hosts: Vec<_> = log.hosts.iter().copied().filter(is_orphan).collect();
-        hosts.retain(|_| self.leader(copy, log).is_some());
-        hosts
+                .copy(*host, copy)
+                .is_some_and(|report| report.leads)
+        })
     }
 
     /// Returns the size of a log in MiB: that of its last snapshot, and at least one.
@@ -225,38 +241,6 @@ impl<'a> Survey<'a> {
             .count()
     }
 
-    /// Returns the best of the `candidates` for a copy beside those on the hosts that `stay`.
-    ///
-    /// A copy in a wrong zone is better than none, so a host that has failed twice counts like one
-    /// in such a zone.
-    pub(crate) fn choose(
-        &self,
-        candidates: impl Iterator<Item = NodeId>,
-        stay: &[NodeId],
-        loads: &Loads,
-        failures: &Failures,
-    ) -> Option<NodeId> {
-        candidates.min_by_key(|host| {
-            let failed = failures.get(host).copied().unwrap_or(0);
-            let place = self.neighbours(*host, stay) + failed / 2;
-            (
-                self.cut_links(*host, stay),
-                place,
-                failed,
-                loads.get(host).copied(),
-            )
-        })
-    }
-
-    /// Returns the hosts that could get a copy of a log, and have none of it.
-    pub(crate) fn candidates<'b>(
-        &'b self,
-        log: &'b Log,
-    ) -> impl Iterator<Item = NodeId> + Clone + 'b {
-        let others = self.catalog.active().filter(|it| !log.hosts.contains(it));
-        others.filter(|it| self.can_take(*it, log))
-    }
-
     /// Returns `true` if a log in memory has lost so many copies that it cannot go on. Each of
     /// their hosts says so: silence is never loss.
     pub(crate) fn is_lost(&self, copy: CopyId, log: &Log) -> bool {
@@ -295,93 +279,27 @@ impl<'a> Survey<'a> {
             && running.all(|it| self.heard.copy(*it, next).is_some());
         (is_there && log.history.is_some() && log.change.is_none()).then_some(next)
     }
+}
 
-    /// Chooses the founders of a log, with its leader first.
-    ///
-    /// # Errors
-    /// The reason for which it has to wait.
-    pub(crate) fn founders(
-        &self,
-        log: &Log,
-        plan: &Plan<'_>,
-        failures: &Failures,
-    ) -> Result<Vec<NodeId>, String> {
-        let mut named = log.wanted_hosts.clone();
-        let stays =
-            |it: &NodeId| self.catalog.state_of(*it) == HostState::Active && !self.is_dead(*it);
-        let is_fixed = log.is_pinned || (!self.catalog.is_managed && log.history.is_some());
-        if named.is_empty() && is_fixed && log.hosts.iter().all(stays) {
-            named.clone_from(&log.hosts);
-        }
-        if let Some(host) = named.iter().find(|it| !self.can_take(**it, log)) {
-            return Err(format!("host {host} cannot take a copy now"));
-        } else if !named.is_empty() {
-            return Ok(named);
-        }
-        // Hosts that have started together get their share, although some are a moment later.
-        let is_coming = |host: &NodeId| {
-            let is_starting = self.heard.report(*host).is_none_or(|it| !it.is_confirmed);
-            is_starting && self.now().since(self.since) < SILENCE
-        };
-        if let Some(host) = self.catalog.active().find(is_coming) {
-            return Err(format!("host {host} is starting"));
-        }
-        let copies = usize::from(log.copies);
-        let founders = self.complete(log, Vec::new(), plan, failures);
-        if founders.len() <= copies / 2 {
-            let (kind, needed) = (&log.kind, copies / 2 + 1);
-            return Err(format!(
-                "it needs {needed} hosts that are heard, active, have room and know {kind:?}"
-            ));
-        }
-        Ok(founders)
+/// Returns the number of voters that the catalog should have, which has these at present.
+fn wanted_voters(catalog: &Catalog, voters: &[NodeId], settings: &Settings) -> u8 {
+    // Founders that the catalog has yet to learn of keep their votes.
+    let unknown = voters
+        .iter()
+        .filter(|id| !catalog.hosts.contains_key(id))
+        .count();
+    let hosts = catalog.active().count() + unknown;
+    let kept = if settings.is_embedded {
+        voters.len()
+    } else {
+        0
+    };
+    let wanted = hosts.clamp(1, kept.max(catalog.voters.into()));
+    // Two voters stop if either does, so one is better. While that one moves, there are two.
+    let staying = catalog.active().filter(|id| voters.contains(id)).count() + unknown;
+    let has_one = voters.len() <= 2 && staying <= 1;
+    if wanted == 2 && catalog.voters != 2 && has_one {
+        return 1;
     }
-
-    /// Adds to the `founders` of a log until it has its copies or no host is left. Its leader is first.
-    pub(crate) fn complete(
-        &self,
-        log: &Log,
-        mut founders: Vec<NodeId>,
-        plan: &Plan<'_>,
-        failures: &Failures,
-    ) -> Vec<NodeId> {
-        while founders.len() < log.copies.into() {
-            let rest = self.catalog.active().filter(|it| !founders.contains(it));
-            let rest = rest.filter(|it| self.can_take(*it, log));
-            let mut rest: Vec<_> = rest.collect();
-            let is_leading =
-                |it: &NodeId| Some(self.catalog.zone_of(*it)) == log.leader_zone.as_deref();
-            if founders.is_empty() && rest.iter().any(is_leading) {
-                rest.retain(is_leading);
-            }
-            match self.choose(rest.into_iter(), &founders, &plan.loads, failures) {
-                Some(host) => founders.push(host),
-                None => break,
-            }
-        }
-        let leader = self.choose_leader(log, founders.iter().copied(), &plan.leads);
-        founders.sort_by_key(|it| Some(*it) != leader);
-        founders
-    }
-
-    /// Returns the one of `hosts` that should lead a log: in its zone, and with the fewest others.
-    pub(crate) fn choose_leader(
-        &self,
-        log: &Log,
-        hosts: impl Iterator<Item = NodeId>,
-        leads: &Loads,
-    ) -> Option<NodeId> {
-        hosts.min_by_key(|it| {
-            (
-                !self.is_in_leader_zone(*it, log),
-                leads.get(it).copied().unwrap_or(0),
-            )
-        })
-    }
-
-    /// Returns `true` unless a log names another zone for its leader than that of `host`.
-    pub(crate) fn is_in_leader_zone(&self, host: NodeId, log: &Log) -> bool {
-        let zone = log.leader_zone.as_deref();
-        zone.is_none_or(|zone| zone == self.catalog.zone_of(host))
-    }
+    wanted as u8
 }

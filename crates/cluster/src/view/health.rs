@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 
-use quorate_core::{NodeId, WriteAck};
+use quorate_core::{NodeId, Policy};
 
-use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId};
-use crate::planner::{Goal, Need, Plan, Survey, UnmetGoal};
+use super::View;
+use super::standing::CopyHealth;
+use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId, sorted};
+use crate::planner::{Goal, Need, Plan, UnmetGoal};
 use crate::report::{Condition, Report};
 
 /// Health of a cluster, as one host sees it. It needs no quorum, and is up to 3 s old.
@@ -21,6 +23,8 @@ pub struct Health {
     pub hosts: Vec<HostHealth>,
     /// Troubles that concern no single log, such as a host that waits to be added.
     pub problems: Vec<String>,
+    /// Advice that leaves the cluster ok.
+    pub notes: Vec<String>,
 }
 
 /// Health of one log.
@@ -31,15 +35,15 @@ pub struct LogHealth {
     pub id: LogId,
     /// Its name.
     pub name: String,
-    /// `true` if it takes writes.
+    /// `true` if it takes writes, or refuses them only for a full disk or memory.
     pub serves: bool,
     /// Host that leads it.
     pub leader: Option<NodeId>,
     /// Its hosts.
     pub hosts: Vec<NodeId>,
-    /// Number of the copies that run, have the data, and are not cut off from the leader.
+    /// Number of the copies on those hosts that are [live](crate::Standing::Live).
     pub live_copies: usize,
-    /// Number of the copies that do not count, but may have the data: their host starts, or is full.
+    /// Number of the copies that are not live, but may have the data, as on a host that starts.
     pub waiting_copies: usize,
     /// Wanted number of copies.
     pub wanted_copies: usize,
@@ -51,6 +55,19 @@ pub struct LogHealth {
     pub is_changing: bool,
     /// Goals that are not met.
     pub unmet: Vec<UnmetGoal>,
+    /// Its policy.
+    pub policy: Policy,
+    /// Its copies, also those that come or leave in a move, in the order of their hosts.
+    pub copies: Vec<CopyHealth>,
+    /// Its hosts after the move that is under way. Empty without one.
+    pub moving_to: Vec<NodeId>,
+    /// Part of that move that is done, in percent.
+    pub percent: u8,
+    /// `true` if so many copies have lost their data that only a rescue helps.
+    #[doc(hidden)]
+    pub has_lost_quorum: bool,
+    /// Its voters, and during a joint change also the former ones.
+    pub(super) voters: Vec<Vec<NodeId>>,
 }
 
 /// Health of one host.
@@ -67,31 +84,40 @@ pub struct HostHealth {
     pub is_heard: bool,
     /// Number of the logs that it serves.
     pub copies: usize,
+    /// `true` while it passes its leads on before a planned stop.
+    pub is_stopping: bool,
+    /// Hosts that it hears directly.
+    pub(super) hears: BTreeSet<NodeId>,
 }
 
 impl Health {
-    pub(crate) fn of(survey: &Survey<'_>) -> Self {
-        let (catalog, mut orders) = (survey.catalog, Vec::new());
-        let plan = Plan::new(survey, &mut orders);
-        let log = |(id, log): (LogId, &Log)| {
-            LogHealth::of(survey, &plan, CopyId::new(id, log.birth), log)
-        };
+    pub(crate) fn of(view: &View<'_>) -> Self {
+        let (catalog, mut orders) = (view.catalog, Vec::new());
+        let plan = Plan::new(view, &mut orders);
+        let log =
+            |(id, log): (LogId, &Log)| LogHealth::of(view, &plan, CopyId::new(id, log.birth), log);
         let host = |(id, host): (NodeId, &crate::HostEntry)| HostHealth {
             id,
             zone: host.record.zone.clone(),
             state: host.state,
-            is_heard: survey.heard.report(id).is_some(),
+            is_heard: view.heard.report(id).is_some(),
+            is_stopping: view.heard.report(id).is_some_and(Report::is_stopping),
+            hears: view
+                .heard
+                .report(id)
+                .map(|report| report.hears.clone())
+                .unwrap_or_default(),
             copies: catalog
                 .all_logs()
                 .filter(|it| it.1.hosts.contains(&id))
                 .count(),
         };
-        let waiting = survey.heard.reports().flat_map(|it| &it.waiting);
+        let waiting = view.heard.reports().flat_map(|it| &it.waiting);
         let waiting = waiting.map(|(id, why)| format!("host {id} waits to be added: {why}"));
-        let full = survey.heard.reports().filter(|it| it.is_full);
+        let full = view.heard.reports().filter(|it| it.is_full);
         let full = full.map(|it| format!("the disk or the memory of host {} is full", it.id));
-        let leader = survey.leader(CopyId::CATALOG, &survey.own_log);
-        let cut_off = survey.heard.reports().filter_map(|it| {
+        let leader = view.leader(CopyId::CATALOG, &view.own_log);
+        let cut_off = view.heard.reports().filter_map(|it| {
             let (id, leader) = (it.id, leader.filter(|leader| !it.hears.contains(leader))?);
             Some(format!(
                 "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
@@ -101,9 +127,10 @@ impl Health {
             .all_logs()
             .filter(|it| !catalog.is_being_filled(it.0, it.1));
         Self {
-            catalog: log((LogId::CATALOG, &survey.own_log)),
+            catalog: log((LogId::CATALOG, &view.own_log)),
             logs: logs.map(log).collect(),
             hosts: catalog.members().map(host).collect(),
+            notes: Vec::new(),
             problems: waiting
                 .chain(full)
                 .chain(cut_off)
@@ -130,7 +157,7 @@ impl Health {
         self.logs.iter().find(|log| log.name == name)
     }
 
-    fn all(&self) -> impl Iterator<Item = &LogHealth> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &LogHealth> {
         [&self.catalog].into_iter().chain(&self.logs)
     }
 
@@ -139,7 +166,7 @@ impl Health {
         type Gauge<T> = (&'static str, &'static str, fn(&T) -> usize);
         let of_logs: [Gauge<LogHealth>; 5] = [
             ("serves", "1 if it takes writes", |it| it.serves.into()),
-            ("live_copies", "Copies that run and have the data", |it| {
+            ("live_copies", "Copies that apply what is committed", |it| {
                 it.live_copies
             }),
             ("wanted_copies", "Wanted copies", |it| it.wanted_copies),
@@ -206,14 +233,11 @@ fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Writes `ok`, or a line for each problem and each goal that is not met.
+/// Writes `ok`, or a line for each problem and each goal that is not met. Notes follow.
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unmet = self.all().flat_map(|log| {
-            let name = match log.id {
-                LogId::CATALOG => "the catalog".to_owned(),
-                _ => format!("log {:?}", log.name),
-            };
+            let name = log.title();
             log.unmet
                 .iter()
                 .map(move |it| format!("{name}, {}: {}", it.goal, it.why))
@@ -223,49 +247,79 @@ impl fmt::Display for Health {
             "ok".to_owned()
         } else {
             lines.join("\n")
-        })
+        })?;
+        self.notes
+            .iter()
+            .try_for_each(|note| write!(f, "\nnote: {note}"))
     }
 }
 
 impl LogHealth {
-    fn of(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Self {
-        let live = log
-            .hosts
+    /// Returns the reason for which it takes no writes.
+    pub fn outage(&self) -> Option<&str> {
+        let unmet = self
+            .unmet
             .iter()
-            .filter(|it| survey.heard.is_live(**it, copy));
-        let zones: BTreeSet<_> = live.map(|it| survey.catalog.zone_of(*it)).collect();
-        let outage = outage(survey, plan, copy, log).map(|why| Goal::Service.unmet(why));
-        let sizes = log
-            .hosts
-            .iter()
-            .filter_map(|it| survey.heard.copy(*it, copy));
+            .find(|unmet| unmet.goal == Goal::Service)?;
+        Some(&unmet.why)
+    }
+
+    /// Returns the words by which a sentence names it.
+    pub(super) fn title(&self) -> String {
+        match self.id {
+            LogId::CATALOG => "the catalog".to_owned(),
+            _ => format!("log {:?}", self.name),
+        }
+    }
+
+    fn of(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Self {
+        let live = log.hosts.iter().filter(|it| view.heard.is_live(**it, copy));
+        let zones: BTreeSet<_> = live.map(|it| view.catalog.zone_of(*it)).collect();
+        let voters = view.voters(copy, log);
+        let hosts = sorted(view.hosts_of(log).chain(voters.iter().flatten().copied()));
+        let copies: Vec<_> = hosts
+            .into_iter()
+            .map(|host| view.copy_health(host, copy, log))
+            .collect();
+        let outage = view.outage(plan, copy, log, &copies);
+        let change = view.catalog.change_of(log).map(|(_, change)| change);
+        let change = change.filter(|change| change.source.is_none());
+        let sizes = log.hosts.iter().filter_map(|it| view.heard.copy(*it, copy));
         let waits = |report: &&Report| match report.copies.get(&copy).map(|it| &it.condition) {
-            Some(Condition::Whole) => false,
+            Some(Condition::Whole) => !view.heard.is_live(report.id, copy),
             Some(Condition::Closed) => true,
             Some(Condition::Failed { .. }) if report.is_full => true,
             _ => !report.is_confirmed,
         };
-        let reports = log.hosts.iter().filter_map(|it| survey.heard.report(*it));
+        let reports = log.hosts.iter().filter_map(|it| view.heard.report(*it));
         let mut this = Self {
             id: copy.log,
             name: log.name.clone(),
             serves: outage.is_none(),
-            leader: survey.leader(copy, log),
+            leader: view.lead(copy, log).map(|(host, _)| host),
             hosts: log.hosts.clone(),
-            live_copies: following(survey, copy, log),
+            live_copies: view.live(copy, log),
             waiting_copies: reports.filter(waits).count(),
             wanted_copies: log.copies.into(),
             zones: zones.len(),
             mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),
             is_changing: log.change.is_some() || !log.leaving.is_empty(),
-            unmet: outage.into_iter().collect(),
+            has_lost_quorum: outage.as_ref().is_some_and(|outage| outage.needs_rescue),
+            unmet: Vec::from_iter(outage.map(|outage| Goal::Service.unmet(outage.why))),
+            policy: log.policy,
+            copies,
+            moving_to: change
+                .map(|change| change.hosts.clone())
+                .unwrap_or_default(),
+            percent: change.map_or(0, |change| percent(&change.state)),
+            voters,
         };
         if log.history.is_some() {
-            this.unmet.extend(placement(survey, plan, copy, log));
+            this.unmet.extend(placement(view, plan, copy, log));
         }
         let preferred = log
             .leader
-            .filter(|_| survey.catalog.is_managed && this.unmet.is_empty());
+            .filter(|_| view.catalog.is_managed && this.unmet.is_empty());
         if let Some(host) = preferred.filter(|it| Some(*it) != this.leader) {
             let why =
                 format!("host {host} should lead, and does so once it is as fit as the leader");
@@ -275,85 +329,27 @@ impl LogHealth {
     }
 }
 
-/// Returns the number of the copies that count, without those that miss what their leader sends.
-fn following(survey: &Survey<'_>, copy: CopyId, log: &Log) -> usize {
-    let cut_off = survey.cut_off(copy, log).len();
-    survey.live(copy, log).saturating_sub(cut_off)
-}
-
-/// Returns the reason for which a log takes no writes.
-fn outage(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Option<String> {
-    let (live, all, policy) = (following(survey, copy, log), log.hosts.len(), log.policy);
-    let needed = match policy.write_ack {
-        WriteAck::None | WriteAck::One => 1,
-        WriteAck::Quorum => all / 2 + 1,
-        WriteAck::All => all,
-    };
-    // While it moves, other hosts than those in the catalog may be its voters.
-    let is_moving = log.change.is_some() || !log.leaving.is_empty();
-    let has_leader = survey.leader(copy, log).is_some();
-    let copies = log
-        .hosts
-        .iter()
-        .filter_map(|it| survey.heard.copy(*it, copy));
-    let empty = || {
-        copies
-            .filter(|it| it.condition == Condition::CatchingUp)
-            .count()
-    };
-    Some(if log.is_restoring {
-        "it begins from a backup, and serves once a majority of its hosts has that".to_owned()
-    } else if log.history.is_none() {
-        let founders = survey.founders(log, plan, &[].into()).err();
-        founders.unwrap_or_else(|| "it is being founded".to_owned())
-    } else if has_leader && (live >= needed || (is_moving && live + 1 >= needed)) {
-        return None;
-    } else if live < needed && !has_leader && !log.is_in_memory() && all - empty() < needed {
-        format!(
-            "it needs {needed} live copies, and has {live}. Too many copies have lost data to catch \
-             up: if that stays so, rescue the log"
-        )
-    } else if live < needed {
-        // A copy that is held back may wait for something that only an operator can bring about.
-        let held = |host: &NodeId| match &survey.heard.copy(*host, copy)?.condition {
-            Condition::Held(why) => Some(format!(". The copy on host {host} is closed: {why}")),
-            _ => None,
-        };
-        let held = log.hosts.iter().find_map(held).unwrap_or_default();
-        format!("it needs {needed} live copies, and has {live}{held}")
-    } else if policy.protocol.is_consensus()
-        || (policy.write_ack == WriteAck::Quorum && survey.catalog.is_managed)
-    {
-        "it has no leader, and is about to get one".to_owned()
-    } else {
-        let last = |host: &NodeId| Some((survey.heard.copy(*host, copy)?.orphan?, *host));
-        match log.hosts.iter().filter_map(last).max() {
-            Some((_, host)) => {
-                format!("it has no primary: start that, or promote the copy on host {host}")
-            }
-            None => "it has no primary".to_owned(),
-        }
-    })
+const fn percent(state: &ChangeState) -> u8 {
+    match state {
+        ChangeState::Running { percent, .. } => *percent,
+        _ => 0,
+    }
 }
 
 /// Returns the goal that the hosts of a log miss.
-fn placement(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoal> {
-    let unmet = match survey.need(copy, log, plan.loads(), &[].into()) {
+fn placement(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoal> {
+    let unmet = match view.need(copy, log, plan.loads(), &[].into()) {
         Need::Move { unmet, .. } | Need::Wait(unmet) => Some(unmet),
         Need::Nothing => None,
     };
-    let last = survey
+    let last = view
         .catalog
         .changes
         .get(&log.change.unwrap_or(log.placed))
         .filter(|it| it.source.is_none());
     match (unmet, last.map(|it| (&it.state, it))) {
         (unmet, Some((state, change))) if change.is_open() => {
-            let percent = if let ChangeState::Running { percent, .. } = state {
-                *percent
-            } else {
-                0
-            };
+            let percent = percent(state);
             let hosts: Vec<_> = change.hosts.iter().map(ToString::to_string).collect();
             let why = format!(
                 "{}: it moves to hosts {}, {percent} % done",
@@ -368,7 +364,7 @@ fn placement(survey: &Survey<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> O
         }
         (None, _) => {
             let host = log.leaving.first()?;
-            let is_drained = survey.catalog.state_of(*host) != HostState::Active;
+            let is_drained = view.catalog.state_of(*host) != HostState::Active;
             let goal = if is_drained { Goal::Drain } else { Goal::Hosts };
             Some(goal.unmet(format!("host {host} is leaving it")))
         }

@@ -1,0 +1,241 @@
+//! The one rule on progress, by which a host judges each of its own copies.
+//!
+//! A copy notes the commit index of its leader, and the time. Once it has applied up to there, it
+//! was up to date as of that time, and notes the next one. It is live while that time is recent.
+//! If it is behind and nothing changes for a while, it is stalled.
+
+use std::time::Duration;
+
+use quorate_core::{Instant, NodeId, Position};
+
+use super::Keeper;
+use crate::catalog::CopyId;
+use crate::driver::{CopyState, Local, LogState};
+use crate::report::{CommitIndex, Lead, Pace, Progress, Stall};
+use crate::view::thresholds::{SILENCE, STALL};
+
+/// Knowledge of a copy about the leader of its log.
+#[derive(Clone, Copy, Debug)]
+enum Leader {
+    /// The log has none, or none that knows yet what is committed.
+    Missing,
+    /// This host leads, but the copy does not hear it.
+    Unheard(NodeId),
+    /// The leader has committed up to this log index.
+    Committed(Position),
+}
+
+/// Time for which a value has stayed the same.
+#[derive(Debug, Default)]
+struct Unchanged<T>(Option<(T, Instant)>);
+
+impl<T: PartialEq> Unchanged<T> {
+    /// Notes the present value. `None` stops the clock.
+    fn note(&mut self, now: Instant, value: Option<T>) -> Duration {
+        if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
+            self.0 = value.map(|value| (value, now));
+        }
+        self.0
+            .as_ref()
+            .map_or(Duration::ZERO, |(_, since)| now.since(*since))
+    }
+}
+
+/// Progress of one copy since it was opened.
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    /// Commit index that it applies towards, and the time at which that was noted.
+    target: Option<(Position, Instant)>,
+    /// Time at which the last target that it has reached was noted.
+    up_to_date_at: Option<Instant>,
+    is_live: bool,
+    /// Last log index at the time when it was first seen to lead.
+    inherited: Option<Position>,
+    /// Applied log index, while it has commands to apply.
+    applying: Unchanged<Position>,
+    /// Stored log index and fetched bytes, while it waits for its leader.
+    receiving: Unchanged<(Position, u64)>,
+    /// Commit index, while it leads and has entries to commit.
+    committing: Unchanged<Position>,
+}
+
+impl Tracker {
+    /// Returns the commit index of a leader, unless that may still be too low: after a start, a
+    /// leader learns it by committing the entries that it has.
+    fn commit_index(&mut self, state: &LogState) -> Option<Position> {
+        let status = state.status;
+        let inherited = *self.inherited.get_or_insert(status.last);
+        let knows = self.up_to_date_at.is_some() || status.committed >= inherited.min(status.last);
+        knows.then_some(status.committed)
+    }
+
+    fn follow(&mut self, now: Instant, state: &LogState, leader: Leader) {
+        let Leader::Committed(committed) = leader else {
+            // The copy keeps its standing. If others have a leader, it is soon stalled.
+            return;
+        };
+        if state.applied >= committed {
+            self.up_to_date_at = Some(now);
+            self.target = None;
+        } else {
+            let reached = self.target.take_if(|(target, _)| state.applied >= *target);
+            self.up_to_date_at = reached.map(|(_, noted)| noted).or(self.up_to_date_at);
+            self.target.get_or_insert((committed, now));
+        }
+        self.is_live = self.up_to_date_at.is_some_and(|at| now.since(at) <= STALL);
+    }
+
+    fn stall(&mut self, now: Instant, state: &LogState, leader: Leader) -> Option<Stall> {
+        let status = state.status;
+        // Loading shows no progress, and may take any time.
+        let is_idle = !state.is_loading();
+        let has_commands = state.applied < status.committed;
+        let lack = match leader {
+            Leader::Unheard(host) => Some(Stall::CutOff(host)),
+            Leader::Committed(index) if status.committed < index => Some(Stall::GetsNoData),
+            Leader::Committed(_) | Leader::Missing => None,
+        };
+        let lack = lack.filter(|_| is_idle && !has_commands);
+        let received = (
+            status.durable.max(status.committed),
+            state.fetch.map_or(0, |fetch| fetch.stored),
+        );
+        let unapplied_for = self
+            .applying
+            .note(now, (is_idle && has_commands).then_some(state.applied));
+        let starved_for = self.receiving.note(now, lack.is_some().then_some(received));
+        if state.hangs() || unapplied_for >= STALL {
+            Some(Stall::Hangs)
+        } else if let Some(why) = state.state_failure.or(state.snapshot_failure) {
+            Some(Stall::Failure(why.to_owned()))
+        } else if lack.is_some() && state.lacks_room_to_fetch {
+            Some(Stall::NoRoomToFetch)
+        } else {
+            lack.filter(|_| starved_for >= STALL)
+        }
+    }
+}
+
+impl Keeper {
+    /// Judges the progress of all copies of this host, for its next report.
+    pub(super) fn judge_copies(&mut self, local: &Local) {
+        let mut copies = std::mem::take(&mut self.copies);
+        for (id, kept) in &mut copies {
+            let copy = local.copies.get(id).filter(|copy| copy.is_open);
+            let Some((copy, state)) = copy.and_then(|copy| Some((copy, copy.log.as_ref()?))) else {
+                kept.tracker = Tracker::default();
+                kept.progress = Progress::default();
+                continue;
+            };
+            kept.progress = self.judge(*id, copy, state, &mut kept.tracker);
+            let is_admitted = kept.is_whole || (kept.is_of_history && copy.problem().is_some());
+            kept.progress.stores &= is_admitted;
+            kept.progress.lead.take_if(|_| !is_admitted);
+            kept.progress.serves &= kept.serves || (*id == CopyId::CATALOG && kept.is_whole);
+        }
+        self.copies = copies;
+    }
+
+    fn judge(
+        &self,
+        id: CopyId,
+        copy: &CopyState,
+        state: &LogState,
+        tracker: &mut Tracker,
+    ) -> Progress {
+        let now = self.now();
+        let lead = self.describe_lead(id, state, tracker);
+        let leader = match &lead {
+            Some(lead) => lead
+                .committed
+                .map_or(Leader::Missing, |index| Leader::Committed(index.0)),
+            None => self.leader_of(id, state),
+        };
+        if state.is_returning {
+            // A repair has taken what it had applied.
+            tracker.up_to_date_at = None;
+            tracker.is_live = false;
+        }
+        tracker.follow(now, state, leader);
+        let stall = tracker.stall(now, state, leader);
+        let works =
+            copy.failure.is_none() && state.state_failure.is_none() && stall != Some(Stall::Hangs);
+        Progress {
+            pace: match stall {
+                Some(stall) => Pace::Stalled(stall),
+                None if tracker.is_live => Pace::Live,
+                None => Pace::CatchingUp,
+            },
+            stores: !state.is_returning && !state.hangs() && state.fetch.is_none(),
+            serves: works,
+            applies: works && (tracker.up_to_date_at.is_some() || state.is_exhausted),
+            lead,
+        }
+    }
+
+    /// Returns what a copy tells the others about its lead, if it has one.
+    fn describe_lead(&self, id: CopyId, state: &LogState, tracker: &mut Tracker) -> Option<Lead> {
+        let status = state.status;
+        let waits = state.leads() && status.committed < status.last;
+        let waited = tracker
+            .committing
+            .note(self.now(), waits.then_some(status.committed));
+        if !state.leads() {
+            return None;
+        }
+        let members = &state.configuration;
+        let is_in_place = self.catalog.log_of(id).is_some_and(|log| {
+            log.change.is_none() && log.leaving.is_empty() && status.configured <= log.settled
+        });
+        let mut voters = Vec::new();
+        if !is_in_place {
+            voters.push(members.voters());
+            voters.extend(members.is_joint().then(|| members.outgoing().to_vec()));
+        }
+        Some(Lead {
+            epoch: status.epoch,
+            committed: tracker.commit_index(state).map(CommitIndex),
+            is_blocked: waited >= STALL,
+            voters,
+        })
+    }
+
+    /// Returns what a copy that does not lead knows about its leader.
+    fn leader_of(&self, id: CopyId, state: &LogState) -> Leader {
+        let known = state.status.committed;
+        let leading = state
+            .status
+            .leader
+            .map(|host| (host, self.heard.copy(host, id)));
+        match leading {
+            // Older hosts tell no commit index, and the oldest send no reports.
+            Some((_, Some(report))) if report.progress.is_none() => {
+                return Leader::Committed(known);
+            }
+            Some((host, None)) if self.heard.silent_for(host) >= SILENCE => {
+                return Leader::Committed(known);
+            }
+            Some((_, Some(report))) => {
+                if let Some(lead) = report.lead() {
+                    let committed = lead.committed.map(|index| index.0.max(known));
+                    return committed.map_or(Leader::Missing, Leader::Committed);
+                }
+            }
+            Some((_, None)) | None => {}
+        }
+        let others = self.heard.reports().filter(|report| report.id != self.id());
+        let mut leaders =
+            others.filter(|report| report.copies.get(&id).is_some_and(|copy| copy.leads));
+        let leader = leaders.next().filter(|_| self.expects_entries(id));
+        leader.map_or(Leader::Missing, |report| Leader::Unheard(report.id))
+    }
+
+    /// Returns `false` for a copy that leaves its log, or whose move waits for its turn.
+    fn expects_entries(&self, id: CopyId) -> bool {
+        id == CopyId::CATALOG
+            || self.catalog.log_of(id).is_some_and(|log| {
+                let is_due = log.change.is_some_and(|number| self.due.contains(&number));
+                is_due || log.hosts.contains(&self.id())
+            })
+    }
+}

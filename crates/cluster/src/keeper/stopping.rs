@@ -1,0 +1,127 @@
+//! A planned stop: the host says that it stops, passes its leads on, and says that it has ended.
+//!
+//! It waits until the other hosts have noted the stop. They then give it no lead and no vote, and
+//! it knows that they still run. Otherwise two hosts that stop together could pass a primary to
+//! each other, and the log would have none after their next start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::{Instant, NodeId};
+
+use super::Keeper;
+use crate::catalog::CopyId;
+use crate::driver::{Local, LogState, Task};
+use crate::report::{Phase, Report};
+use crate::view::thresholds::STOPPING;
+
+impl Keeper {
+    /// Begins a planned stop. The driver goes on taking turns until [`Keeper::has_stopped`].
+    #[doc(hidden)]
+    pub fn stop(&mut self) {
+        if self.phase == Phase::Running {
+            self.phase = Phase::Stopping;
+            self.stop_deadline = self.now() + STOPPING;
+        }
+    }
+
+    /// Returns `true` once a stopping host has passed on all leads that it can, or after 5 s.
+    #[doc(hidden)]
+    pub fn has_stopped(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    /// Returns whether this host can stop without stopping a log, and otherwise the reason.
+    ///
+    /// Returns `None` until each other host was heard after the time `asked`, or is silent. An
+    /// older report may be that of a host that has been killed since.
+    #[doc(hidden)]
+    pub fn ok_to_stop(&self, asked: Instant) -> Option<Result<(), String>> {
+        if !self.heard.has_heard_all_after(asked) {
+            return None;
+        }
+        let verdict = self.health().ok_to_stop(self.id());
+        if verdict.is_ok() && self.cluster.is_some() && self.later_catalog().is_some() {
+            // The later catalog may have moved a log. Usually it arrives within a moment.
+            let why = "this host lacks the latest catalog, so it cannot tell which logs need it";
+            return (self.now().since(asked) >= STOPPING).then(|| Err(why.to_owned()));
+        }
+        Some(verdict)
+    }
+
+    /// Takes the next steps of a planned stop.
+    pub(super) fn pass_leads(&mut self, local: &Local) {
+        if self.phase != Phase::Stopping {
+            return;
+        }
+        self.is_busy = true;
+        let own = self.id();
+        let others = self.heard.reports().filter(|report| report.id != own);
+        let mut linked = others.filter(|report| self.heard.are_linked(own, report.id));
+        let mut is_done = linked.all(|report| self.has_noted_stop(report));
+        drop(linked);
+        let mut given = BTreeMap::new();
+        for (id, copy) in local.copies.iter().filter(|(_, copy)| copy.is_open) {
+            let state = copy.log.as_ref().filter(|state| state.leads());
+            if let Some(next) = state.and_then(|state| self.successor(*id, state, &given)) {
+                *given.entry(next).or_default() += 1;
+                self.give(*id, Task::Transfer(next));
+                is_done = false;
+            }
+        }
+        // The successor may need the vote of this host.
+        is_done &= self
+            .transfer_targets()
+            .all(|host| self.heard.report(host).is_none());
+        if is_done || self.now() >= self.stop_deadline {
+            self.phase = Phase::Ended;
+        }
+    }
+
+    /// Returns the voter that should lead after this host. `given` counts the leads that each has got.
+    pub(super) fn successor(
+        &self,
+        id: CopyId,
+        state: &LogState,
+        given: &BTreeMap<NodeId, usize>,
+    ) -> Option<NodeId> {
+        let own = self.id();
+        let voters = state.configuration.voters();
+        let is_fit = |host: &NodeId| {
+            let stays = self.heard.report(*host).is_some_and(|report| {
+                !report.is_stopping()
+                    && (self.phase == Phase::Running || self.has_noted_stop(report))
+            });
+            *host != own
+                && stays
+                && self.heard.counts(*host, id)
+                && self.heard.are_linked(own, *host)
+        };
+        let fit = voters.iter().copied().filter(is_fit);
+        fit.min_by_key(|host| (self.heard.standing(*host, id), given.get(host)))
+    }
+
+    /// Returns the stopping hosts to which this one passes no lead any more.
+    pub(super) fn noted_stops(&self) -> BTreeSet<NodeId> {
+        let stopping = self.heard.reports().filter(|report| report.is_stopping());
+        let stopping = stopping.map(|report| report.id);
+        stopping
+            .filter(|host| self.transfer_targets().all(|target| target != *host))
+            .collect()
+    }
+
+    fn has_noted_stop(&self, report: &Report) -> bool {
+        // An older host never says so.
+        let details = report.details.as_ref();
+        details.is_none_or(|details| details.noted_stops.contains(&self.id()))
+    }
+
+    /// Returns the hosts to which a lead is on its way.
+    fn transfer_targets(&self) -> impl Iterator<Item = NodeId> {
+        self.copies
+            .values()
+            .filter_map(|kept| match kept.last_task {
+                Some((_, Task::Transfer(to))) if kept.is_busy => Some(to),
+                _ => None,
+            })
+    }
+}

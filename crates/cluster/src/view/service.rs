@@ -1,0 +1,145 @@
+//! The one verdict on whether a log takes writes.
+
+use quorate_core::{NodeId, WriteAck};
+
+use super::View;
+use super::standing::{CopyHealth, Standing};
+use crate::catalog::{CopyId, Log};
+use crate::planner::Plan;
+use crate::report::{Condition, Lead};
+
+/// Reason for which a log takes no writes.
+pub(super) struct Outage {
+    pub(super) why: String,
+    /// `true` if so many copies have lost their data that only a rescue helps.
+    pub(super) needs_rescue: bool,
+}
+
+impl Outage {
+    fn new(why: impl Into<String>) -> Self {
+        Self {
+            why: why.into(),
+            needs_rescue: false,
+        }
+    }
+}
+
+/// Returns the number of so many `voters` that a write needs.
+pub(super) const fn needed(level: WriteAck, voters: usize) -> usize {
+    match level {
+        WriteAck::None | WriteAck::One => 1,
+        WriteAck::Quorum => voters / 2 + 1,
+        WriteAck::All => voters,
+    }
+}
+
+impl View<'_> {
+    /// Returns the host that leads a log, also if its copy has failed and does none of the duties
+    /// of a leader. An older host tells nothing further about its lead.
+    pub(super) fn lead(&self, copy: CopyId, log: &Log) -> Option<(NodeId, Option<&Lead>)> {
+        let leading = self.hosts_of(log).filter_map(|host| {
+            let report = self.heard.copy(host, copy)?;
+            (report.leads || report.lead().is_some()).then(|| (host, report.lead()))
+        });
+        leading.max_by_key(|(_, lead)| lead.map(|lead| lead.epoch))
+    }
+
+    /// Returns the voters of a log, and during a joint change also the former ones. A write needs
+    /// enough of each list. Around a move, only the leader knows them.
+    pub(super) fn voters(&self, copy: CopyId, log: &Log) -> Vec<Vec<NodeId>> {
+        match self.lead(copy, log) {
+            Some((_, Some(lead))) if !lead.voters.is_empty() => lead.voters.clone(),
+            _ => vec![log.hosts.clone()],
+        }
+    }
+
+    /// Returns the reason for which a log takes no writes. A log that only refuses them for a full
+    /// disk or memory has none: its clients are told that, and can delete.
+    pub(super) fn outage(
+        &self,
+        plan: &Plan<'_>,
+        copy: CopyId,
+        log: &Log,
+        copies: &[CopyHealth],
+    ) -> Option<Outage> {
+        if log.is_restoring {
+            let why = "it begins from a backup, and serves once a majority of its hosts has that";
+            return Some(Outage::new(why));
+        } else if log.history.is_none() {
+            let founders = self.founders(log, plan, &[].into()).err();
+            return Some(Outage::new(
+                founders.as_deref().unwrap_or("it is being founded"),
+            ));
+        }
+        let stalled = copies.iter().find(|one| one.standing == Standing::Stalled);
+        let mut outage = self
+            .missing_quorum(copy, log)
+            .or_else(|| self.missing_leader(copy, log))
+            .or_else(|| {
+                let answers = copies.iter().any(|one| one.serves && one.applies);
+                (!answers).then(|| Outage::new("no copy has applied its commands yet"))
+            })?;
+        // It may wait for something that only an operator can bring about.
+        if let Some((first, rest)) = stalled.and_then(|one| one.why.split_at_checked(1)) {
+            outage.why = format!("{}. {}{rest}", outage.why, first.to_uppercase());
+        }
+        Some(outage)
+    }
+
+    fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+        let lead = self.lead(copy, log);
+        let is_moving = log.change.is_some() || !log.leaving.is_empty();
+        // An older leader does not say that it has swapped a voter.
+        let unknown = usize::from(is_moving && matches!(lead, Some((_, None))));
+        let follows = |host: &&NodeId| {
+            let report = self.heard.copy(**host, copy);
+            report.is_some_and(|report| {
+                report.stores() && (lead.is_none() || report.orphan.is_none())
+            })
+        };
+        let is_empty = |host: &&NodeId| {
+            let report = self.heard.copy(**host, copy);
+            report.is_some_and(|report| report.condition == Condition::CatchingUp)
+        };
+        self.voters(copy, log).iter().find_map(|voters| {
+            let needed = needed(log.policy.write_ack, voters.len());
+            let present = voters.iter().filter(follows).count();
+            if present + unknown >= needed {
+                return None;
+            }
+            let mut why = format!("it needs {needed} live copies, and has {present}");
+            let with_data = voters.len() - voters.iter().filter(is_empty).count();
+            let needs_rescue = lead.is_none() && !log.is_in_memory() && with_data < needed;
+            if needs_rescue {
+                why += ". Too many copies have lost data to catch up: if that stays so, rescue the log";
+            }
+            Some(Outage { why, needs_rescue })
+        })
+    }
+
+    fn missing_leader(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+        let policy = log.policy;
+        let is_full = |host| self.is_full(host);
+        let why = match self.lead(copy, log) {
+            Some((host, Some(lead))) if lead.is_blocked && !self.hosts_of(log).any(is_full) => {
+                format!("host {host} leads it, but too few copies store its entries")
+            }
+            Some(_) => return None,
+            None if policy.protocol.is_consensus()
+                || (policy.write_ack == WriteAck::Quorum && self.catalog.is_managed) =>
+            {
+                "it has no leader, and is about to get one".to_owned()
+            }
+            None => {
+                let last = |host: &NodeId| Some((self.heard.copy(*host, copy)?.orphan?, *host));
+                match log.hosts.iter().filter_map(last).max() {
+                    Some((_, host)) => {
+                        format!("it has no primary: start that, or promote the copy on host {host}")
+                    }
+                    None => "it has no primary".to_owned(),
+                }
+            }
+        };
+        Some(Outage::new(why))
+    }
+}

@@ -1,0 +1,88 @@
+//! The answer to "can this host stop now, without stopping a log?"
+
+use quorate_core::NodeId;
+
+use super::health::{Health, HostHealth, LogHealth};
+use super::service::needed;
+use super::standing::Standing;
+
+impl Health {
+    /// Checks that each log in which `host` votes keeps enough live copies that hear each other.
+    ///
+    /// The answer is as old as this health. [`Keeper::ok_to_stop`](crate::Keeper::ok_to_stop)
+    /// waits for newer reports first.
+    ///
+    /// # Errors
+    /// A log that would stop, and the reason.
+    #[doc(hidden)]
+    pub fn ok_to_stop(&self, host: NodeId) -> Result<(), String> {
+        let mut refusals = self.all().filter_map(|log| self.need_for(host, log));
+        let Some(first) = refusals.next() else {
+            return Ok(());
+        };
+        Err(match refusals.count() {
+            0 => first,
+            1 => format!("{first}. One more log needs this host"),
+            more => format!("{first}. {more} more logs need this host"),
+        })
+    }
+
+    /// Returns the reason for which a log cannot do without `host`.
+    fn need_for(&self, host: NodeId, log: &LogHealth) -> Option<String> {
+        let level = log.policy.write_ack;
+        // The host may get its vote between this answer and its stop.
+        let has_few_voters = |voters: &Vec<NodeId>| needed(level, voters.len()) >= voters.len();
+        let becomes_vital = log.moving_to.contains(&host)
+            && !log.hosts.contains(&host)
+            && (has_few_voters(&log.moving_to) || has_few_voters(&log.hosts));
+        if becomes_vital {
+            return Some(format!("{} is moving to host {host}", log.title()));
+        }
+        let mut lists = log.voters.iter().filter(|voters| voters.contains(&host));
+        lists.find_map(|voters| {
+            let needed = needed(level, voters.len());
+            let mut live = Vec::new();
+            let mut reasons = Vec::new();
+            for other in voters.iter().filter(|other| **other != host) {
+                match self.live_host(*other, log) {
+                    Ok(other) => live.push(other),
+                    Err(why) => reasons.push(why),
+                }
+            }
+            // Any of them may become the leader, so each has to reach enough of the others.
+            let reached =
+                |one: &&HostHealth| live.iter().filter(|other| one.is_linked(other)).count();
+            let connected = live.iter().map(reached).min().unwrap_or(0);
+            if connected >= needed {
+                return None;
+            } else if connected < live.len() {
+                reasons.push("some of its other hosts do not hear each other".to_owned());
+            } else if reasons.is_empty() {
+                reasons.push("it has no copy to spare".to_owned());
+            }
+            Some(format!(
+                "{} needs {needed} live copies, and would have {connected} without host {host}: {}",
+                log.title(),
+                reasons.join(", ")
+            ))
+        })
+    }
+
+    /// Returns a host on whose copy a log can rely, or the reason for which it cannot.
+    fn live_host(&self, id: NodeId, log: &LogHealth) -> Result<&HostHealth, String> {
+        let host = self.hosts.iter().find(|host| host.id == id);
+        let copy = log.copies.iter().find(|copy| copy.host == id);
+        match host.zip(copy) {
+            None => Err(format!("nothing is known of the copy on host {id}")),
+            Some((_, copy)) if copy.standing != Standing::Live => Err(copy.why.clone()),
+            Some((host, _)) if host.is_stopping => Err(format!("host {id} is stopping")),
+            Some((host, _)) => Ok(host),
+        }
+    }
+}
+
+impl HostHealth {
+    fn is_linked(&self, other: &Self) -> bool {
+        self.id == other.id || (self.hears.contains(&other.id) && other.hears.contains(&self.id))
+    }
+}
