@@ -511,3 +511,69 @@ fn a_small_command_is_not_refused_because_large_ones_wait() {
         assert!(large_refused > 300, "{large_refused}");
     }
 }
+
+#[test]
+fn small_commands_are_taken_while_another_member_forwards_large_ones() {
+    let mut bench = busy();
+    assert!((0..1000).any(|number| forward(&mut bench, number + 1, number).is_some()));
+    bench.seen();
+    for number in 0..2 {
+        assert_eq!(bench.submit(1000 + number, b"a").handed().len(), 1);
+        forward_of(&mut bench, 3, number);
+        assert_eq!(bench.handed().len(), 1);
+    }
+}
+
+#[test]
+fn small_forward_overtakes_only_the_large_ones_of_other_members() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1));
+    forward(&mut bench, 1, 0);
+    forward(&mut bench, 2, 1);
+    forward_of(&mut bench, 2, 2);
+    assert_eq!(bench.handed().len(), 0);
+    forward_of(&mut bench, 3, 0);
+    assert_eq!(bench.handed().len(), 1);
+    assert_eq!(refused(bench.after(50)), [2], "only the large one");
+    assert_eq!(bench.handed()[0].2.label().sequence, 2);
+}
+
+#[test]
+fn refusal_of_a_large_command_spares_the_small_ones_of_its_member() {
+    let mut bench = Bench::new();
+    bench.order(Order::Follow(1, 2)).submit(1, &COMMAND);
+    let handed = bench.submit(2, b"a").handed();
+    assert_eq!(handed.len(), 2, "the large one takes none of its window");
+    let attempt = handed[0].1;
+    let retry_after = Duration::ZERO;
+    let why = Rejection::Overloaded { retry_after };
+    bench.after(30);
+    bench.receive(2, ReplicaMessage::Refused { attempt, why });
+    assert_eq!(rejected(bench.submit(3, b"b")), 1);
+    assert_eq!(bench.handed().len(), 1);
+    bench.seen();
+    assert_eq!(rejected(bench.submit(4, &COMMAND)), 1);
+}
+
+#[test]
+fn advised_burst_grows_with_the_window_and_is_accepted() {
+    assert_eq!(Bench::new().replica.burst_bytes(), 24 << 10);
+    let mut bench = busy();
+    let commands = bench.replica.burst_bytes() / COMMAND.len() as u64;
+    assert!(
+        (2..fill(&mut bench, 1000).0).contains(&commands),
+        "{commands}"
+    );
+}
+
+#[test]
+fn lag_behind_large_commands_refuses_small_ones_only_from_half_the_timeout_on() {
+    let mut bench = Bench::new();
+    bench.order(Order::Lead(1)).order(Order::Matched(1));
+    bench.order(Order::Commit(foreign(4, 0, &[&COMMAND, &COMMAND])));
+    bench.after(40).after(400).seen();
+    forward_of(&mut bench, 3, 0);
+    assert_eq!(bench.handed().len(), 1);
+    forward_of(bench.after(200), 3, 1);
+    assert_eq!(refused(bench.after(50)), [3]);
+}

@@ -10,7 +10,7 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::Proposal;
-use super::intake::Intake;
+use super::intake::{Intake, Size};
 use crate::replica::Replica;
 use crate::replica::event::{Clock, Effects};
 use crate::time::earlier;
@@ -28,13 +28,16 @@ pub(crate) struct Forwards {
     waiting: VecDeque<(Proposal, Instant)>,
     /// Time at which the waiting batches must be looked at again.
     due: Option<Instant>,
-    /// Time since which a batch waits only for the window.
-    limited: Option<Instant>,
+    /// Time since which a batch waits only for the window, and the smallest size of such batches.
+    limited: Option<(Instant, Size)>,
     /// Recent commit indexes of the leader of `epoch`, with their times.
     commits: VecDeque<(Instant, Position)>,
     epoch: Epoch,
-    /// Members that lagged at the last sample. `None` until a batch needs to know.
-    lagging: Option<SmallVec<[NodeId; 4]>>,
+    /// Members that lagged at the last sample, each with the part of its lag that its distance does
+    /// not explain. `None` until a batch needs to know.
+    lagging: Option<SmallVec<[(NodeId, Duration); 4]>>,
+    /// Time until which a large command may be the cause of a lag.
+    pub(super) large_until: Instant,
 }
 
 impl Forwards {
@@ -44,8 +47,9 @@ impl Forwards {
     }
 
     /// Returns the time at which a batch may go on or be refused, given whether the window `has_room`.
-    pub(super) fn deadline(&self, has_room: bool) -> Option<Instant> {
-        earlier(self.due, self.limited.filter(|_| has_room))
+    pub(super) fn deadline(&self, has_room: impl Fn(Size) -> bool) -> Option<Instant> {
+        let released = self.limited.filter(|(_, size)| has_room(*size));
+        earlier(self.due, released.map(|(since, _)| since))
     }
 
     /// Returns the age of the oldest committed entry after `matched`.
@@ -81,7 +85,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         {
             return self.refuse(now, &proposal, Rejection::Overloaded { retry_after }, out);
         }
-        self.writes.intake.waiting += Intake::weight_of(&proposal.batch);
+        let size = Size::of_batch(&proposal.batch);
+        *self.writes.intake.waiting.of(size) += Intake::weight_of(&proposal.batch);
         let forwards = &mut self.writes.forwards;
         forwards.waiting.push_back((proposal, until));
         forwards.due = Some(now);
@@ -92,26 +97,32 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(super) fn release_forwards(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         let now = clock.now;
         let next_sample = self.sample_commits(now);
-        let due = (self.writes.forwards).deadline(self.writes.has_room_for_forwards());
+        let due = (self.writes.forwards).deadline(|size| self.writes.has_room_for_forwards(size));
         if due.is_none_or(|due| due > now) {
             return;
         }
         let (mut due, mut limited) = (None, None);
         // A member that lags must not hold up the others. The batches of each member keep their order.
+        let mut held = SmallVec::<[NodeId; 4]>::new();
         for _ in 0..self.writes.forwards.waiting.len() {
             let Some((proposal, until)) = self.writes.forwards.waiting.pop_front() else {
                 break;
             };
-            let lags = self.lags(now, proposal.from);
-            let is_free = !lags && self.writes.has_room_for_forwards();
+            let size = Size::of_batch(&proposal.batch);
+            let is_first = !held.contains(&proposal.from);
+            let is_next = is_first && !self.lags(now, proposal.from, size);
+            let is_free = is_next && self.writes.has_room_for_forwards(size);
             let forwards = &mut self.writes.forwards;
             if !is_free && now < until {
                 due = earlier(due, Some(until.min(next_sample)));
-                limited = limited.or((!lags).then_some(now));
+                if is_next && (limited.is_none() || size == Size::Small) {
+                    limited = Some((now, size));
+                }
+                held.extend(is_first.then_some(proposal.from));
                 forwards.waiting.push_back((proposal, until));
                 continue;
             }
-            self.writes.intake.waiting -= Intake::weight_of(&proposal.batch);
+            *self.writes.intake.waiting.of(size) -= Intake::weight_of(&proposal.batch);
             if is_free {
                 self.offer(clock, proposal, out);
             } else {
@@ -153,19 +164,29 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     /// Returns `true` if a member lacks entries that were committed longer ago than its distance explains.
-    fn lags(&mut self, now: Instant, member: NodeId) -> bool {
+    fn lags(&mut self, now: Instant, member: NodeId, size: Size) -> bool {
+        let least = self.config.request_timeout / TIMEOUT_PART;
+        // A refusal of small commands does little against a lag that large ones cause. So the small
+        // ones go on for as long as they get back in time.
+        let is_spared = size == Size::Small && now < self.writes.forwards.large_until;
+        let allowed = if is_spared {
+            self.config.request_timeout / 2
+        } else {
+            least
+        };
         let lagging = self.writes.forwards.lagging.take().unwrap_or_else(|| {
-            let least = self.config.request_timeout / TIMEOUT_PART;
-            let peers = self.log.peers().into_iter().filter(|peer| {
+            let peers = self.log.peers().into_iter().filter_map(|peer| {
                 let lag = self.writes.forwards.lag(now, peer.matched);
+                let lag = lag.saturating_sub(self.health.echoes.answer(peer.id) / 2);
                 // A member that has confirmed nothing to this leader is not slow, but new or diverged. A diverged backup
                 // can even need a longer log before a snapshot fits it.
-                peer.matched > Position::ZERO
-                    && lag > least + self.health.echoes.answer(peer.id) / 2
+                (peer.matched > Position::ZERO && lag > least).then_some((peer.id, lag))
             });
-            peers.map(|peer| peer.id).collect()
+            peers.collect()
         });
         let lagging = self.writes.forwards.lagging.insert(lagging);
-        lagging.contains(&member)
+        lagging
+            .iter()
+            .any(|(id, lag)| *id == member && *lag > allowed)
     }
 }

@@ -37,13 +37,68 @@ pub(crate) struct Intake {
     refused: u64,
     forwarded: Forwarded,
     /// Weight of forwarded commands that wait for their proposal.
-    pub(super) waiting: u64,
+    pub(super) waiting: Weights,
+}
+
+/// Size of a command. Large ones give way to small ones, whichever member has their client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Size {
+    Small,
+    /// It gets its own batch, so that it need not be copied.
+    Large,
+}
+
+impl Size {
+    /// Length of the shortest large command, in bytes.
+    const LARGE_BYTES: u64 = 16 << 10;
+
+    pub(crate) const fn of_command(bytes: u64) -> Self {
+        if bytes >= Self::LARGE_BYTES {
+            Self::Large
+        } else {
+            Self::Small
+        }
+    }
+
+    /// Returns the mean size of the commands in a batch.
+    pub(crate) fn of_batch(batch: &Batch) -> Self {
+        Self::of_command(batch.bytes() / batch.len().max(1))
+    }
+}
+
+/// Weight of some commands, by their size.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Weights {
+    small: u64,
+    large: u64,
+}
+
+impl Weights {
+    pub(super) const fn of(&mut self, size: Size) -> &mut u64 {
+        match size {
+            Size::Small => &mut self.small,
+            Size::Large => &mut self.large,
+        }
+    }
+
+    pub(super) const fn total(self) -> u64 {
+        self.small + self.large
+    }
+
+    /// Returns the weight that counts against a further command of this size.
+    pub(super) const fn against(self, size: Size) -> u64 {
+        match size {
+            Size::Small => self.small,
+            Size::Large => self.total(),
+        }
+    }
 }
 
 /// First command and weight of a forwarded batch.
 pub(crate) struct Forward {
     first: (NodeId, Life, u64),
     weight: u64,
+    size: Size,
 }
 
 impl Forward {
@@ -51,6 +106,7 @@ impl Forward {
         Self {
             first: key(batch),
             weight: Intake::weight_of(batch),
+            size: Size::of_batch(batch),
         }
     }
 }
@@ -60,7 +116,7 @@ impl Forward {
 struct Forwarded {
     /// Batches by the number of their first command.
     batches: BTreeMap<(NodeId, Life, u64), Proposed>,
-    weight: u64,
+    weight: Weights,
 }
 
 /// Forwarded batch in the log.
@@ -70,6 +126,7 @@ pub(crate) struct Proposed {
     pub(crate) weight: u64,
     /// Weight that is not applied yet.
     open: u64,
+    size: Size,
 }
 
 #[derive(Debug, Default)]
@@ -114,7 +171,7 @@ impl Intake {
             period: Period::default(),
             refused: 0,
             forwarded: Forwarded::default(),
-            waiting: 0,
+            waiting: Weights::default(),
         }
     }
 
@@ -129,14 +186,20 @@ impl Intake {
             .min(self.most)
     }
 
+    /// Returns the weight of local commands that is accepted at present, if no others are in flight.
+    pub(crate) fn own_limit(&self) -> u64 {
+        self.limit().max(Self::FEW_WEIGHT.0).min(self.most)
+    }
+
     /// Returns the latency of a command of the leader that waits for no other.
     pub(crate) const fn base(&self) -> Duration {
         self.base
     }
 
-    /// Returns the weight of the forwarded commands that are proposed and not applied yet.
-    pub(crate) const fn forwarded(&self) -> u64 {
-        self.forwarded.weight
+    /// Returns the weight of the forwarded commands that are proposed and not applied yet, as far
+    /// as it counts against a command of this size.
+    pub(crate) const fn forwarded(&self, size: Size) -> u64 {
+        self.forwarded.weight.against(size)
     }
 
     /// Returns `true` if this forwarded batch is proposed and not applied yet.
@@ -165,8 +228,8 @@ impl Intake {
     }
 
     /// Accepts `weight` more while `own` is in flight for local clients, or returns the time after which to retry.
-    pub(crate) fn take(&mut self, own: u64, weight: u64) -> Result<(), Duration> {
-        if self.admits(self.used(own), weight) {
+    pub(crate) fn take(&mut self, own: u64, weight: u64, size: Size) -> Result<(), Duration> {
+        if self.admits(own, weight, size, self.limit()) {
             Ok(())
         } else {
             Err(self.refuse(own, weight))
@@ -177,24 +240,31 @@ impl Intake {
     ///
     /// More of them are accepted at a low rate, because they wait here, where they can still be
     /// rejected. And a period sees so few large commands that its rate says little.
-    pub(crate) fn take_own(&mut self, own: u64, weight: u64) -> Result<(), Duration> {
+    pub(crate) fn take_own(&mut self, own: u64, weight: u64, size: Size) -> Result<(), Duration> {
         let few = weight.saturating_mul(Self::FEW);
         let few = few.clamp(Self::FEW_WEIGHT.0, Self::FEW_WEIGHT.1);
-        if self.used(own).saturating_add(weight) <= few.min(self.most) {
+        if self.admits(own, weight, size, few) {
             return Ok(());
         }
-        self.take(own, weight)
+        self.take(own, weight, size)
     }
 
     /// Counts forwarded commands that the leader has proposed.
-    pub(crate) fn on_proposed(&mut self, at: Instant, Forward { first, weight }: Forward) {
+    pub(crate) fn on_proposed(&mut self, at: Instant, forward: Forward) {
+        let Forward {
+            first,
+            weight,
+            size,
+        } = forward;
         let new = Proposed {
             at,
             weight,
             open: 0,
+            size,
         };
-        self.forwarded.batches.entry(first).or_insert(new).open += weight;
-        self.forwarded.weight += weight;
+        let proposed = self.forwarded.batches.entry(first).or_insert(new);
+        proposed.open += weight;
+        *self.forwarded.weight.of(proposed.size) += weight;
     }
 
     /// Counts applied commands, and calls `completed` with each forwarded batch that they complete.
@@ -214,7 +284,7 @@ impl Intake {
             let (key, given) = (*key, left.min(proposed.open));
             proposed.open -= given;
             left -= given;
-            self.forwarded.weight -= given;
+            *self.forwarded.weight.of(proposed.size) -= given;
             if proposed.open == 0 {
                 completed(*proposed);
                 batches.remove(&key);
@@ -230,13 +300,14 @@ impl Intake {
 
     /// Returns the weight of all accepted commands, given that of local clients.
     const fn used(&self, own: u64) -> u64 {
-        own.saturating_add(self.forwarded.weight + self.waiting)
+        own.saturating_add(self.forwarded.weight.total() + self.waiting.total())
     }
 
-    /// Returns `true` if `weight` more may be in flight in addition to `used`.
-    fn admits(&self, used: u64, weight: u64) -> bool {
-        let sum = used.saturating_add(weight);
-        sum <= self.limit() || used == 0
+    /// Returns `true` if `weight` more fits under `limit`, and into the memory.
+    fn admits(&self, own: u64, weight: u64, size: Size, limit: u64) -> bool {
+        let ahead = own.saturating_add(self.forwarded(size) + self.waiting.against(size));
+        let has_memory = self.used(own).saturating_add(weight) <= self.most;
+        ahead == 0 || (has_memory && ahead.saturating_add(weight) <= limit)
     }
 
     /// Returns the time after which a rejected client should retry.
@@ -268,7 +339,7 @@ impl Intake {
         own: u64,
         base: impl FnOnce() -> Duration,
     ) {
-        let used = own.saturating_add(self.forwarded.weight);
+        let used = own.saturating_add(self.forwarded.weight.total());
         let since = *self.period.since.get_or_insert(now);
         let standing = self.period.standing.map_or(used, |least| least.min(used));
         self.period.standing = Some(standing);
@@ -290,7 +361,10 @@ impl Intake {
         // Their clients have given up. If they still counted, a batch that this member never applies would block all others.
         let Forwarded { batches, weight } = &mut self.forwarded;
         batches.retain(|_, proposed| now.since(proposed.at) < self.timeout);
-        *weight = batches.values().map(|proposed| proposed.open).sum();
+        *weight = Weights::default();
+        for proposed in batches.values() {
+            *weight.of(proposed.size) += proposed.open;
+        }
         self.refused = self.refused.saturating_sub(in_time(self.rate(), elapsed));
         let rate = u128::from(completed) * 1_000_000_000 / elapsed.as_nanos().max(1);
         let rate = u64::try_from(rate).unwrap_or(u64::MAX);

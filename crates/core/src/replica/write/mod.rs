@@ -99,6 +99,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
     }
 
+    /// Returns how many bytes of commands clients can submit at once without a rejection, by the
+    /// rate at which commands have completed. Each command counts for 128 bytes beside its own.
+    #[doc(hidden)]
+    pub fn burst_bytes(&self) -> u64 {
+        self.writes.burst()
+    }
+
     /// Fails if the state cannot give a right reply.
     fn may_write(&self) -> Result<(), RequestError> {
         self.condition.may_propose(self.config.retry_after)

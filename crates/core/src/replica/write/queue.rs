@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::forwards::Forwards;
-use super::intake::Intake;
+use super::intake::{Intake, Size, Weights};
 use super::linger::Linger;
 use super::slow_start::SlowStart;
 use crate::replica::{ReplicaConfig, RequestError};
@@ -36,7 +36,7 @@ pub(crate) struct Writes {
     /// Number of batches at the front that were sent to the leader of `epoch`.
     handed: usize,
     /// Their size in bytes.
-    handed_bytes: u64,
+    handed_bytes: Weights,
     /// Time since which batches wait for the window of `slow_start`.
     held_since: Option<Instant>,
     slow_start: SlowStart,
@@ -49,6 +49,8 @@ pub(crate) struct Writes {
     no_repeat_before: Instant,
     /// Time until which new commands are rejected here, because the leader has refused some.
     refused_until: Instant,
+    /// The same for large commands alone.
+    large_refused_until: Instant,
     /// Sequence number of the next command.
     next: u64,
     /// Number of the last attempt.
@@ -99,9 +101,6 @@ pub(crate) struct Attempt {
 }
 
 impl Writes {
-    /// Length from which on a command is *large*. It gets its own batch, so that it need not be copied, and gives way to small ones.
-    const ALONE: usize = 16 * 1024;
-
     pub(crate) fn new(config: &ReplicaConfig) -> Self {
         Self {
             config: config.clone(),
@@ -111,7 +110,7 @@ impl Writes {
             linger: Linger::default(),
             queue: VecDeque::new(),
             handed: 0,
-            handed_bytes: 0,
+            handed_bytes: Weights::default(),
             held_since: None,
             slow_start: SlowStart::new(config),
             now: Instant::ZERO,
@@ -119,6 +118,7 @@ impl Writes {
             again: None,
             no_repeat_before: Instant::ZERO,
             refused_until: Instant::ZERO,
+            large_refused_until: Instant::ZERO,
             next: 0,
             attempt: Serial::new(config.life),
             bytes: 0,
@@ -149,17 +149,22 @@ impl Writes {
             Some(call) => (BatchKind::Session, call.head(&mut buffer)),
         };
         let bytes = bytes + head.len() as u64;
-        let is_large = command.len() >= Self::ALONE;
+        let size = Size::of_command(bytes);
+        let is_large = size == Size::Large;
         let own = Intake::weight(self.commands as u64, self.bytes)
             - if is_large { 0 } else { self.large };
 
         let weight = Intake::weight(1, bytes);
         let fits = self.commands < self.config.pending_max
             && self.bytes + bytes <= self.config.budget.commands;
-        let taken = if now < self.refused_until {
-            Err(self.refused_until.since(now).max(self.config.retry_after))
+        let refused_until = match size {
+            Size::Small => self.refused_until,
+            Size::Large => self.refused_until.max(self.large_refused_until),
+        };
+        let taken = if now < refused_until {
+            Err(refused_until.since(now).max(self.config.retry_after))
         } else if fits {
-            self.intake.take_own(own, weight)
+            self.intake.take_own(own, weight, size)
         } else {
             Err(self.intake.refuse(own, weight))
         };
@@ -255,7 +260,8 @@ impl Writes {
     pub(crate) fn attempt(&mut self, now: Instant, epoch: Epoch, lossy: bool) -> Option<Attempt> {
         if self.epoch != epoch {
             (self.epoch, self.handed, self.again) = (epoch, 0, None);
-            (self.handed_bytes, self.held_since) = (0, None);
+            self.handed_bytes = Weights::default();
+            self.held_since = None;
             self.no_repeat_before = Instant::ZERO;
         }
         let overdue = self.overdue(now);
@@ -291,7 +297,7 @@ impl Writes {
             self.held_since = None;
             return None;
         };
-        if self.handed_bytes >= self.slow_start.window() {
+        if self.handed_bytes.against(pending.size()) >= self.slow_start.window() {
             // A queue that keeps moving is no reason to reject anything, so the wait is that of its first batch.
             let timeout = Instant::ZERO + self.config.request_timeout;
             let queued_at = Instant::ZERO + pending.deadline.since(timeout);
@@ -299,7 +305,7 @@ impl Writes {
             return None;
         }
         pending.patience = self.config.retry_interval;
-        self.handed_bytes += pending.batch.bytes();
+        *self.handed_bytes.of(pending.size()) += pending.batch.bytes();
         self.handed += 1;
         Some(self.handed - 1)
     }
@@ -365,22 +371,30 @@ impl Writes {
         for ticket in pending.tickets.iter().flatten() {
             fail(*ticket, why.into());
         }
+        let is_large = pending.is_large;
         if let (Rejection::Overloaded { .. }, Some(sent)) = (why, pending.sent) {
             // Batches that travel only to be refused would fill the link that confirms and relays entries.
-            self.refused_until = now + now.since(sent.since).min(self.config.request_timeout / 4);
+            let until = now + now.since(sent.since).min(self.config.request_timeout / 4);
+            if is_large {
+                self.large_refused_until = until;
+            } else {
+                self.refused_until = until;
+            }
         }
         self.forget(index);
         if matches!(why, Rejection::Overloaded { .. }) && self.held_since.is_some() {
             // Those behind it have used up part of their time, and would meet the same queue.
-            self.reject_unsent(now, why.into(), fail);
+            self.reject_unsent(now, why.into(), is_large, fail);
         }
     }
 
-    /// Fails the batches that wait for the window. If a large one is first, the small ones get a little more time instead.
+    /// Fails the batches that wait for the window. If a large one is first, or has just been
+    /// refused, the small ones get a little more time instead.
     fn reject_unsent(
         &mut self,
         now: Instant,
         error: RequestError,
+        follows_large: bool,
         mut fail: impl FnMut(Ticket, RequestError),
     ) {
         // A batch that was sent to an earlier leader may be in a log, so it must stay.
@@ -389,7 +403,7 @@ impl Writes {
             .iter()
             .rposition(|pending| pending.sent.is_some());
         let first = sent.map_or(0, |index| index + 1);
-        let spares_small = self.queue.get(first).is_some_and(|head| head.is_large);
+        let spares_small = follows_large || self.queue.get(first).is_some_and(|head| head.is_large);
         for index in (first..self.queue.len()).rev() {
             let pending = &self.queue[index];
             if pending.is_large || !spares_small {
@@ -450,7 +464,12 @@ impl Writes {
     ) {
         if self.held_until().is_some_and(|until| until <= now) {
             let retry_after = self.config.retry_interval;
-            self.reject_unsent(now, RequestError::Overloaded { retry_after }, &mut fail);
+            self.reject_unsent(
+                now,
+                RequestError::Overloaded { retry_after },
+                false,
+                &mut fail,
+            );
         }
         while let Some(pending) = self.queue.front() {
             if pending.deadline > now {
@@ -478,7 +497,9 @@ impl Writes {
             }
         }
         (self.bytes, self.commands, self.handed, self.again) = (0, 0, 0, None);
-        (self.handed_bytes, self.held_since, self.large) = (0, None, 0);
+        self.handed_bytes = Weights::default();
+        self.held_since = None;
+        self.large = 0;
     }
 
     /// Returns the number of pending commands and their size in bytes.
@@ -496,13 +517,21 @@ impl Writes {
 
             if index < self.handed {
                 self.handed -= 1;
-                self.handed_bytes -= pending.batch.bytes();
+                *self.handed_bytes.of(pending.size()) -= pending.batch.bytes();
             }
         }
     }
 }
 
 impl Pending {
+    const fn size(&self) -> Size {
+        if self.is_large {
+            Size::Large
+        } else {
+            Size::Small
+        }
+    }
+
     /// Returns `true` if an attempt may have reached a log.
     fn maybe(&self) -> bool {
         self.maybe || self.sent.is_some_and(|sent| !sent.refused)

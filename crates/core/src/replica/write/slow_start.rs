@@ -47,6 +47,11 @@ impl SlowStart {
         self.window
     }
 
+    /// Returns a little more than the window, which grows only while something waits for it.
+    pub(crate) const fn burst(&self) -> u64 {
+        self.window.saturating_add(self.window / 2)
+    }
+
     pub(crate) const fn target(&self) -> Duration {
         self.target
     }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Intake, Writes};
+use super::{Intake, Pending, Size, Writes};
 use crate::time::{earlier, earliest};
 use crate::{Batch, Instant};
 
@@ -14,22 +14,38 @@ impl Writes {
 
     /// Returns the weight of the pending commands. Those that wait for the window use no capacity.
     fn under_way(&self) -> u64 {
-        let bytes = self.held_since.map_or(self.bytes, |_| self.handed_bytes);
+        let bytes = self
+            .held_since
+            .map_or(self.bytes, |_| self.handed_bytes.total());
         Intake::weight(self.commands as u64, bytes)
     }
 
     /// Accepts the commands of another member for a proposal, or returns the time after which to retry.
     pub(crate) fn admit(&mut self, batch: &Batch) -> Result<(), Duration> {
-        self.intake.take(self.under_way(), Intake::weight_of(batch))
+        let size = Size::of_batch(batch);
+        let own = match size {
+            Size::Small => self.under_way().saturating_sub(self.large),
+            Size::Large => self.under_way(),
+        };
+        self.intake.take(own, Intake::weight_of(batch), size)
+    }
+
+    /// Returns the weight of commands that clients can submit at once without a rejection.
+    pub(crate) fn burst(&self) -> u64 {
+        // The other half is for other members, and for clients that wait for each reply.
+        (self.intake.own_limit() / 2).min(self.slow_start.burst())
     }
 
     /// Returns `true` if the window of this leader has room for commands of other members.
-    pub(crate) const fn has_room_for_forwards(&self) -> bool {
-        self.intake.forwarded() < self.slow_start.window()
+    pub(crate) const fn has_room_for_forwards(&self, size: Size) -> bool {
+        self.intake.forwarded(size) < self.slow_start.window()
     }
 
     /// Counts applied commands of any member.
     pub(crate) fn on_applied(&mut self, batch: &Batch) {
+        if Size::of_batch(batch) == Size::Large {
+            self.forwards.large_until = self.now + self.config.request_timeout;
+        }
         let (base, is_limited) = (self.intake.base(), self.forwards.is_limited());
         self.intake.on_applied(batch, |forward| {
             self.slow_start
@@ -58,11 +74,17 @@ impl Writes {
         let expiry = self.queue.front().map(|pending| pending.deadline);
         // Commands are applied after the flush, so those that have waited for them need another one at once.
         let lingering = self.linger.deadline(self.queue.is_empty());
-        let released = self
-            .held_since
-            .filter(|_| self.handed_bytes < self.slow_start.window());
+        let released = self.held_since.filter(|_| {
+            let size = self
+                .queue
+                .get(self.handed)
+                .map_or(Size::Small, Pending::size);
+            self.handed_bytes.against(size) < self.slow_start.window()
+        });
         let sending = earlier(self.again, released).filter(|_| led);
-        let forwards = self.forwards.deadline(self.has_room_for_forwards());
+        let forwards = self
+            .forwards
+            .deadline(|size| self.has_room_for_forwards(size));
         earliest([expiry, lingering, self.held_until(), sending, forwards])
     }
 
