@@ -192,6 +192,13 @@ impl<S: StateMachine> Node<S> {
         let help = "1 while the state of this member differs from that of the majority";
         let differs = compared.differs_since.is_some();
         text.one("state_differs", "gauge", help, u8::from(differs));
+        // A small state is rebuilt between two scrapes.
+        let help = "Times that the state of this member was found to differ";
+        let differences = self
+            .handle
+            .differences
+            .load(std::sync::atomic::Ordering::Relaxed);
+        text.one("state_differences_total", "counter", help, differences);
         let help = "1 while this member has no vote, because it lost confirmed data";
         text.one("returning", "gauge", help, u8::from(compared.returning));
         let space = self.disk_space();
@@ -206,6 +213,9 @@ impl<S: StateMachine> Node<S> {
         let check = self.file_check();
         let help = "Files that were damaged at the last check, until the member has replaced them";
         text.one("files_damaged", "gauge", help, check.damaged.len());
+        let help = "Checks that have found a damaged file";
+        let failures = self.handle.run().file_check.failures();
+        text.one("file_checks_failed_total", "counter", help, failures);
         let at = check.completed.unwrap_or(UNIX_EPOCH);
         let at = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let help = "Time of the last complete check of all files, in seconds since 1970; 0 if there was none yet";

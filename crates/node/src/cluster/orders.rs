@@ -193,7 +193,7 @@ impl Cluster {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.0.timeouts.deadline
+        crate::runtime::clock::deadline_after(self.0.timeouts.deadline)
     }
 
     /// Returns the error that says what this host and the log `name` wait for.

@@ -165,6 +165,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         io.warn_of_short_timeout(|| replica.log().too_far());
         let version = replica.machine().version_in_use();
         publisher.publish_version(version);
+        publisher.publish_burst(replica.burst_bytes());
         io.require_version(version, replica.has_switched());
         let status = self.status(io);
         publisher.publish(io.after_turn(status));

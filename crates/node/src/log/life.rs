@@ -71,6 +71,9 @@ pub(crate) async fn open<S: StateMachine>(
         status: publisher.status.subscribe(),
         leadership: publisher.leadership.subscribe(),
         storage: publisher.storage.subscribe(),
+        burst_bytes: Arc::clone(&publisher.burst_bytes),
+        #[cfg(feature = "metrics")]
+        differences: Arc::clone(&publisher.differences),
         memory_room: publisher.memory_room.clone(),
         ended: ended.subscribe(),
         halted: log.halted.clone(),

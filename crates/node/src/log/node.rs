@@ -1,7 +1,7 @@
 //! Handle to a running member.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU16};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -59,7 +59,10 @@ pub(crate) struct Handle<S: StateMachine> {
     pub(crate) halted: HaltedAt,
     /// [`StateMachine::version_in_use`] after the last iteration of the event loop.
     pub(crate) version: Arc<AtomicU16>,
+    pub(crate) burst_bytes: Arc<AtomicU64>,
     pub(crate) comparison: watch::Receiver<StateComparison>,
+    #[cfg(feature = "metrics")]
+    pub(crate) differences: Arc<AtomicU64>,
     pub(crate) refusal: RequestLimits,
     #[cfg(feature = "metrics")]
     pub(crate) stages: Arc<crate::log::stages::StageTimes>,

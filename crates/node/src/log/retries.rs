@@ -10,6 +10,7 @@ use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId, Session
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::runtime::clock::deadline_after;
 use crate::{Applied, SessionConfig};
 
 /// Id of a session that is not open yet. Real ones begin at 1.
@@ -194,7 +195,7 @@ impl<E: Endpoint> Retrying<E> {
         }
         Ok(Attempts {
             of: self,
-            until: Instant::now() + self.config.deadline,
+            until: deadline_after(self.config.deadline),
             timeout: self.config.patience,
             next: self.preferred.load(Ordering::Relaxed),
             stopped: 0,
@@ -249,7 +250,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         &self,
         answer: impl Future<Output = Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
-        let until = self.until.min(Instant::now() + self.timeout);
+        let until = self.until.min(deadline_after(self.timeout));
         let answer = timeout_at(until, answer).await;
         let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
         self.of.preferred.store(self.next, Ordering::Relaxed);
@@ -277,7 +278,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 None
             }
         };
-        let Some(wait) = wait.filter(|wait| Instant::now() + *wait < self.until) else {
+        let Some(wait) = wait.filter(|wait| deadline_after(*wait) < self.until) else {
             return Err(if self.maybe {
                 RequestError::Unknown
             } else {

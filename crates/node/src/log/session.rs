@@ -16,7 +16,7 @@ use crate::log::typed::encode;
 pub struct SessionConfig {
     /// Log time without a command after which the session expires. Default: 1 minute.
     pub ttl: Duration,
-    /// Time limit for a command, retries included. Default: 30 s.
+    /// Time limit for a command, retries included. [`Duration::MAX`] means none. Default: 30 s.
     pub deadline: Duration,
     /// Time to wait for one member before the next is asked. Default: 2 s.
     pub patience: Duration,

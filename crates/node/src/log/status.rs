@@ -1,7 +1,7 @@
 //! Status that a member reports about itself.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use quorate_core::{
     Configuration, DiskSpace, Epoch, Health, Incarnation, Life, NodeId, Position, RoleKind,
@@ -111,6 +111,13 @@ pub(crate) struct Storage {
 }
 
 impl<S: StateMachine> Node<S> {
+    /// Returns how many bytes of commands can be proposed at once without a rejection, as far as
+    /// this member can tell. Each command counts for 128 bytes beside its own.
+    #[doc(hidden)]
+    pub fn burst_bytes(&self) -> u64 {
+        self.handle.burst_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns whether this member's disk is full, or those of too many members, and the same for [memory](Node::set_memory_room).
     ///
     /// A disk is full if no further segment fits, or if the log is half full and no snapshot fits. The
@@ -136,6 +143,10 @@ pub(crate) struct StatusPublisher {
     pub(crate) comparison: watch::Sender<StateComparison>,
     /// Version of commands in use.
     pub(crate) version: Arc<AtomicU16>,
+    /// See [`Node::burst_bytes`].
+    pub(crate) burst_bytes: Arc<AtomicU64>,
+    /// Number of times that the state was found to differ, in all runs.
+    pub(crate) differences: Arc<AtomicU64>,
     /// Goes the other way.
     pub(crate) memory_room: MemoryRoom,
     leader_changes: u64,
@@ -152,6 +163,8 @@ impl StatusPublisher {
             storage: watch::Sender::default(),
             comparison: watch::Sender::new(comparison),
             version: Arc::default(),
+            differences: Arc::default(),
+            burst_bytes: Arc::default(),
             memory_room: MemoryRoom::default(),
             leader_changes: 0,
             last: (leadership, Storage::default(), comparison),
@@ -169,8 +182,15 @@ impl StatusPublisher {
         let before = std::mem::replace(&mut self.last.2, present);
         if present != before {
             self.comparison.send_replace(present);
+            if present.differs_since.is_some() && before.differs_since.is_none() {
+                self.differences.fetch_add(1, Ordering::Relaxed);
+            }
             present.log_changes(before);
         }
+    }
+
+    pub(crate) fn publish_burst(&self, bytes: u64) {
+        self.burst_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn publish_version(&self, version: u16) {

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::log::request::{Request, WriteKind};
+use crate::runtime::clock::deadline_after;
 use crate::{Applied, Node};
 
 /// Encodes a command, and logs the cause if that fails.
@@ -49,7 +50,7 @@ impl<S: TypedStateMachine> Node<S> {
     /// [`request_timeout`](quorate_core::ReplicaConfig::request_timeout). Otherwise as
     /// [`Node::propose`].
     pub async fn switch_version(&self) -> Result<(), RequestError> {
-        let until = Instant::now() + self.handle.refusal.request_timeout;
+        let until = deadline_after(self.handle.refusal.request_timeout);
         loop {
             let (answer, outcome) = oneshot::channel();
             self.push(Request::Switch { answer })?;

@@ -110,7 +110,7 @@ impl Remote {
             return Ok(Arc::clone(connection));
         }
         // The caller gives up after all of this time, and could not tell that nothing was sent.
-        let patience = self.config.timeouts.patience * 3 / 4;
+        let patience = self.config.timeouts.patience / 4 * 3;
         let dialled = timeout(patience, Box::pin(self.dial())).await;
         let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let mut problem = lock(&self.problem);

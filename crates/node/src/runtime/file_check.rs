@@ -1,6 +1,6 @@
 //! Background check of the files of logs, so that damage is found and replaced while the other members have the data.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant, SystemTime};
@@ -51,6 +51,8 @@ struct Directory {
     /// Time of the next check. `None` while one is in progress.
     due: Mutex<Option<Instant>>,
     result: Mutex<FileCheck>,
+    /// Number of the checks that have found damage.
+    failures: AtomicU64,
     thread: Thread,
     span: Span,
 }
@@ -111,6 +113,7 @@ impl FileChecker {
             on_damage: Box::new(on_damage),
             due: Mutex::new(Some(Instant::now() + PAUSE)),
             result: Mutex::default(),
+            failures: AtomicU64::new(0),
             thread: self.queue.1.clone(),
             span: Span::current(),
         });
@@ -193,6 +196,7 @@ impl Queue {
         let pause = if damaged.is_empty() { PAUSE } else { REPEAT };
         *lock(&directory.due) = Some(Instant::now() + pause);
         if !damaged.is_empty() {
+            directory.failures.fetch_add(1, Ordering::Relaxed);
             (directory.on_damage)();
         }
         let completed = Some(SystemTime::now());
@@ -212,6 +216,15 @@ impl LastCheck {
             completed: all.iter().map(|one| one.completed).min().flatten(),
             damaged: all.into_iter().flat_map(|one| one.damaged).collect(),
         }
+    }
+
+    /// Returns the number of the checks that have found damage.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn failures(&self) -> u64 {
+        self.0
+            .iter()
+            .map(|one| one.failures.load(Ordering::Relaxed))
+            .sum()
     }
 
     /// Starts another check, unless one is in progress.

@@ -35,7 +35,7 @@ pub(crate) fn wait<T>(
     waker: &Waker,
     patience: Option<Duration>,
 ) -> Result<bool, Closed> {
-    let until = patience.map(|patience| Instant::now() + patience);
+    let until = patience.and_then(|patience| Instant::now().checked_add(patience));
     loop {
         if let Poll::Ready(ready) = queue.poll_ready(&Context::from_waker(waker)) {
             return ready.map(|()| true);

@@ -46,6 +46,13 @@ async fn a_damaged_segment_is_replaced_while_the_member_runs() {
         }
     };
     within(found).await;
+    #[cfg(feature = "metrics")]
+    assert!(
+        !member
+            .metrics()
+            .await
+            .contains("quorate_file_checks_failed_total 0")
+    );
     let damaged = member.file_check().damaged;
     assert!(oldest.ends_with(&damaged[0].name), "{damaged:?}");
     let replaced = async {

@@ -101,6 +101,28 @@ async fn a_client_reads_at_every_level_and_follows_the_feed_from_the_state() {
 }
 
 #[tokio::test]
+async fn a_client_works_without_time_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone::<Words>(dir.path()).await;
+    let client = client(&[listen(&node, |_| {}).await], |config| {
+        config.timeouts.ttl = Duration::MAX;
+        config.timeouts.deadline = Duration::MAX;
+        config.timeouts.patience = Duration::MAX;
+    });
+    let applied = within(client.execute(&"a".into())).await.unwrap();
+    let read = within(client.read(ReadLevel::Linearizable, &0)).await;
+    assert_eq!(read.unwrap().reply, "a");
+    let mut feed = client.feed(applied.position);
+    assert_eq!(
+        within(feed.next()).await.unwrap().position,
+        applied.position
+    );
+    assert_eq!(within(feed.skip_to_state()).await.unwrap().0, ["a"]);
+    client.close().await.unwrap();
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_port_refuses_what_exceeds_its_limits() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone::<Words>(dir.path()).await;
