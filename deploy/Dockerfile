@@ -1,4 +1,5 @@
 # docker build -f deploy/Dockerfile -t quorate-kv .
+# docker run -p 127.0.0.1:17001:17001 -v quorate:/data quorate-kv
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -6,8 +7,9 @@ RUN cargo build --release --locked -p quorate-kv
 
 FROM debian:bookworm-slim
 COPY --from=build /source/target/release/quorate-kv /usr/local/bin/quorate-kv
+COPY --from=build /source/deploy/entrypoint.sh /usr/local/bin/entrypoint.sh
 RUN install -d -o 65532 -g 65532 /data
 USER 65532:65532
 VOLUME /data
-EXPOSE 17001 18001
-ENTRYPOINT ["/usr/local/bin/quorate-kv"]
+EXPOSE 17001 18001 19001
+ENTRYPOINT ["/bin/sh", "/usr/local/bin/entrypoint.sh"]

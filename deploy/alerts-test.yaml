@@ -15,6 +15,8 @@ tests:
       - {series: 'quorate_cluster_log_unmet_goal{job="quorate",instance="c",log="shard-1",goal="zones"}', values: 1+0x90}
       - {series: 'quorate_cluster_host_heard{job="quorate",instance="a",host="4"}', values: 0+0x90}
       - {series: 'quorate_cluster_host_copies{job="quorate",instance="a",host="4"}', values: 0+0x90}
+      - {series: 'quorate_cluster_host_active{job="quorate",instance="a",host="4"}', values: 0+0x90}
+      - {series: 'quorate_peer_silence_seconds{job="quorate",instance="a",peer="4"}', values: 0+60x90}
       - {series: 'quorate_cluster_frozen_slots{job="quorate",instance="a"}', values: 0+0x89 8192}
       - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate",instance="a",setting="tls-cert"}', values: 2000000+0x90}
     promql_expr_test:
@@ -71,7 +73,7 @@ tests:
       - {series: 'quorate_cluster_problems{job="quorate",instance="a"}', values: 1+0x60}
       - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate",instance="a",setting="tls-cert"}', values: 1000000+0x60}
     promql_expr_test:
-      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 14m, exp_samples: [&silent {labels: '{alertname="QuorateHostSilent"}', value: 1}]}
       - expr: *firing
         eval_time: 60m
@@ -82,3 +84,73 @@ tests:
           - {labels: '{alertname="QuorateGoalNotMet"}', value: 1}
           - {labels: '{alertname="QuorateProblem"}', value: 1}
           - {labels: '{alertname="QuorateCertificateExpires"}', value: 1}
+
+  - name: a dead host that has only the first log is named
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_cluster_host_heard{job="quorate",instance="a",host="3"}', values: 0+0x5}
+      - {series: 'quorate_cluster_host_active{job="quorate",instance="a",host="3"}', values: 1+0x5}
+      - {series: 'quorate_cluster_host_copies{job="quorate",instance="a",host="3"}', values: 0+0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="QuorateHostSilent"}', value: 1}
+
+  - name: a dead member is named without a catalog
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'up{job="quorate",instance="c"}', values: 0+0x5}
+      - {series: 'quorate_has_leader{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_peer_silence_seconds{job="quorate",instance="a",peer="2"}', values: 0.05+0x5}
+      - {series: 'quorate_peer_silence_seconds{job="quorate",instance="a",peer="3"}', values: 0+60x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemberSilent"}', value: 1}
+          - {labels: '{alertname="QuorateMemberNotScraped"}', value: 1}
+
+  - name: a program's catalog is down while its logs have leaders
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_has_leader{job="quorate",instance="a",log="log-1"}', values: 1+0x5}
+      - {series: 'quorate_cluster_catalog_serves{job="quorate",instance="a"}', values: 0+0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="QuorateNoLeader"}', value: 1}
+
+  - name: mended damage is told, of a first log, a shard and a program's log
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_state_differs{job="quorate",instance="a"}', values: 0 1 0 0 0}
+      - {series: 'quorate_shard_state_differs{job="quorate",instance="b",shard="1"}', values: 0 1 0 0 0}
+      - {series: 'quorate_state_differs{job="quorate",instance="c",log="log-1"}', values: 0 1 0 0 0}
+      - {series: 'quorate_files_damaged{job="quorate",instance="a"}', values: 0 1 0 0 0}
+      - {series: 'quorate_shard_files_damaged{job="quorate",instance="b",shard="1"}', values: 0 1 0 0 0}
+      - {series: 'quorate_files_damaged{job="quorate",instance="c",log="log-1"}', values: 0 1 0 0 0}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="QuorateStateDiffers"}', value: 3}
+          - {labels: '{alertname="QuorateFilesDamaged"}', value: 3}
+
+  - name: damage that was mended between two scrapes is told
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_state_differences_total{job="quorate",instance="a"}', values: 0 1 1}
+      - {series: 'quorate_shard_file_checks_failed_total{job="quorate",instance="a",shard="1"}', values: 0 1 1}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="QuorateStateDiffers"}', value: 1}
+          - {labels: '{alertname="QuorateFilesDamaged"}', value: 1}

@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. Scrape the hosts of each cluster as one job, with "quorate" in its name.
+# They serve for quorate-kv, with --seeds or --peers, and for a program on `Cluster`.
 # Each host reports the health of the whole cluster, and one that is cut off sees all others down. So the rules take the median.
 groups:
   - name: quorate
@@ -10,7 +11,9 @@ groups:
         annotations:
           summary: No host answers.
       - alert: QuorateNoLeader
-        expr: max by (job) (quorate_has_leader) == 0
+        expr: >-
+          max by (job) (quorate_has_leader) == 0
+          or max by (job) (quorate_cluster_catalog_serves) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -39,15 +42,53 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk or the memory of {{ $labels.instance }} is full. Add room, or delete keys."
-      - alert: QuorateHostSilent
-        # A host that has been emptied may stay away.
+      - alert: QuorateStateDiffers
+        # The member may rebuild its state between two scrapes, but the cause stays.
         expr: >-
-          quantile by (job, host) (0.5, quorate_cluster_host_heard) < 1
-          and quantile by (job, host) (0.5, quorate_cluster_host_copies) > 0
-        for: 3m
+          max by (job, instance) (max_over_time(quorate_state_differs[30m]) > 0
+          or max_over_time(quorate_shard_state_differs[30m]) > 0
+          or increase(quorate_state_differences_total[30m]) > 0
+          or increase(quorate_shard_state_differences_total[30m]) > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A state on {{ $labels.instance }} has differed from that of the majority. Check the
+            memory of that host, and that the state machine is deterministic.
+      - alert: QuorateFilesDamaged
+        expr: >-
+          max by (job, instance) (max_over_time(quorate_files_damaged[30m]) > 0
+          or max_over_time(quorate_shard_files_damaged[30m]) > 0
+          or increase(quorate_file_checks_failed_total[30m]) > 0
+          or increase(quorate_shard_file_checks_failed_total[30m]) > 0)
         labels: {severity: warning}
         annotations:
-          summary: "Host {{ $labels.host }} is silent, and has copies of shards."
+          summary: "{{ $labels.instance }} has found damaged files. Check its disk."
+      - alert: QuorateHostSilent
+        # A host that is drained and empty may stay away.
+        expr: >-
+          quantile by (job, host) (0.5, quorate_cluster_host_heard) < 1
+          and (quantile by (job, host) (0.5, quorate_cluster_host_active) > 0
+          or quantile by (job, host) (0.5, quorate_cluster_host_copies) > 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Host {{ $labels.host }} is silent. Start it, or replace and remove it."
+      - alert: QuorateMemberSilent
+        # Without a catalog, only the leader tells who is missing.
+        expr: >-
+          min by (job, peer) (quorate_peer_silence_seconds) > 5
+          unless on (job) quorate_cluster_host_heard
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader does not hear member {{ $labels.peer }}. Start it, or replace it."
+      - alert: QuorateMemberNotScraped
+        # Without a catalog, no other member tells of its troubles, and it may be that leader.
+        expr: up == 0 and on (job) quorate_has_leader unless on (job) quorate_cluster_host_heard
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics. Start it, or check --metrics-addr."
       - alert: QuorateCopiesMissing
         # A cluster that manages itself begins to replace them after five minutes.
         expr: quantile by (job, log) (0.5, quorate_cluster_log_wanted_copies - quorate_cluster_log_live_copies) > 0

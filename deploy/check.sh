@@ -1,5 +1,5 @@
 #!/bin/bash
-# deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the manifests against their schema, the settings, the
+# deploy/check.sh QUORATE_KV: checks the deployment files: the unit, the image, the manifests against their schema, the settings, the
 # alert rules, and on a cluster that grows, the command of the pods and the queries of the dashboard.
 # Needs systemd-analyze, prometheus, promtool, and python3 with venv.
 set -eu
@@ -11,6 +11,18 @@ trap 'rm -rf "$work"' EXIT
 # The program need not be installed for that.
 sed "s|/usr/local/bin/quorate-kv|$server|" quorate.service >"$work/quorate.service"
 said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.service" 2>&1) && [ -z "$said" ] || { echo "$said"; exit 1; }
+
+grep -q '^ExecReload=.* -HUP $MAINPID$' quorate.service
+
+# The image gets its defaults only without any setting. Here they are moved to loopback.
+grep -qxF '**/target' ../.dockerignore
+mkdir "$work/bin"
+ln -s "$server" "$work/bin/quorate-kv"
+sed -E "s|/data/member|$work/image --peer-addr 127.0.0.1:0|; s|0.0.0.0:[0-9]+|127.0.0.1:0|g" \
+    entrypoint.sh >"$work/entrypoint.sh"
+image() { env -i PATH="$work/bin:$PATH" "$@" timeout -s TERM 5 sh "$work/entrypoint.sh" 2>&1 || true; }
+said=$(image) && [[ $said == *"ready id=1 "* ]] || { echo "$said"; exit 1; }
+said=$(image QUORATE_ID=2) && [[ $said == "quorate-kv: "*--data* ]] || { echo "$said"; exit 1; }
 
 promtool check rules --lint-fatal alerts.yaml
 promtool test rules alerts-test.yaml

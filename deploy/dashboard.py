@@ -1,6 +1,7 @@
 """dashboard.py QUORATE_KV PROMETHEUS: starts four hosts on loopback with the command of kubernetes.yaml, and puts them under load.
 
-The fourth must join by itself, each query of grafana.json must return data, and each metric of alerts.yaml must exist.
+The fourth must join by itself and get keys of database 0, each query of grafana.json must return data,
+and each metric of alerts.yaml must exist.
 """
 import json
 import math
@@ -17,7 +18,7 @@ import urllib.request
 
 import yaml
 
-TIME_MAX = 60
+TIME_MAX = 90
 PODS = 4
 # These have a series only while a goal is not met, and with certificates.
 RARE = {"quorate_cluster_log_unmet_goal", "quorate_certificate_expiry_timestamp_seconds"}
@@ -40,7 +41,8 @@ def read(name):
 def queries():
     panels = [target["expr"] for panel in json.loads(read("grafana.json"))["panels"] for target in panel["targets"]]
     alerted = set(re.findall(r"quorate_\w+", read("alerts.yaml"))) - RARE
-    return panels + sorted(alerted) + [f'count(quorate_cluster_host_heard{{host="{PODS}"}} == 1) == {PODS}']
+    spread = f'count(count by (instance) (quorate_shard_keys{{database="0",shard!="0"}} > 0)) == {PODS}'
+    return panels + sorted(alerted) + [spread, f'count(quorate_cluster_host_heard{{host="{PODS}"}} == 1) == {PODS}']
 
 
 def arguments(pod, work, clients, peers, metrics):
@@ -59,10 +61,10 @@ def arguments(pod, work, clients, peers, metrics):
 
 
 def write(address):
-    """Makes a data set, and sends a few writes. A member that has no leader yet refuses them."""
+    """Writes enough for a shard on each pod. A member that has no leader yet refuses them."""
     host, port = address.split(":")
     with socket.create_connection((host, port), timeout=5) as client:
-        client.sendall(b"QUORATE DATABASE 1 CREATE raft\r\n" + b"SET a 1\r\n" * 20 + b"QUIT\r\n")
+        client.sendall(b"".join(b"SETRANGE %d 100000 v\r\n" % key for key in range(80)) + b"QUIT\r\n")
         while client.recv(4096):
             pass
 

@@ -40,19 +40,20 @@ while read -r -u 3 instruction words; do
             read -r from source target <<<"$words"
             cp "$work/${from#--from=}$source" "$root$target"
         else
-            git archive HEAD | tar x -C "$root$directory"
+            tar c --exclude-from=<(sed 's|^\*\*/||' .dockerignore) . | tar x -C "$root$directory"
         fi
         ;;
     # The steps are tested, and not the compiler: without optimisation they take a third of the time.
     RUN) run CARGO_HOME=/cargo CARGO_PROFILE_RELEASE_OPT_LEVEL=0 sh -ec "cd $directory; $words" ;;
     USER) user=$words ;;
-    ENTRYPOINT) program=$(tr -d '[]"' <<<"$words") ;;
+    ENTRYPOINT) read -r -a program <<<"$(tr -d '[]",' <<<"$words")" ;;
     VOLUME | EXPOSE | '#' | '') ;;
     *) echo "deploy/image.sh does not know $instruction" && exit 1 ;;
     esac
 done 3<deploy/Dockerfile
 
-said=$(run timeout -s TERM 3 "$program" --id 1 --data /data/member --client-addr 127.0.0.1:0 --peer-addr 127.0.0.1:0 \
-    --metrics-addr off 2>"$work/log" || true)
+# As in a container, it has a network of its own.
+said=$(unshare --net chroot --userspec="$user" "$root" env -i PATH=/usr/local/bin:/usr/bin:/bin \
+    timeout -s TERM 3 "${program[@]}" 2>"$work/log" || true)
 [[ $said == "ready id=1 "* ]] || { cat "$work/log"; exit 1; }
 echo "the image starts: $said"

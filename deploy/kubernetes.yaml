@@ -1,6 +1,14 @@
 # A cluster that manages itself. Pod quorate-N is host N + 1. The first start waits until the first three run.
-# To grow, raise `replicas`. To shrink, order QUORATE REMOVE for each of the highest ids, wait until those pods have ended with
-# exit code 77, and lower `replicas`. After a lost volume, a pod gets its data back from the others.
+# After a lost volume, a pod gets its data back from the others.
+#
+# To grow, raise `replicas`: the data spreads over all pods, with three copies of each key. That
+# needs clients of Redis Cluster, such as `redis-cli -c`, which reach each pod by its name.
+# For plain clients, remove --redis-cluster before the first start. Every pod then holds and serves
+# all keys, so more pods add no room.
+#
+# To shrink, order QUORATE REMOVE for each of the highest ids, and wait until those pods have ended
+# with exit code 77. Then lower `replicas`, and delete their volume claims, as in
+# `kubectl delete pvc data-quorate-3`. A pod joins again only with an empty volume.
 apiVersion: v1
 kind: Service
 metadata:
@@ -71,6 +79,7 @@ spec:
               --seeds 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001
               --client-addr 0.0.0.0:17001 --peer-addr 0.0.0.0:18001 --metrics-addr 0.0.0.0:19001
               --address $HOSTNAME.quorate:18001 --announce-addr $HOSTNAME.quorate.$NAMESPACE.svc:17001
+              --redis-cluster
           env:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -92,7 +101,8 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
-          # Ready means that the next pod may be stopped. Wait for that before you replace the next volume, too.
+          # Ready means that this pod has its data and its votes back. Before you delete a pod or a
+          # volume by hand, ask its /ok-to-stop.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
