@@ -20,17 +20,18 @@ fn read_users(path: &Path) -> Result<Users, End> {
         End::new(78, format_args!("--users {}: {why}", path.display()))
     };
     let text = std::fs::read_to_string(path).map_err(|error| refused(&error))?;
-    Users::parse(&text).map_err(|error| refused(&error))
+    let users = Users::parse(&text).map_err(|error| refused(&error))?;
+    // A template that has failed, or an editor that rewrites the file, would lock everybody out.
+    if users.is_empty() {
+        return Err(refused(
+            &"it names no user, so nobody could log in: add one",
+        ));
+    }
+    Ok(users)
 }
 
 fn reload(path: &Path, users: &Users) -> Result<(), End> {
-    let new = read_users(path)?;
-    // A template that has failed, or an editor that rewrites the file, would lock everybody out.
-    if new.is_empty() {
-        let why = format!("--users {}: it names no user", path.display());
-        return Err(End::new(78, why));
-    }
-    users.replace(&new);
+    users.replace(&read_users(path)?);
     Ok(())
 }
 

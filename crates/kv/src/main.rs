@@ -4,6 +4,7 @@
 mod access;
 #[cfg_attr(not(feature = "tls"), path = "no_certificates.rs")]
 mod certificates;
+mod logging;
 mod metrics;
 mod protocol;
 #[cfg(feature = "metrics")]
@@ -11,7 +12,7 @@ mod shard_metrics;
 mod start;
 mod tools;
 
-use std::io::{IsTerminal, Write, stderr, stdout};
+use std::io::{Write, stdout};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -30,9 +31,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tracing_subscriber::EnvFilter;
 
 use certificates::ForClients;
+use logging::Logging;
 
 /// Snapshots are read and freed on another thread while commands are applied. With the C library's allocator, the two
 /// wait for each other for ten milliseconds and more.
@@ -54,7 +55,7 @@ fn main() -> ExitCode {
 
 /// Runs the member until it ends.
 fn serve_until_stopped() -> Result<(), End> {
-    let (options, settings, surroundings) = prepare()?;
+    let (options, settings, surroundings, _logging) = prepare()?;
     if let Err(error) = keep_spare_memory() {
         tracing::warn!(%error, "no thread prepares memory: new keys take longer");
     }
@@ -97,7 +98,7 @@ impl End {
 
     /// Prints the reason as the last line, where an operator looks first.
     fn tell(self) -> ExitCode {
-        let _ = writeln!(stderr(), "quorate-kv: {}", with_flags(&self.why));
+        logging::print_last_line(format!("quorate-kv: {}", with_flags(&self.why)));
         ExitCode::from(self.code)
     }
 }
@@ -125,7 +126,7 @@ struct Surroundings {
 }
 
 /// Reads the settings, the users and the certificates, and starts the log output.
-fn prepare() -> Result<(Options, Settings, Surroundings), End> {
+fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
     let all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
     let options = &all.member;
     let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
@@ -134,19 +135,9 @@ fn prepare() -> Result<(Options, Settings, Surroundings), End> {
         .map_err(|error| End::new(78, error))?;
     settings.node.network = certificates::network(options, &settings.node.advertise)?;
     let (users, tls) = (access::users(options)?, ForClients::open(options)?);
-    let filter = options.log.as_deref().unwrap_or("info");
-    let filter = EnvFilter::try_new(filter)
-        .map_err(|error| End::new(78, format_args!("--log {filter}: {error}")))?;
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| LogWriter)
-        .with_ansi(stderr().is_terminal())
-        .init();
+    let logging = Logging::start(options.log.as_deref().unwrap_or("info"))?;
     let verifies_clients = tls.as_ref().is_some_and(ForClients::verifies_clients);
     access::warn_of_open_ports(&settings, users.is_some() || verifies_clients);
-    if users.as_ref().is_some_and(Users::is_empty) {
-        tracing::warn!("--users names no user, so nobody can log in");
-    }
     let announced = all.announce_addr.as_ref().map(|text| {
         let invalid = |error| End::new(78, format_args!("--announce-addr {text}: {error}"));
         text.parse().map_err(invalid)
@@ -159,22 +150,7 @@ fn prepare() -> Result<(Options, Settings, Surroundings), End> {
         tls,
         max_memory: all.max_memory,
     };
-    Ok((all.member, settings, surroundings))
-}
-
-/// Writes the log to standard error, with the server's flags. Each call gets one whole event.
-struct LogWriter;
-
-impl Write for LogWriter {
-    fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
-        // The subscriber would print an error to the same stream, and panic if that is closed.
-        let _ = stderr().write_all(with_flags(&String::from_utf8_lossy(event)).as_bytes());
-        Ok(event.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        stderr().flush()
-    }
+    Ok((all.member, settings, surroundings, logging))
 }
 
 fn runtime(threads: usize) -> Result<Runtime, End> {
@@ -351,10 +327,8 @@ async fn serve(
     let serving = tokio::spawn(server.serve(node.clone(), closing));
     let (id, peer) = (settings.node.id, node.address());
     let durability = settings.node.journal.durability;
-    // The output may be closed.
-    let _ = writeln!(
-        stdout(),
-        "ready id={id} client={client} peer={peer} durability={durability}"
-    );
+    let line = format!("ready id={id} client={client} peer={peer} durability={durability}\n");
+    // The output may be closed, or full.
+    tokio::task::spawn_blocking(move || stdout().write_all(line.as_bytes()));
     Ok(serving)
 }

@@ -62,6 +62,7 @@ impl Endpoint {
                     async move {
                         let files = tokio::task::spawn_blocking(move || of_files(&options));
                         let text = server.text(&node).await + &files.await.unwrap_or_default();
+                        let text = text + &crate::logging::metrics();
                         match host {
                             Some(host) => {
                                 text + &crate::shard_metrics::text(&node, &host, &server).await

@@ -16,6 +16,7 @@ mod membership;
 #[cfg(target_os = "linux")]
 mod memory;
 mod metrics;
+mod output;
 #[path = "../../../transport/tests/ports.rs"]
 mod ports;
 mod process;

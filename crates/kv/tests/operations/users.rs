@@ -82,6 +82,10 @@ fn users_have_the_rights_that_the_file_gives() {
     until(|| std::fs::read_to_string(&log).unwrap().contains("SIGHUP"));
     assert_eq!(member.ask("AUTH bob secret\n"), "+OK\r\n");
 
+    drop(member);
+    let (code, said) = refused(&mut crate::process::member(NEW, 1, &data, &more));
+    assert!(code == 78 && said.contains("names no user"), "{said}");
+
     let refused = run(&["--id", "1", "--durability", "memory", "--users", "/nowhere"]);
     assert_eq!(refused.status.code(), Some(78));
 }
