@@ -171,8 +171,10 @@ impl Server {
     /// [`ReplicaConfig::request_timeout`](quorate_core::ReplicaConfig::request_timeout), so that the member can first tell which
     /// writes were surely not applied.
     pub fn with_answer_time(self, time: Duration) -> Self {
+        // `Duration::MAX` would overflow the clock.
+        let years = Duration::from_secs(30 * 365 * 24 * 3600);
         Self {
-            answer_max: time,
+            answer_max: time.min(years),
             ..self
         }
     }
@@ -307,6 +309,7 @@ impl Server {
             large_requests: Budget::new(self.config.limits.large_requests_bytes_max),
             config: self.config,
             admission: AdmissionQueue::new(),
+            read_ahead: 0.into(),
             slow_reads: Arc::new(Semaphore::new(SLOW_READS_MAX)),
             clients: Clients::default(),
 

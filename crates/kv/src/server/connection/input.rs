@@ -32,6 +32,27 @@ const FREE_INPUT_BYTES: usize = 64 << 10;
 /// Bytes that count for each argument beside its own, because a command with many short keys is no small one.
 const ARGUMENT_BYTES: usize = 32;
 
+/// Requests that are carried out together.
+#[derive(Default)]
+pub(crate) struct Round {
+    pub(crate) requests: Vec<Request>,
+    /// Error behind the last request.
+    pub(crate) malformed: Option<ProtocolError>,
+    /// Size of the requests as they were received, in bytes.
+    pub(crate) bytes: usize,
+    /// Size of their arguments and of their possible answers, in bytes.
+    weight: usize,
+}
+
+impl Round {
+    /// Returns `true` if a further request may join.
+    pub(crate) fn has_room(&self) -> bool {
+        self.malformed.is_none()
+            && self.requests.len() < ROUND_REQUESTS_MAX
+            && self.weight < ROUND_WEIGHT_MAX
+    }
+}
+
 /// Input of a connection.
 pub(crate) struct Input {
     pub(crate) buffer: BytesMut,
@@ -66,9 +87,16 @@ impl Input {
     }
 
     /// Removes and returns the complete requests, up to the limits of a round, and the error after them, if any.
-    pub(crate) fn take_round(&mut self) -> (Vec<Request>, Option<ProtocolError>) {
-        let (mut requests, mut weight) = (Vec::new(), 0);
-        while requests.len() < ROUND_REQUESTS_MAX && weight < ROUND_WEIGHT_MAX {
+    pub(crate) fn take_round(&mut self) -> Round {
+        let mut round = Round::default();
+        self.add_to(&mut round);
+        round
+    }
+
+    /// Moves complete requests into a round, up to its limits.
+    pub(crate) fn add_to(&mut self, round: &mut Round) {
+        let had = self.buffer.len();
+        while round.has_room() {
             match self.scanner.next(&mut self.buffer) {
                 Ok(Some(frame)) => {
                     self.recent_bytes += frame.count() * ARGUMENT_BYTES;
@@ -79,14 +107,14 @@ impl Input {
                         Request::Ready(_) => std::mem::replace(&mut self.has_greeted, true),
                         _ => true,
                     };
-                    requests.push(request);
-                    weight += bytes;
+                    round.requests.push(request);
+                    round.weight += bytes;
                 }
-                Ok(None) => return (requests, None),
-                Err(error) => return (requests, Some(error)),
+                Ok(None) => break,
+                Err(error) => round.malformed = Some(error),
             }
         }
-        (requests, None)
+        round.bytes += had - self.buffer.len();
     }
 
     /// Returns the request in a frame, and the largest size of it and its answer. A rejected connection's request is not
@@ -152,6 +180,14 @@ impl Input {
         self.buffer.reserve(missing.max(READ_BYTES));
     }
 
+    /// Reserves space for a small read, if the budget covers the buffer at once.
+    pub(crate) fn try_reserve(&mut self, shared: &Shared) -> bool {
+        if !self.buffer.is_empty() {
+            self.buffer.reserve(READ_BYTES);
+        }
+        self.try_charge(shared)
+    }
+
     /// Waits until the budget for large requests covers the buffer. Returns `false` if that takes too long.
     pub(crate) async fn charge(&mut self, shared: &Shared) -> bool {
         let mut until = None;
@@ -189,8 +225,12 @@ mod tests {
         let mut take = |admitted| {
             input.buffer.extend_from_slice(asked);
             input.admitted = admitted;
-            let (requests, error) = input.take_round();
-            assert_eq!(error, None);
+            let Round {
+                requests,
+                malformed,
+                ..
+            } = input.take_round();
+            assert_eq!(malformed, None);
             let kinds = requests.iter().map(|request| match request {
                 Request::Write(_) => "write",
                 Request::Read(..) => "read",
@@ -218,7 +258,7 @@ mod tests {
         input
             .buffer
             .extend_from_slice("COMMAND\n".repeat(100).as_bytes());
-        assert!((1..=8).contains(&input.take_round().0.len()));
+        assert!((1..=8).contains(&input.take_round().requests.len()));
     }
 
     #[test]
@@ -234,7 +274,7 @@ mod tests {
             input
                 .buffer
                 .extend_from_slice(format!("{long}GET k\n").as_bytes());
-            assert_eq!(input.take_round().0.len(), 2);
+            assert_eq!(input.take_round().requests.len(), 2);
             assert_eq!(input.recent_bytes, 203 * ARGUMENT_BYTES);
         }
     }
@@ -250,7 +290,7 @@ mod tests {
             ("QUORATE STATUS\n", true),
         ] {
             input.buffer.extend_from_slice(asked.as_bytes());
-            assert!(!input.take_round().0.is_empty());
+            assert!(!input.take_round().requests.is_empty());
             assert_eq!(input.asks_for_data, asks_for_data, "{asked}");
         }
     }

@@ -15,6 +15,7 @@ mod login;
 mod multi;
 mod output;
 mod pipeline;
+mod read_ahead;
 mod reads;
 mod redirect;
 mod routing;
@@ -28,6 +29,7 @@ pub(super) mod wire;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -77,6 +79,8 @@ const UNREAD: &str = "OVERLOADED answers are not read: this request and all behi
 pub(crate) struct Shared {
     pub(crate) config: ServerConfig,
     pub(crate) large_requests: Budget,
+    /// Size of the rounds that took more than one read from their socket, in bytes.
+    pub(crate) read_ahead: AtomicUsize,
     pub(crate) admission: AdmissionQueue,
     /// A permit for each thread that may answer slow reads.
     pub(crate) slow_reads: Arc<Semaphore>,
@@ -177,22 +181,27 @@ impl<M: Member> Connection<M> {
         if self.routing.database > 0 {
             self.describe();
         }
+        let mut is_admitted = false;
         loop {
-            let (requests, malformed) = self.input.take_round();
-            if requests.is_empty() && malformed.is_none() {
+            let mut round = self.input.take_round();
+            if round.requests.is_empty() && round.malformed.is_none() {
                 if !self.fill().await? {
                     return self.finish().await;
                 }
+                is_admitted = true;
                 continue;
             }
+            let claim = self.read_ahead(&mut round, is_admitted).await;
+            is_admitted = false;
             self.calls.deadline = Deadline::after(self.shared.answer_max);
             self.routing.refresh();
             let mut end = if self.make_way().await? {
-                self.execute(requests).await?
+                self.execute(round.requests).await?
             } else {
                 Some(End::Unread)
             };
-            if let (None, Some(error)) = (&end, malformed) {
+            drop(claim);
+            if let (None, Some(error)) = (&end, round.malformed) {
                 tracing::debug!(client = self.caller.id, %error, "malformed request");
                 self.say(Answer::err(&error))?;
                 end = Some(End::Protocol(error));

@@ -64,6 +64,12 @@ impl Stream {
         }
     }
 
+    /// Returns `true` if a read may return something now. It needs no system call.
+    pub(crate) async fn may_have_data(&self) -> bool {
+        let mut readable = pin!(self.readable());
+        poll_fn(|context| Poll::Ready(readable.as_mut().poll(context).is_ready())).await
+    }
+
     /// Waits until the socket may take something.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await

@@ -73,6 +73,9 @@ pub(crate) trait Shard: Clone + Send + Sync + 'static {
     /// Returns `true` if the disk of the member is full.
     fn is_disk_full(&self) -> bool;
 
+    /// Returns how many bytes of commands can be proposed at once without a rejection.
+    fn burst_bytes(&self) -> usize;
+
     /// Adds an observer to the state.
     fn observe(
         &self,

@@ -84,6 +84,10 @@ impl Shard for Backing {
         self.node.disk_space().is_full
     }
 
+    fn burst_bytes(&self) -> usize {
+        self.node.burst_bytes().try_into().unwrap_or(usize::MAX)
+    }
+
     async fn observe(&self, observer: Arc<dyn Observer>) -> Result<(), RequestError> {
         self.node.inspect(|store, _| store.observe(observer)).await
     }

@@ -62,6 +62,7 @@ struct State {
     directed: Vec<DirectOrder>,
     leaderless: bool,
     is_disk_full: bool,
+    burst_bytes: Option<usize>,
     /// Version of the stored commands that every member knows, if it is later than 1.
     version: u16,
     /// Number of the commands that were proposed, and their size with that of their replies.
@@ -192,6 +193,10 @@ impl Shard for Fake {
 
     fn is_disk_full(&self) -> bool {
         self.state.lock().unwrap().is_disk_full
+    }
+
+    fn burst_bytes(&self) -> usize {
+        self.state.lock().unwrap().burst_bytes.unwrap_or(1 << 20)
     }
 
     async fn observe(&self, observer: Arc<dyn Observer>) -> Result<(), RequestError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::{Epoch, NodeId, RequestError, SessionId};
 use quorate_transport::{LinkFault, TrafficDirection};
 
-use super::{Client, Fake, UNLIMITED, config, serve};
+use super::{Client, Fake, Server, UNLIMITED, config, run, serve};
 use crate::server::admin::member::FaultOrder;
 
 #[tokio::test]
@@ -17,6 +17,53 @@ async fn consecutive_writes_are_handed_in_together_and_answered_in_order() {
     member.saw("www").await;
     member.allowed.add_permits(3);
     client.expect("+OK\r\n:2\r\n+PONG\r\n:3\r\n").await;
+}
+
+/// Returns 48 writes of 1 KiB. They take three reads, and fit into the buffer of a socket.
+fn long_pipeline() -> String {
+    format!("SET k {:1<1017}\n", "").repeat(48)
+}
+
+#[tokio::test]
+async fn a_pipeline_fills_its_round_as_far_as_the_member_takes_it() {
+    for (burst_bytes, writes) in [(1 << 20, 48), (40 << 10, 32), (0, 16)] {
+        let member = Fake::new(0);
+        member.state.lock().unwrap().burst_bytes = Some(burst_bytes);
+        let server = serve(&member, config()).await;
+        let mut client = Client::connect(&server).await;
+        client.send(long_pipeline()).await;
+        member.saw(&"w".repeat(writes)).await;
+        member.allowed.add_permits(48);
+        client.expect(&"+OK\r\n".repeat(48)).await;
+    }
+}
+
+#[tokio::test]
+async fn pipelines_share_what_the_member_takes_and_give_it_back() {
+    let member = Fake::new(0);
+    member.state.lock().unwrap().burst_bytes = Some(64 << 10);
+    let server = serve(&member, config()).await;
+    let mut first = Client::connect(&server).await;
+    let mut second = Client::connect(&server).await;
+    first.send(long_pipeline()).await;
+    member.saw(&"w".repeat(48)).await;
+    second.send(long_pipeline()).await;
+    member.saw(&"w".repeat(48 + 16)).await;
+    member.allowed.add_permits(48);
+    first.expect(&"+OK\r\n".repeat(48)).await;
+    member.allowed.add_permits(16);
+    member.saw(&"w".repeat(2 * 48)).await;
+}
+
+#[tokio::test]
+async fn a_server_works_without_a_time_limit() {
+    let server = Server::bind("127.0.0.1:0", config()).await.unwrap();
+    let server = run(
+        &Fake::new(UNLIMITED),
+        server.with_answer_time(Duration::MAX),
+    );
+    let mut client = Client::connect(&server).await;
+    assert_eq!(client.ask("SET a 1\nGET a").await, "+OK $1 1");
 }
 
 #[tokio::test]
