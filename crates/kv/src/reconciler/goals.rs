@@ -62,6 +62,14 @@ fn health_of(health: &Health, id: ShardId) -> Option<&LogHealth> {
         .or(Some(&health.catalog).filter(|_| id == ShardId::FIRST))
 }
 
+/// Returns `true` if the clients of database 0 follow its keys to other hosts.
+///
+/// Plain clients do not, and every host serves them while the keys are in the first log. So a drain
+/// leaves the keys there. The drained host has no vote, so nothing depends on its copy.
+fn follows_keys(catalog: &Catalog) -> bool {
+    catalog.data_sets[&0].is_cluster
+}
+
 /// Returns the reasons for which the last copies from a shard were undone, the latest first.
 pub fn failures(catalog: &Catalog, id: ShardId) -> impl Iterator<Item = &str> {
     let changes = catalog.changes.values().rev();
@@ -98,6 +106,7 @@ impl Goals {
         }
         let has_first = known.shard(ShardId::FIRST).is_ok();
         if has_first
+            && follows_keys(catalog)
             && placement
                 .members()
                 .any(|it| it.1.state == HostState::Draining)
@@ -207,7 +216,7 @@ pub fn moves(known: &ClusterCatalog, keeper: &Keeper, evens: bool) -> Vec<Cluste
         forecast.even_out(|id| is_cluster(id.into()));
     }
     let has_others = health.hosts.len() > health.catalog.hosts.len();
-    let leaves = !catalog.drained.is_empty() || (evens && has_others && is_cluster(ShardId::FIRST));
+    let leaves = follows_keys(catalog) && (!catalog.drained.is_empty() || (evens && has_others));
     let first = leave_first_log(known, &forecast, &health.catalog);
     let first = first.filter(|_| leaves && catalog.change_of(ShardId::FIRST).is_none());
     let moves = Some(forecast.orders()).filter(|it| !it.is_empty());

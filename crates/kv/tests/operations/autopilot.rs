@@ -146,6 +146,31 @@ fn one_seed_that_is_no_quorum_is_enough_to_join() {
 }
 
 #[test]
+fn all_hosts_serve_plain_clients_after_one_is_drained() {
+    let mut hosts = Cluster::new();
+    (1..=5).for_each(|id| hosts.run_seeded(id, &[]));
+    (1..=5).for_each(|id| hosts.host(id).until("SET a 1\n", OK));
+    hosts.order("QUORATE DRAIN 3");
+    hosts.shows(0, "drained and empty");
+    assert!(rows(hosts.host(1), "CHANGES").is_empty());
+    (1..=5).for_each(|id| hosts.host(id).until("SET a 2\n", OK));
+}
+
+#[test]
+fn a_host_with_shards_is_not_removed_right_after_a_restart() {
+    let mut hosts = Cluster::with_data_set("raft");
+    for _ in 0..5 {
+        hosts.kill(1);
+        hosts.run_founder(1, &[]);
+        until(|| {
+            let said = hosts.ask(1, &["QUORATE REMOVE 3"; 200].join("\n"));
+            assert!(said.lines().all(|line| line.starts_with('-')), "{said}");
+            said.contains("has shards")
+        });
+    }
+}
+
+#[test]
 fn nothing_moves_unasked_until_the_autopilot_is_on() {
     let mut hosts = Cluster::start(&["--replace-after-ms", "1000"]);
     hosts.order("QUORATE DATABASE 1 CREATE raft SHARDS 4");

@@ -21,7 +21,8 @@ impl World {
             wanted.is_none_or(|it| *it == shard.policy)
         };
         let is_empty = |host: &NodeId| {
-            let has_keys = known.shard(ShardId::FIRST).is_ok();
+            // The keys of plain clients stay on all hosts.
+            let has_keys = known.shard(ShardId::FIRST).is_ok() && catalog.data_sets[&0].is_cluster;
             catalog.logs_of(*host).is_empty() && !first.head.members.votes(*host) && !has_keys
         };
         let is_placed =

@@ -2,6 +2,7 @@
 
 use quorate_cluster::{HostRecord, HostState, Order as Placing};
 use quorate_core::{AutoPromotion, Change, Configuration, Member as Entry, NodeId, ReadLevel};
+use quorate_node::{Leadership, OrderError};
 
 use super::member::Member;
 use super::members::{MemberOrder, Ordered, ordered};
@@ -74,6 +75,27 @@ fn without_new_vote(members: &Configuration, change: Change) -> (Change, Option<
     }
 }
 
+/// Returns the catalog with all that was ordered before, if the cluster has one.
+async fn present_catalog<M: Member>(
+    orders: &Orders<'_, M>,
+) -> Result<Option<ClusterCatalog>, Answer> {
+    let router = orders.router;
+    if router.map().stored_catalog().is_some() {
+        return orders.read(ReadLevel::Linearizable).await;
+    } else if router.can_shard().is_err() {
+        return Ok(None);
+    }
+    // After a start, the catalog may be in entries that this host has not applied yet.
+    let Leadership { leader, epoch, .. } = *router.first.member.leadership().borrow();
+    if leader.is_none() {
+        return Err(ordered(Err(OrderError::NotLeader { leader, epoch })));
+    }
+    let behind = "TRYAGAIN members not changed: this member has not caught up with a leader. \
+                  Ask again, or ask another member";
+    let known = orders.read(ReadLevel::Linearizable).await;
+    known.map_err(|_| Answer::Error(behind.into()))
+}
+
 async fn change_members<M: Member>(
     orders: &Orders<'_, M>,
     members: &Configuration,
@@ -86,11 +108,7 @@ async fn change_members<M: Member>(
             .map(|done| ordered(Ok(done)))
             .map_err(|error| ordered(Err(error)))
     };
-    let known = match orders.router.map().stored_catalog() {
-        Some(_) => orders.read(ReadLevel::Linearizable).await?,
-        None => None,
-    };
-    let Some(known) = known else {
+    let Some(known) = present_catalog(orders).await? else {
         return reconfigure(change).await;
     };
     let (placement, is_inherited) = (&known.placement, known.placement.is_inherited);
