@@ -71,6 +71,9 @@ pub struct LogState {
     /// Progress of the other members. Needed only if [`Keeper::watches`](crate::Keeper::watches)
     /// the copy.
     pub peers: Vec<Peer>,
+    /// Value of the program that all hosts get in their health. The server says where to split.
+    #[doc(hidden)]
+    pub hint: Option<u32>,
     /// Last log index that it has applied. Default: the commit index.
     pub applied: Position,
     /// Time for which its event loop has been within the state machine. All else is that old.
@@ -100,6 +103,7 @@ impl LogState {
             is_full: false,
             is_exhausted: false,
             peers: Vec::new(),
+            hint: None,
             applied: status.committed,
             applying_for: Duration::ZERO,
             snapshot_failure: None,

@@ -57,6 +57,8 @@ pub(crate) struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Details {
     pub(crate) phase: Phase,
+    /// Hints of the program about its copies.
+    pub(crate) hints: BTreeMap<CopyId, u32>,
     /// Stopping hosts to which it passes no lead any more.
     pub(crate) noted_stops: BTreeSet<NodeId>,
 }

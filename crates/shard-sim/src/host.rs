@@ -93,6 +93,10 @@ impl World {
         state.is_returning = !replica.is_admitted && !replica.is_older_copy;
         let slots = u64::from(replica.applied.store.ownership().owned.len());
         state.snapshot_bytes = (self.plan.mebibytes << 20) * slots / u64::from(Slots::COUNT);
+        // All slots count as equally large.
+        let end = replica.applied.store.ownership().owned.end();
+        let start = end - (slots / 2) as u16;
+        state.hint = Some(quorate_kv::reconciler::Split { start, end }.to_hint());
         state
     }
 

@@ -217,6 +217,10 @@ impl Keeper {
         let outsiders = outsiders.filter(|(_, (_, it))| it.cluster.is_none());
         let waiting = outsiders.filter_map(|(id, (_, it))| Some((*id, self.refusal(it)?)));
         let open = local.copies.values().filter(|it| it.is_open);
+        let hints = local
+            .copies
+            .iter()
+            .filter_map(|(id, copy)| Some((*id, copy.log.as_ref()?.hint?)));
         let none = CopyState::default();
         let copies = self.copies.iter().filter_map(|(id, kept)| {
             let copy = local.copies.get(id).or(kept.held.as_ref().map(|_| &none))?;
@@ -241,6 +245,7 @@ impl Keeper {
             copies: copies.collect(),
             details: Some(Details {
                 phase: self.phase,
+                hints: hints.collect(),
                 noted_stops: self.noted_stops(),
             }),
         }

@@ -18,6 +18,7 @@ mod needs;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_core::{Configuration, Epoch, Instant, NodeId, Timestamp};
@@ -37,6 +38,8 @@ const CALM: Duration = Duration::from_secs(5);
 /// The same while a host still fetches the catalog. Logs that move without it cannot move to it for
 /// ten minutes. There is an end, because a cut link may keep the catalog from it.
 const CALM_WHILE_JOINING: Duration = Duration::from_secs(30);
+/// Longest time for which splits put off the evening out. Data that keeps growing has to spread, too.
+const SPLITS_FIRST_MAX: Duration = Duration::from_secs(120);
 /// Time in which founders that are all there have to agree, once the logs before theirs are founded.
 const FOUNDING_MAX: Duration = Duration::from_secs(15);
 /// Longest time between two plans.
@@ -60,6 +63,8 @@ pub(crate) struct Planner {
     waiting: BTreeMap<(CopyId, bool), Instant>,
     /// Hosts that may get copies, and since when they are these.
     usable: (Vec<NodeId>, Instant),
+    /// Time from the first to the last of the splits that have followed each other.
+    splits: Option<Range<Instant>>,
 }
 
 /// Changes of one log that have failed since the last that was done.
@@ -84,6 +89,7 @@ impl Planner {
             attempts: BTreeMap::new(),
             waiting: BTreeMap::new(),
             usable: (Vec::new(), now),
+            splits: None,
         }
     }
 
@@ -128,7 +134,8 @@ impl Planner {
         let is_joining = catalog.active().any(|id| view.is_joining(id));
         let calm = if is_joining { CALM_WHILE_JOINING } else { CALM };
         let is_calm = now.since(self.usable.1) >= calm && !is_repairing;
-        let evens = catalog.is_managed && is_calm && view.down_holders == 0;
+        let is_splitting = self.awaits_splits(view);
+        let evens = catalog.is_managed && is_calm && !is_splitting && view.down_holders == 0;
         if evens {
             let is_free = |id| !self.attempts.get(&id).is_some_and(|it| it.waits(now));
             for (id, hosts) in balance::even_copies(view, plan.loads.clone(), wall, is_free) {
@@ -140,6 +147,19 @@ impl Planner {
             let chosen = balance::choose_leaders(view, evens, is_live);
             orders.extend(chosen.into_iter().map(|(id, host)| Order::Prefer(id, host)));
         }
+    }
+
+    /// Returns `true` while a log is filled from another, and for long enough afterwards that the
+    /// next split can begin. If a log moved before its split, half of it would have to move back.
+    fn awaits_splits(&mut self, view: &View<'_>) -> bool {
+        let now = view.now();
+        self.splits.take_if(|splits| now.since(splits.end) >= CALM);
+        let mut open = view.catalog.open_changes();
+        if open.any(|(_, change)| change.source.is_some()) {
+            self.splits.get_or_insert(now..now).end = now;
+        }
+        let splits = self.splits.as_ref();
+        splits.is_some_and(|splits| now.since(splits.start) < SPLITS_FIRST_MAX)
     }
 
     /// Undoes the changes without a sign of life, and notes those that have ended.

@@ -147,6 +147,25 @@ fn a_log_that_has_evened_out_the_hosts_stays_for_ten_minutes() {
 }
 
 #[test]
+fn hosts_are_evened_out_after_a_series_of_splits_or_after_two_minutes_of_it() {
+    for (splits, expected) in [(10, 32..36), (60, 120..124)] {
+        let mut bench = Bench::new(&[1; 8]);
+        let mut changes = Vec::new();
+        for _ in 0..splits {
+            // It is refused once one of the two logs has moved.
+            let _ = bench.catalog.fill(LogId::new(2), LogId::new(1));
+            changes.extend(bench.run(3, finish));
+        }
+        changes.extend(bench.run(10, finish));
+        let first = changes.iter().find(|(.., host)| *host != 1);
+        assert!(
+            first.is_some_and(|(second, ..)| expected.contains(second)),
+            "{first:?}"
+        );
+    }
+}
+
+#[test]
 fn a_full_host_gets_no_copy() {
     let mut bench = Bench::new(&[1; 6]);
     bench.full.push(NodeId(2));

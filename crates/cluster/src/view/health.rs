@@ -51,6 +51,9 @@ pub struct LogHealth {
     pub zones: usize,
     /// Size of its largest copy, in MiB.
     pub mebibytes: u64,
+    /// Hint of the program, from a live copy.
+    #[doc(hidden)]
+    pub hint: Option<u32>,
     /// `true` from the beginning of a change until its former hosts have left.
     pub is_changing: bool,
     /// Goals that are not met.
@@ -303,6 +306,7 @@ impl LogHealth {
             wanted_copies: log.copies.into(),
             zones: zones.len(),
             mebibytes: sizes.map(|it| it.mebibytes).max().unwrap_or(0),
+            hint: view.hint(copy, log),
             is_changing: log.change.is_some() || !log.leaving.is_empty(),
             has_lost_quorum: outage.as_ref().is_some_and(|outage| outage.needs_rescue),
             unmet: Vec::from_iter(outage.map(|outage| Goal::Service.unmet(outage.why))),

@@ -198,6 +198,15 @@ impl<'a> View<'a> {
             .clamp(1, 1 << 40)
     }
 
+    /// Returns the hint of the first live copy that gives one.
+    pub(crate) fn hint(&self, copy: CopyId, log: &Log) -> Option<u32> {
+        log.hosts.iter().find_map(|host| {
+            let details = self.heard.report(*host)?.details.as_ref()?;
+            let hint = *details.hints.get(&copy)?;
+            self.heard.is_live(*host, copy).then_some(hint)
+        })
+    }
+
     /// Returns the size of the copies on each host once the open changes are done, in MiB.
     pub(crate) fn loads(&self) -> Loads {
         let mut loads: Loads = self.catalog.members().map(|(id, _)| (id, 0)).collect();

@@ -550,7 +550,7 @@ fn refusal_of_a_large_command_spares_the_small_ones_of_its_member() {
     bench.after(30);
     bench.receive(2, ReplicaMessage::Refused { attempt, why });
     assert_eq!(rejected(bench.submit(3, b"b")), 1);
-    assert_eq!(bench.handed().len(), 1);
+    assert_eq!(bench.after(25).handed().len(), 1, "after it has lingered");
     bench.seen();
     assert_eq!(rejected(bench.submit(4, &COMMAND)), 1);
 }

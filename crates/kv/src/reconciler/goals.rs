@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_cluster::{Forecast, Goal as Aim, Health, HostState, Keeper, LogHealth};
 use quorate_core::{Change, Configuration, NodeId, Policy};
 
-use super::{Logs, PATIENCE, TICK, Why, command, failed};
+use super::{Logs, PATIENCE, Split, TICK, Why, command, failed};
 use crate::catalog::{Catalog, ClusterCatalog, ClusterOrder, DataSet, Goal, ShardId, State};
 use crate::store::Slots;
 
@@ -62,6 +62,11 @@ fn health_of(health: &Health, id: ShardId) -> Option<&LogHealth> {
         .or(Some(&health.catalog).filter(|_| id == ShardId::FIRST))
 }
 
+/// Returns the split that the hosts of a shard have chosen, once they have measured these slots.
+fn split_of(health: &Health, id: ShardId, slots: Slots) -> Option<Split> {
+    Split::from_hint(health_of(health, id)?.hint?, slots)
+}
+
 /// Returns `true` if the clients of database 0 follow its keys to other hosts.
 ///
 /// Plain clients do not, and every host serves them while the keys are in the first log. So a drain
@@ -90,6 +95,31 @@ impl Goals {
             voters: members.voters().len() as u8,
             managed: self.managed,
         }
+    }
+
+    /// Returns the size in MiB from which on one of so many shards of a data set is split.
+    const fn split_mebibytes(&self, shards: usize, hosts: usize) -> u64 {
+        if shards < hosts {
+            1
+        } else {
+            self.shard_mebibytes_max
+        }
+    }
+
+    /// Returns `true` if a shard of this size may be due for a split, so that its hosts choose one.
+    pub fn may_split(&self, known: &ClusterCatalog, id: ShardId, bytes: u64) -> bool {
+        let mebibytes = bytes >> 20;
+        if mebibytes == 0 || !known.placement.is_managed {
+            return false;
+        }
+        let Ok(shard) = known.shard(id) else {
+            return false;
+        };
+        let all = known.catalog.serving();
+        let own = all.filter(|(_, other)| other.data_set == shard.data_set);
+        let hosts = known.placement.active().count();
+        known.catalog.data_sets[&shard.data_set].is_cluster
+            && mebibytes >= self.split_mebibytes(own.take(hosts).count(), hosts)
     }
 
     /// Returns the shards whose slots have to be copied.
@@ -127,14 +157,11 @@ impl Goals {
                 .serving()
                 .filter(|it| it.1.data_set == *number)
                 .collect();
-            let least = if own.len() < hosts {
-                1
-            } else {
-                self.shard_mebibytes_max
-            };
-            let parts = own
-                .iter()
-                .filter(|it| it.1.slots.len() > 1 && it.0 != ShardId::FIRST);
+            let least = self.split_mebibytes(own.len(), hosts);
+            let parts = own.iter().filter(|(id, shard)| {
+                let may_help = split_of(health, *id, shard.slots).is_none_or(Split::helps);
+                may_help && shard.slots.len() > 1 && *id != ShardId::FIRST
+            });
             let largest = parts.map(|it| it.0).max_by_key(|id| size(*id));
             let largest = largest.filter(|id| has_room && size(*id) >= least);
             needs.extend(largest.map(|id| (id, Need::Split)));
@@ -175,9 +202,8 @@ impl Goals {
                     goal.policy = policy;
                 }
                 Need::Split if is_calm => {
-                    // A smaller part fits where a half has not, and makes room once it has moved.
-                    let part = (shard.slots.len() >> (1 + failed.min(3))).max(1);
-                    goal.slots = Slots::new(shard.slots.end() - part, shard.slots.end());
+                    let split = split_of(&health, id, shard.slots)?;
+                    goal.slots = Slots::new(split.start, split.end);
                 }
                 _ => return None,
             }

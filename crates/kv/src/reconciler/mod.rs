@@ -10,6 +10,7 @@
 mod copy;
 mod goals;
 mod leader;
+mod split;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use quorate_core::{
 
 pub use self::goals::{Goals, Need, failures, leave_first_log, moves, pursue};
 pub use self::leader::lead;
+pub use self::split::Split;
 use crate::catalog::{ClusterCatalog, Order, ShardId};
 use crate::store::{KvStore, Reply, ShardCommand};
 

@@ -31,6 +31,22 @@ impl KvStore {
     }
 }
 
+#[cfg(feature = "server")]
+impl Moment {
+    /// Returns the size of the keys and values in each of these slots, in bytes. It reads all keys.
+    pub(crate) fn bytes_by_slot(&self, slots: Slots) -> Vec<u64> {
+        let mut sizes = vec![0; slots.len().into()];
+        for (_, key, entry) in self.entries.iter() {
+            let slot = super::slot_of(key);
+            if slots.contains(slot) {
+                let bytes = KEY_BYTES + key.len() + entry.len();
+                sizes[usize::from(slot - slots.start())] += bytes as u64;
+            }
+        }
+        sizes
+    }
+}
+
 /// State of a copy.
 pub(crate) struct Transfer {
     slots: Slots,

@@ -146,6 +146,23 @@ fn one_seed_that_is_no_quorum_is_enough_to_join() {
 }
 
 #[test]
+fn two_large_hash_tags_are_parted_by_one_split_and_no_further() {
+    let mut hosts = Cluster::new();
+    (1..=3).for_each(|id| hosts.run_seeded(id, &["--redis-cluster"]));
+    hosts.settles(1, |shards| shards[0]["shard"] != "0");
+    // Their slots are 3300 and 7365, both in the lower half.
+    for tag in ["b", "c"] {
+        let request = format!("SETRANGE {{{tag}}} 2999999 v\n");
+        hosts.host(1).until(&request, ":3000000\r\n");
+    }
+    hosts.settles(1, |shards| shards.len() >= 2);
+    until(|| !hosts.ask(1, "QUORATE HEALTH").contains("split"));
+    let shards = rows(hosts.host(1), "SHARDS");
+    let slots: Vec<_> = shards.iter().map(|shard| &shard["slots"]).collect();
+    assert_eq!(slots, ["0-5332", "5333-16383"]);
+}
+
+#[test]
 fn all_hosts_serve_plain_clients_after_one_is_drained() {
     let mut hosts = Cluster::new();
     (1..=5).for_each(|id| hosts.run_seeded(id, &[]));

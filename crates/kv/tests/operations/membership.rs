@@ -259,9 +259,10 @@ fn the_log_names_the_commands_of_the_server() {
 }
 
 /// Starts one of three founders with a `flag`. Its log goes to a file.
-fn start_logged(cluster: &Cluster, id: u64, flag: &str) -> Member {
+fn start_logged(cluster: &Cluster, id: u64, flags: &str) -> Member {
+    let flags: Vec<_> = flags.split(' ').collect();
     let log = std::fs::File::create(cluster.data(id).with_extension("log")).unwrap();
-    Member::ready(cluster.founder(NEW, id, &[flag]).stderr(log))
+    Member::ready(cluster.founder(NEW, id, &flags).stderr(log))
 }
 
 fn log_of(cluster: &Cluster, id: u64) -> String {
@@ -317,7 +318,15 @@ fn subscribers_hear_of_changes_after_a_repair_of_the_running_server() {
 #[test]
 fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
     let cluster = Cluster::new();
-    let start = |id| start_logged(&cluster, id, "--allow-faults");
+    let metrics = crate::ports::reserved_address();
+    let start = |id| {
+        let address = if id == 3 { &metrics } else { "off" };
+        start_logged(
+            &cluster,
+            id,
+            &format!("--allow-faults --metrics-addr {address}"),
+        )
+    };
     let members = [1, 2, 3].map(start);
     let (first, third) = (&members[0], &members[2]);
     third.until("SET k v\n", "+OK\r\n");
@@ -331,4 +340,9 @@ fn a_transaction_reads_after_a_state_was_rebuilt_without_a_snapshot() {
         log_of(&cluster, 3).contains("agrees with that")
     });
     third.until(transaction, answers);
+    let text = crate::metrics::get(&metrics, "/metrics").1;
+    assert!(
+        text.contains("quorate_state_differences_total 1\n"),
+        "{text}"
+    );
 }

@@ -17,11 +17,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::ports::{Arrival, keep_ports};
+use super::split_point::keep_split_point;
 use super::{ClusterOptions, MakeLog};
 use crate::KvStore;
 use crate::catalog::{ClusterCatalog, ClusterOrder, Shard, ShardId};
 use crate::config::with_flags;
-use crate::reconciler::{lead, pursue};
+use crate::reconciler::{Split, lead, pursue};
 use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, is_managed, tell_client_address};
 use crate::server::config::ServerConfig;
@@ -282,6 +283,7 @@ impl ShardHost {
             never = route.evaluator.serve(route.member.clone()) => match never {},
             never = log_fetches(node) => match never {},
             never = keep_sample(node, sample) => match never {},
+            never = keep_split_point(self, route.id, node, sample) => match never {},
             never = free_space(node) => match never {},
             never = free_space_of_moved_slots(node, 1, self.router.news().subscribe()) => match never {},
             never = lead(self, id) => match never {},
@@ -393,6 +395,7 @@ impl Program for Shards {
     fn describe((log, _): &Self::Copy, state: &mut LogState) {
         // Snapshots are rare, and a split has to know the present size.
         state.snapshot_bytes = lock(&log.sample).bytes;
+        state.hint = lock(&log.sample).split.map(Split::to_hint);
         if log.route.id == ShardId::FIRST && state.status.last == Position::ZERO {
             // It has met its cluster, and is no member yet.
             state.history = None;

@@ -4,6 +4,7 @@ pub(crate) mod host;
 mod logs;
 mod options;
 pub(crate) mod ports;
+mod split_point;
 
 use quorate_core::{NodeId, Policy};
 use quorate_node::LogConfig;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::router::Route;
 use crate::catalog::{ClusterCatalog, ShardId};
-use crate::reconciler::Goals;
+use crate::reconciler::{Goals, Split};
 use crate::server::support::lock;
 use crate::store::Slots;
 
@@ -46,6 +46,8 @@ pub(crate) struct OpenLog<M> {
 pub(crate) struct Sample {
     /// Size of a snapshot of its own slots, in bytes.
     pub(crate) bytes: u64,
+    /// Best split, while one may be due.
+    pub(crate) split: Option<Split>,
     /// Slots that are frozen, and since when.
     pub(crate) frozen: Option<(Slots, Instant)>,
 }
