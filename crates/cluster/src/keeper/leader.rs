@@ -387,7 +387,20 @@ impl Keeper {
             self.give(id, task);
         } else if state.configuration.voters() != voters && !has_heir {
             self.watch(id);
-            if let Step::Do(task) | Step::Share(_, task) = members.step(voters) {
+            let task = match members.step(voters) {
+                // A sole voter moves in one step. Between two, the next plan would find two voters, and keep both.
+                Step::Share(..) => members.edit(|member| {
+                    member.standing = if voters.contains(&member.id) {
+                        VotingRole::Voter
+                    } else {
+                        VotingRole::Learner
+                    };
+                    true
+                }),
+                Step::Do(task) => Some(task),
+                Step::Wait | Step::WaitFor(_) | Step::Reached => None,
+            };
+            if let Some(task) = task {
                 self.give(id, task);
             }
         }

@@ -304,10 +304,8 @@ fn wanted_voters(catalog: &Catalog, voters: &[NodeId], settings: &Settings) -> u
         0
     };
     let wanted = hosts.clamp(1, kept.max(catalog.voters.into()));
-    // Two voters stop if either does, so one is better. While that one moves, there are two.
-    let staying = catalog.active().filter(|id| voters.contains(id)).count() + unknown;
-    let has_one = voters.len() <= 2 && staying <= 1;
-    if wanted == 2 && catalog.voters != 2 && has_one {
+    // Two voters stop if either does, so one is better.
+    if wanted == 2 && catalog.voters != 2 && voters.len() == 1 {
         return 1;
     }
     wanted as u8

@@ -28,6 +28,10 @@ pub enum ClusterFault {
     CopyDisk(usize),
     /// This follows once the cluster has met its goals.
     Scene(Scene),
+    /// The state machines of a host apply their commands seconds late.
+    SlowApply(usize),
+    /// The state machines of a host hang in their next commands.
+    HangingApply(usize),
 }
 
 /// Event in a cluster that has met its goals. It has to meet them again afterwards.
@@ -58,9 +62,13 @@ pub enum Scene {
     OlderSeeds,
     /// All further hosts are started within three seconds.
     Growth,
+    /// Copies hang, apply nothing, or are in a crash loop. They have to be named and replaced.
+    Stall,
+    /// Each host stops that says that it may. No log may stop with it.
+    PlannedStops,
 }
 
-const SCENES: [Scene; 12] = [
+const SCENES: [Scene; 14] = [
     Scene::Restarts,
     Scene::Outage,
     Scene::Death,
@@ -73,6 +81,8 @@ const SCENES: [Scene; 12] = [
     Scene::OlderCopy,
     Scene::OlderSeeds,
     Scene::Growth,
+    Scene::Stall,
+    Scene::PlannedStops,
 ];
 
 /// Faults of hosts and links. None of them loses data.
@@ -108,6 +118,7 @@ impl ExtendedPlan {
             Scene::OlderCopy if rng.one_in(2) => 1,
             Scene::OlderSeeds => 3,
             Scene::CutLink | Scene::Outage => 6,
+            Scene::Stall | Scene::PlannedStops => *pick(&mut rng, &[3, 4, 5]),
             _ => *pick(&mut rng, &[1, 3, 3, 4, 5, 6]),
         };
         let lasts = Duration::from_secs(12 + rng.below(12));
@@ -207,6 +218,12 @@ impl ExtendedPlan {
             3 => vec![ClusterFault::NewAddress(victim)],
             4 | 5 => vec![ClusterFault::CopyDisk(victim)],
             _ => Vec::new(),
+        });
+        let slow = rng.below(hosts as u64) as usize;
+        faults.extend(match rng.below(8) {
+            0 => Some(ClusterFault::SlowApply(slow)),
+            1 => Some(ClusterFault::HangingApply(slow)),
+            _ => None,
         });
         for fault in faults {
             let at = self.draw_time(rng, 1);

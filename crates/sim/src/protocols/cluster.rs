@@ -39,11 +39,13 @@ const RARE: &[&str] = &[
     "a cluster met all its goals",
     "a cluster needed an operator",
     "a copy has failed",
+    "a copy that applied nothing was named",
     "a copy was deleted",
     "a copy was set aside",
     "a copy took no entries for lack of room",
     "a former directory was put back",
     "a host got another address",
+    "a host was in a crash loop",
     "a keeper promoted a backup",
     "a log got other founders",
     "a log in memory was founded again",
@@ -53,6 +55,8 @@ const RARE: &[&str] = &[
     "a move was undone",
     "a removed host was told so",
     "a snapshot was installed",
+    "a stop was approved",
+    "a stop was refused",
     "a third of the hosts was cut off",
     "all seeds came back empty",
     "an older copy with its own quorum was opened",
@@ -62,6 +66,7 @@ const RARE: &[&str] = &[
     "hosts stopped right after a move",
     "logs served without the catalog",
     "several hosts started on older copies",
+    "the view knew that a log took no writes",
 ];
 
 impl AnyProtocol for ManagedHosts {

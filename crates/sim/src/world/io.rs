@@ -74,7 +74,7 @@ pub(super) enum Output {
         failure: RequestError,
     },
     /// The request of a keeper has ended, with the catalog if it has read that.
-    ForKeeper(Ticket, Option<Arc<Catalog>>),
+    ForKeeper(Ticket, Result<Option<Arc<Catalog>>, RequestError>),
     Snapshot(SnapshotTask<AnySnapshot>),
     Update(Update),
     /// Applying a command has panicked.
@@ -114,6 +114,7 @@ pub(super) struct Memory {
     pub(super) budget: u64,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct TurnIo<'a> {
     pub(super) clock: Clock,
     pub(super) disk: &'a SimDisk,
@@ -135,6 +136,8 @@ pub(super) struct TurnIo<'a> {
     pub(super) answering: Answering,
     /// `true` once the engine has applied commands in this turn.
     pub(super) has_applied: bool,
+    /// `false` while a slow state machine lets commands wait.
+    pub(super) applies: bool,
 }
 
 impl TurnIo<'_> {
@@ -151,10 +154,14 @@ impl TurnIo<'_> {
         self.outputs.push(match answer {
             // The operator does not wait for a switch.
             _ if ticket == SWITCH => return,
-            Answer::Read { state, .. } if is_keepers(ticket) => {
-                Output::ForKeeper(ticket, Some(Arc::new(state.downcast::<Catalog>().clone())))
+            Answer::Read { state, .. } if is_keepers(ticket) => Output::ForKeeper(
+                ticket,
+                Ok(Some(Arc::new(state.downcast::<Catalog>().clone()))),
+            ),
+            Answer::Failed(failure) if is_keepers(ticket) => {
+                Output::ForKeeper(ticket, Err(failure))
             }
-            _ if is_keepers(ticket) => Output::ForKeeper(ticket, None),
+            _ if is_keepers(ticket) => Output::ForKeeper(ticket, Ok(None)),
             Answer::Applied { position, reply } => {
                 let output = self.workload.answer(request, reply);
                 Output::Reply {
@@ -266,7 +273,9 @@ impl Io for TurnIo<'_> {
 
     fn apply(&mut self, _: Instant, _: bool, apply: &mut dyn FnMut()) {
         self.has_applied = true;
-        apply();
+        if self.applies {
+            apply();
+        }
     }
 
     fn on_update(&mut self, update: Update) {

@@ -330,7 +330,7 @@ impl World<'_> {
         | Report::Transferred { ticket, .. } = report
             && is_keepers(*ticket)
         {
-            self.on_keeper_answer(at.host, *ticket, None);
+            self.on_keeper_answer(at.host, *ticket, Ok(None));
             if !matches!(report, Report::Promoted { .. }) {
                 return Ok(());
             }

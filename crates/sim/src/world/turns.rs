@@ -38,6 +38,10 @@ impl World<'_> {
 
     /// Does one iteration of the engine, carries out its outputs, and checks its state.
     pub(super) fn turn(&mut self, at: At) -> Step {
+        if self[at].copy.machine.hangs_for(self.now).is_some() {
+            self.running_mut(at).idle_ticks = 0;
+            return Ok(());
+        }
         let differed = self.running(at).state.differs;
         let mut outputs = std::mem::take(&mut self.outputs);
         let ended = self.run_engine(at, &mut outputs);
@@ -107,8 +111,11 @@ impl World<'_> {
             about: About::default(),
             answering: Answering::default(),
             has_applied: false,
+            applies: slot.copy.machine.applies(self.now),
         });
         (slot.ran, running.state) = (self.now, running.engine.state());
+        let has_commands = running.state.applied < running.state.status.committed;
+        slot.copy.machine.on_turn(self.now, has_commands);
         if !running.state.has_waiting_entries {
             running.queued_bytes = 0;
         }
@@ -178,8 +185,8 @@ impl World<'_> {
             } => self.on_read(at, request, &stamp, output, by)?,
             Output::Opened { request, session } => self.on_opened(at, request, session),
             Output::Failed { request, failure } => self.refuse(at, request, failure),
-            Output::ForKeeper(ticket, catalog) => {
-                self.on_keeper_answer(at.host, ticket, catalog.as_ref());
+            Output::ForKeeper(ticket, answer) => {
+                self.on_keeper_answer(at.host, ticket, answer);
             }
             Output::Snapshot(task) => self.queue_snapshot_task(at, task),
             Output::Update(update) => self.on_update(at, &update)?,

@@ -17,6 +17,8 @@ const STALE: Duration = Duration::from_secs(12);
 /// Time in which keepers hear of each other if nothing hinders them.
 const FRESH: Duration = Duration::from_secs(4);
 
+const GROWTH: &str = "growth does not rest at two voters (G3)";
+
 fn ensure(holds: bool, invariant: &'static str, what: impl FnOnce() -> String) -> Verdict {
     if holds {
         return Ok(());
@@ -40,8 +42,14 @@ impl World<'_> {
         since.is_some_and(|since| since.after(time) <= self.now)
     }
 
-    /// Notes a configuration that a log has committed.
+    /// Notes entries that a log has committed, and the configuration among them.
     pub(in crate::world) fn note_commit(&mut self, at: At, run: &Committed) {
+        if let Some(cluster) = &mut self.managed {
+            let commits = &mut cluster.logs[at.log].commits;
+            if commits.last().is_none_or(|(_, index)| *index < run.last()) {
+                commits.push((self.now, run.last()));
+            }
+        }
         if let Some((cluster, members)) = self.managed.as_mut().zip(run.batch.configured()) {
             let known = &mut cluster.logs[at.log].committed;
             if known.as_ref().is_none_or(|(at, _)| *at < run.first) {
@@ -166,7 +174,17 @@ impl World<'_> {
         )
     }
 
-    /// Checks that a change of members swaps at most one voter, and costs no live copy.
+    /// Returns `true` if a copy has applied all that was committed some seconds ago.
+    fn has_applied(&self, member: NodeId, log: usize) -> bool {
+        let mut commits = self.cluster().logs[log].commits.iter().rev();
+        let due = commits.find(|(at, _)| !self.is_recent(*at));
+        let running = self[self.place(index(member), log)].running.as_ref();
+        due.zip(running)
+            .is_none_or(|((_, index), copy)| copy.state.applied >= *index)
+    }
+
+    /// Checks that a change of members costs no live copy, and swaps at most one voter unless a sole
+    /// voter gets others.
     fn check_step(&self, at: At, change: &Change) -> Verdict {
         let leads = |it: &&crate::world::Running<'_>| it.state.status.role == RoleKind::Leader;
         let Some(present) = self[at].running.as_ref().filter(leads) else {
@@ -195,6 +213,17 @@ impl World<'_> {
             && (!is_known || live(&after, Duration::ZERO) >= live(&before, FRESH).min(wanted));
         let what = || format!("it goes from {present} to {next}, and {wanted} are wanted");
         self.ensure(holds, at, "no step lowers the live copies (G3)", what)?;
+        let holds = !is_known || new.iter().all(|host| self.has_applied(**host, at.log));
+        self.ensure(holds, at, "a new voter has applied the log (G3)", what)?;
+        if before.len() == 1 {
+            let log = catalog.log_of(self.cluster().logs[at.log].copy);
+            let wants_two = log.map_or(catalog.voters == 2, |_| wanted <= 2);
+            self.ensure(after.len() != 2 || wants_two, at, GROWTH, what)?;
+            let holds = log.is_none_or(|log| {
+                log.is_in_memory() || new.iter().all(|host| log.heirs.contains(host))
+            });
+            self.ensure(holds, at, "a sole voter records all its heirs (G4)", what)?;
+        }
         let holds = before == after || !self.cluster().script.is_frozen;
         self.ensure(holds, at, "an outage moves nothing (G8)", what)
     }
@@ -339,6 +368,8 @@ impl World<'_> {
             .is_calm_since(self.now, Duration::from_secs(2));
         let holds = !(is_known && change.why.ends_with("is dead") && old.any(is_early));
         ensure(holds, "a host is not replaced before its time (G8)", what)?;
+        let grows = change.why == "it has 1 of 3 copies" && !log.is_restoring;
+        ensure(!grows || change.hosts.len() == 3, GROWTH, what)?;
         let holds = self.is_recent(facts.had_quorum);
         ensure(holds, "a log without a quorum is not touched (G3)", what)?;
         if let Some((first, second)) = evened.filter(|(first, second)| first != second) {

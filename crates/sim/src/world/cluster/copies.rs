@@ -10,6 +10,7 @@ use quorate_host::engine::{Request, WriteKind};
 use quorate_host::{HistoryId, LogDirectory, Settings, Store};
 
 use super::driver::Awaited;
+use super::machines::Machine;
 use crate::checker::Verdict;
 use crate::disk::SimDisk;
 use crate::world::checks::Facts;
@@ -28,6 +29,7 @@ pub(in crate::world) struct Copy {
     /// Time since which it runs and counts, and the last time at which it did.
     pub(super) live_since: Option<Moment>,
     pub(super) live_at: Option<Moment>,
+    pub(in crate::world) machine: Machine,
 }
 
 impl World<'_> {
@@ -70,6 +72,7 @@ impl World<'_> {
         state.is_full = host.process.as_ref().is_some_and(Process::is_full);
         let local = host.clock.monotonic(now);
         (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
+        state.applying_for = slot.copy.machine.hangs_for(now).unwrap_or_default();
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;
         let is_live = state.history.is_some() && has_data && !state.is_returning;
         let is_new = is_live && slot.copy.live_since.is_none();
@@ -241,7 +244,9 @@ impl World<'_> {
                 state.is_returning |= is_reopened;
             }
         }
+        let now = self.now;
         self[at].copy.live_since = None;
+        self[at].copy.machine.on_turn(now, false);
     }
 
     /// Returns `true` unless the keeper of a host keeps requests from its copy.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings};
-use quorate_core::{NodeId, Position, ReadLevel, Ticket, encode_command};
+use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
 use quorate_host::engine::{Request, WriteKind};
 
 use crate::Moment;
@@ -18,7 +18,7 @@ use crate::world::{At, Event, World, id, index};
 /// First request id of this module.
 const FIRST: u64 = 1 << 50;
 /// Time for which a driver waits for the answer of a log.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The only kind of state machine.
 pub(super) const KIND: &str = "ledger";
 
@@ -47,6 +47,8 @@ pub(super) enum Awaited {
     Read,
     Proposal,
     Task(CopyId),
+    /// A write that shows whether this log serves.
+    Probe(usize),
     /// The order of an operator, who does not wait.
     Nothing,
 }
@@ -157,13 +159,16 @@ impl World<'_> {
                 }
                 self.driver(host).keeper.on_saved(is_stored);
             }
-            KeeperEvent::GiveUp(ticket) => self.on_keeper_answer(host, ticket, None),
+            KeeperEvent::GiveUp(ticket) => {
+                self.on_keeper_answer(host, ticket, Err(RequestError::Unknown))
+            }
         }
         Ok(())
     }
 
     fn turn_keeper(&mut self, host: usize) -> Verdict {
         for at in self.logs_of(host) {
+            self.resume_machine(at);
             self.show_copy(at);
         }
         let (member, now) = (self.hosts[host].member, self.now);
@@ -290,11 +295,14 @@ impl World<'_> {
         &mut self,
         host: usize,
         ticket: Ticket,
-        catalog: Option<&Arc<Catalog>>,
+        answer: Result<Option<Arc<Catalog>>, RequestError>,
     ) {
         let driver = self.driver(host);
         match driver.open.remove(&ticket) {
-            Some(Awaited::Read) => driver.keeper.on_read(catalog),
+            Some(Awaited::Read) => driver.keeper.on_read(answer.ok().flatten().as_ref()),
+            Some(Awaited::Probe(log)) => {
+                return self.cluster_mut().probe.on_answer(log, answer.err());
+            }
             Some(Awaited::Proposal) => driver.keeper.on_proposed(),
             Some(Awaited::Task(copy)) => driver.keeper.on_done(copy),
             Some(Awaited::Nothing) | None => return,

@@ -3,7 +3,27 @@
 use quorate_cluster::{CopyId, HostState, Log, LogId};
 use quorate_core::{Configuration, NodeId, RoleKind};
 
+use super::probe::view_says;
 use crate::world::{At, World, id, index};
+
+/// Words of the view for a log that cannot elect or commit.
+pub(super) const NO_QUORUM: &[&str] = &[
+    "live copies, and has",
+    "it has no leader",
+    "it has no primary",
+    "has no quorum",
+    "too few copies store",
+];
+/// Words of the view for a log that lacks hosts.
+const FEW_HOSTS: &[&str] = &[
+    "add one",
+    "add or start one",
+    "add a host",
+    "hosts that are heard",
+    "cannot take a copy",
+];
+/// Words of the view for the brake.
+const BRAKE: &str = "none is replaced";
 
 impl World<'_> {
     pub(super) fn runs(&self, host: NodeId) -> bool {
@@ -67,11 +87,45 @@ impl World<'_> {
     fn waits_for_dead_heir(&self, log: usize) -> bool {
         let cluster = self.cluster();
         let is_dead = |host: &NodeId| cluster.places[index(*host)].is_dead;
-        let is_closed = |host: NodeId| self[self.place(index(host), log)].running.is_none();
-        let entry = cluster.truth.log_of(cluster.logs[log].copy);
-        entry.is_some_and(|it| {
-            matches!(it.hosts[..], [only] if is_closed(only)) && it.heirs.iter().any(is_dead)
+        let copy = cluster.logs[log].copy;
+        let waits_for = |host: &NodeId, heir: &NodeId| {
+            let driver = self.hosts[self.places[index(*host)]].driver.as_ref();
+            let why = driver.and_then(|driver| driver.keeper.held_for(copy));
+            why.is_some_and(|why| why.contains(&format!("waits for host {heir},")))
+        };
+        cluster.truth.log_of(copy).is_some_and(|entry| {
+            let mut dead = entry.heirs.iter().filter(|heir| is_dead(heir));
+            dead.any(|heir| entry.hosts.iter().any(|host| waits_for(host, heir)))
         })
+    }
+
+    /// Checks that the view gives the simulator's own reason for each goal that is excused and missed.
+    pub(super) fn check_excuses(&self) -> Result<(), String> {
+        if self.is_stranded(0) && view_says(self, CopyId::CATALOG, NO_QUORUM) {
+            return Ok(());
+        }
+        let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
+        for (id, log) in self.cluster().truth.all_logs() {
+            let Err(missed) = self.check_log(id, log) else {
+                continue;
+            };
+            let mut reasons = Vec::from_iter(self.is_stuck().then_some(BRAKE));
+            if self.usable().len() < log.copies.into() || log.wanted_hosts.iter().any(is_off) {
+                reasons.extend(FEW_HOSTS);
+            }
+            if self
+                .index_of(id, log)
+                .is_some_and(|log| self.is_stranded(log))
+            {
+                reasons.extend(NO_QUORUM);
+            }
+            if !view_says(self, CopyId::new(id, log.birth), &reasons) {
+                return Err(format!(
+                    "log {id} {missed}, and the view gives none of the reasons {reasons:?}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns `true` if only an operator can bring a log to its goals.
@@ -93,6 +147,7 @@ impl World<'_> {
         slow.filter(|it| Some(**it) == preferred).count() > 1
             && leader.is_some()
             && leader != preferred
+            && view_says(self, self.cluster().logs[log].copy, &["should lead"])
     }
 
     /// Returns `true` if the catalog has lost its quorum, or so many hosts are dead that the brake
@@ -226,7 +281,9 @@ impl World<'_> {
             .check_members(0, &voters, &members)
             .and_then(|_| self.check_zones(&voters));
         checked.map_err(|why| format!("the catalog {why}"))?;
-        if voters.len() != truth.active().count().min(truth.voters.into()) {
+        let wanted = truth.active().count().min(truth.voters.into());
+        // One voter stays alone until there can be three.
+        if voters.len() != wanted && (voters.len(), wanted) != (1, 2) {
             return Err(format!("the catalog has the voters {voters:?}"));
         }
         for (id, host) in truth.members() {

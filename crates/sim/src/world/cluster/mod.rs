@@ -6,14 +6,20 @@
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
 //! | `operator.rs` | orders, and faults that only a cluster has |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
+//! | `machines.rs`, `stalls.rs`, `stops.rs` | slow and hanging state machines, crash loops, planned stops |
+//! | `probe.rs` | the comparison of the view with real writes |
 //! | `checks.rs`, `goals.rs` | the invariants, and the goals as the simulator sees them |
 
 mod checks;
 mod copies;
 mod driver;
 mod goals;
+mod machines;
 mod operator;
+mod probe;
 mod scenes;
+mod stalls;
+mod stops;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +31,7 @@ use quorate_core::{Configuration, Durability, NodeId, Policy, Position, Rng, Wri
 
 pub(super) use self::copies::Copy;
 pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
+use self::probe::Probe;
 use self::scenes::Script;
 use super::engine::LogType;
 use super::host::Slot;
@@ -60,6 +67,7 @@ pub(crate) struct Managed<'a> {
     /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
     script: Script,
+    probe: Probe,
 }
 
 /// Machine at the address of a member.
@@ -89,6 +97,8 @@ struct LogFacts {
     policy: Policy,
     /// Last configuration that is committed, with its log index.
     committed: Option<(Position, Configuration)>,
+    /// Each commit index, with the time at which it was first reached.
+    commits: Vec<(Moment, Position)>,
     /// `true` once a fault has cost it a copy.
     is_hit: bool,
     /// Time at which the catalog has got its history.
@@ -135,6 +145,7 @@ impl<'a> Managed<'a> {
             images: Vec::new(),
             slow: Duration::ZERO,
             script: Script::default(),
+            probe: Probe::default(),
         };
         let seeds = (0..this.seeds).map(id).collect();
         let mut log = this.log_plan(plan, CopyId::CATALOG, Policy::default(), seeds);

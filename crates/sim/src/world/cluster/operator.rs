@@ -8,6 +8,7 @@ use quorate_core::{
 };
 
 use super::driver::{Awaited, KIND};
+use super::machines::MachineFault;
 use crate::checker::Verdict;
 use crate::world::directory::Task;
 use crate::world::{At, Event, World, id, index};
@@ -44,11 +45,23 @@ impl World<'_> {
                 self.cluster_mut().places[member].address += "-moved";
                 self.trace.mark("a host got another address");
             }
+            ClusterFault::SlowApply(member) => {
+                self.slow_machines(member, MachineFault::Slow(2 * lasts))
+            }
+            ClusterFault::HangingApply(member) => self.slow_machines(member, MachineFault::Hangs),
             ClusterFault::CopyDisk(member) => self.copy_disk(member),
             ClusterFault::Scene(scene) => self.cluster_mut().script.scene = Some(scene),
             ClusterFault::Die(_) | ClusterFault::Lose(_) | ClusterFault::NewAddress(_) => {}
         }
         self.give_orders()
+    }
+
+    /// Gives the state machines of a member's logs a fault, until all faults end.
+    fn slow_machines(&mut self, member: usize, fault: MachineFault) {
+        let until = self.plan.heals;
+        for at in self.logs_of(self.places[member]).skip(1) {
+            self[at].copy.machine.set(fault, until);
+        }
     }
 
     pub(super) fn switch_on(&mut self, member: usize) {

@@ -8,7 +8,12 @@ use quorate_cluster::{ChangeState, CopyId, HostState, Log, LogId, Order};
 use quorate_core::{Epoch, NodeId, Rng};
 
 use super::driver::Awaited;
+use super::goals::NO_QUORUM;
+use super::machines::MachineFault;
 use super::operator::some_of;
+use super::probe::{Probe, view_says};
+use super::stalls::Stall;
+use super::stops::PlannedStop;
 use crate::checker::{Verdict, Violation};
 use crate::plan::cut;
 use crate::world::{At, World, id, index};
@@ -24,13 +29,16 @@ const STILL: (Duration, Duration) = (Duration::from_secs(7), Duration::from_secs
 /// Number of the cut of a scene among the faults.
 const CUT: usize = usize::MAX;
 
-const fn wait(seconds: u64) -> Cue {
+/// Outcome of a cue. The inner error tells what it waits for.
+pub(super) type Taken = Result<Result<(), String>, Violation>;
+
+pub(super) const fn wait(seconds: u64) -> Cue {
     Cue::Wait(Duration::from_secs(seconds))
 }
 
 /// Step of a scene. The next one follows once it is done.
 #[derive(Clone, Debug)]
-enum Cue {
+pub(super) enum Cue {
     /// All goals are met, and then nothing moves.
     Settle,
     /// Draws the cues of the scene.
@@ -79,6 +87,12 @@ enum Cue {
     FewMoves(Vec<usize>),
     /// Each log with a majority of running hosts serves.
     Serve,
+    /// The view of each host agrees with what becomes of writes.
+    Probe,
+    /// A log commits an entry.
+    Touch(usize),
+    Stall(Stall),
+    PlannedStop(PlannedStop),
 }
 
 #[derive(Default)]
@@ -112,7 +126,9 @@ impl Script {
         match cue {
             Cue::Cut(cut) => self.calm_since = cut.is_none().then_some(now),
             Cue::Fill(_, is_full) => self.calm_since = (!is_full).then_some(now),
-            Cue::Order(_) | Cue::Unhealthy => {}
+            Cue::Order(_)
+            | Cue::Unhealthy
+            | Cue::Stall(Stall::Begin(_, _, MachineFault::Slow(_))) => {}
             _ => self.calm_since = self.calm_since.map(|it| it.max(now)),
         }
     }
@@ -127,6 +143,12 @@ impl Script {
 impl World<'_> {
     fn script(&mut self) -> &mut Script {
         &mut self.cluster_mut().script
+    }
+
+    /// Notes a fault within a cue.
+    pub(super) fn note_disturbance(&mut self) {
+        let now = self.now;
+        self.script().note_calm(&Cue::Scene, now);
     }
 
     /// Returns the number of logs in six that are in memory.
@@ -180,7 +202,7 @@ impl World<'_> {
     fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_cluster::Health)> {
         self.cluster().truth.members().filter_map(|(id, _)| {
             let driver = self.hosts[self.places[index(id)]].driver.as_ref()?;
-            Some((id, driver.keeper.health()))
+            Some((id, Arc::unwrap_or_clone(driver.keeper.view())))
         })
     }
 
@@ -191,8 +213,7 @@ impl World<'_> {
         lines.collect::<Vec<_>>().concat()
     }
 
-    /// Takes a cue. The inner error tells what it waits for.
-    fn take_cue(&mut self, cue: &Cue) -> Result<Result<(), String>, Violation> {
+    fn take_cue(&mut self, cue: &Cue) -> Taken {
         let now = self.now;
         match cue {
             Cue::Settle => return self.settle_cluster(),
@@ -216,6 +237,14 @@ impl World<'_> {
             Cue::LeaveSeeds => self.leave_seeds(),
             Cue::PutBackSeeds => self.put_back_seeds(),
             Cue::Rescue(host) if self[self.place(index(*host), 0)].facts.is_unchecked => {
+                let own = self.healths().find(|(id, _)| id == host);
+                if own.is_some_and(|(_, health)| {
+                    !health.to_string().contains("start it on an empty one")
+                }) {
+                    return Ok(Err(format!(
+                        "host {host} does not ask for an empty directory"
+                    )));
+                }
                 self.trace.mark("an older copy of the catalog waited");
                 self.lose_disk(index(*host), Duration::ZERO);
             }
@@ -235,8 +264,7 @@ impl World<'_> {
                 for at in self.places_of(*log) {
                     self.order_snapshot(at)?;
                 }
-                self.leader_of(*log)
-                    .map_or(Ok(()), |at| self.touch(at, Awaited::Nothing))?;
+                self.add_cues(vec![Cue::Touch(*log)]);
             }
             Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
             Cue::Drained(host, ends) => return Ok(self.check_drained(*host, *ends)),
@@ -249,20 +277,31 @@ impl World<'_> {
             Cue::Relieved(host) => return Ok(self.check_relieved(*host)),
             Cue::Unhealthy => self.check_healths(false)?,
             Cue::FewMoves(before) => self.check_moves(before)?,
-            Cue::Serve => return Ok(self.serve_logs()),
+            Cue::Serve => return Ok(self.serve_logs().map(|()| self.add_cues(vec![Cue::Probe]))),
+            Cue::Probe => return Ok(Probe::step(self)?.then_some(()).ok_or_else(String::new)),
+            Cue::Touch(log) => {
+                self.leader_of(*log)
+                    .map_or(Ok(()), |at| self.touch(at, Awaited::Nothing))?;
+            }
+            Cue::Stall(stall) => {
+                if let Err(why) = stall.take(self)? {
+                    return Ok(Err(why));
+                }
+            }
+            Cue::PlannedStop(stop) => return stop.take(self),
             Cue::Rescue(_) | Cue::Exhausted(_) => {}
         }
         self.script().note_calm(cue, now);
         Ok(Ok(()))
     }
 
-    fn add_cues(&mut self, cues: Vec<Cue>) {
+    pub(super) fn add_cues(&mut self, cues: Vec<Cue>) {
         for cue in cues.into_iter().rev() {
             self.script().cues.push_front(cue);
         }
     }
 
-    fn settle_cluster(&mut self) -> Result<Result<(), String>, Violation> {
+    fn settle_cluster(&mut self) -> Taken {
         let epoch = self
             .leader_of(0)
             .map(|at| self.running(at).state.status.epoch);
@@ -274,6 +313,9 @@ impl World<'_> {
         let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
+            if let Err(why) = self.check_excuses() {
+                return Ok(Err(why));
+            }
             self.trace.mark("a cluster needed an operator");
             self.script().end();
             return Ok(Ok(()));
@@ -305,7 +347,7 @@ impl World<'_> {
     }
 
     /// Returns `true` if the catalog has no quorum without `voter`, by the members that `host` has.
-    fn catalog_needs(&self, host: NodeId, voter: NodeId) -> bool {
+    pub(super) fn catalog_needs(&self, host: NodeId, voter: NodeId) -> bool {
         let present = self.configuration_of(self.place(index(host), 0));
         let quorum = present.and_then(|it| it.quorum().ok());
         quorum.is_some_and(|it| !it.reached(|id| id != voter))
@@ -313,7 +355,9 @@ impl World<'_> {
 
     fn check_drained(&mut self, host: NodeId, ends: Option<[NodeId; 2]>) -> Result<(), String> {
         // A sole voter has given a vote to a host that it seemed to reach. Each quorum needs both.
-        if ends.is_some_and(|ends| ends.iter().all(|end| self.catalog_needs(host, *end))) {
+        if ends.is_some_and(|ends| ends.iter().all(|end| self.catalog_needs(host, *end)))
+            && view_says(self, CopyId::CATALOG, NO_QUORUM)
+        {
             self.network.end(CUT);
         }
         let truth = &self.cluster().truth;
@@ -337,7 +381,10 @@ impl World<'_> {
 
     fn check_relieved(&self, host: NodeId) -> Result<(), String> {
         // A move is an entry of the catalog.
-        if self.catalog_needs(host, host) && self.exhausted(host).any(|it| it == CopyId::CATALOG) {
+        if self.catalog_needs(host, host)
+            && self.exhausted(host).any(|it| it == CopyId::CATALOG)
+            && view_says(self, CopyId::CATALOG, &["no room"])
+        {
             return Ok(());
         }
         let logs = self
@@ -568,7 +615,7 @@ impl World<'_> {
                 [Cue::Fill(host, true)]
                     .into_iter()
                     .chain(full)
-                    .chain([Cue::Relieved(host), Cue::Fill(host, false)])
+                    .chain([Cue::Probe, Cue::Relieved(host), Cue::Fill(host, false)])
                     .collect()
             }
             Scene::Death => [Cue::Die(host)].into_iter().chain(joins.take(1)).collect(),
@@ -597,6 +644,8 @@ impl World<'_> {
                 let rest = [Cue::Settle, Cue::LeaveSeeds, Cue::Settle, Cue::PutBackSeeds];
                 return copies.chain(joins).chain(rest).collect();
             }
+            Scene::Stall => Stall::draw(self, &mut rng),
+            Scene::PlannedStops => PlannedStop::draw(self, &mut rng, &running),
             Scene::Growth => return self.growth(joins),
         };
         cues.extend(cues.first().map(|_| Cue::Settle));
@@ -688,7 +737,7 @@ impl World<'_> {
             .flatten()
             .chain(rest)
             .chain(drop.map(Cue::Drop))
-            .chain([wait(5), Cue::Cut(None)])
+            .chain([wait(5), Cue::Probe, Cue::Cut(None)])
             .collect()
     }
 
@@ -705,7 +754,7 @@ impl World<'_> {
             });
             cues.extend([wait(1)].into_iter().chain(orders.map(Cue::Order)));
         }
-        cues.extend([wait(15), Cue::Start(host)]);
+        cues.extend([wait(15), Cue::Probe, Cue::Start(host)]);
         cues
     }
 
