@@ -126,6 +126,12 @@ impl Health {
                 "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
             ))
         });
+        let failed = view.heard.reports().filter_map(|report| {
+let Condition::Failed { why, .. } = &report.copies.get(&CopyId::CATALOG)?.condition else { return None; };
+let host = report.id;
+(!report.is_full).then(|| format!("the catalog has failed on host {host}: {why}. If its directory is damaged or an \
+                 older copy, start it on an empty one"))
+});
         let logs = catalog
             .all_logs()
             .filter(|it| !catalog.is_being_filled(it.0, it.1));
@@ -137,6 +143,7 @@ impl Health {
             problems: waiting
                 .chain(full)
                 .chain(cut_off)
+                .chain(failed)
                 .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect(),

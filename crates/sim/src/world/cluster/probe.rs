@@ -31,7 +31,11 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn on_answer(&mut self, log: usize, failure: Option<RequestError>) {
-        if matches!(failure, None | Some(RequestError::NoRoom)) {
+        // The write closes a session that does not exist. It learns that when it is applied.
+        if matches!(
+            failure,
+            None | Some(RequestError::Session(_) | RequestError::NoRoom)
+        ) {
             self.served.insert(log);
         }
     }
@@ -104,7 +108,16 @@ impl Probe {
             // Its engines wait for a quorum, although the keepers are told of another level.
             return Ok(false);
         }
-        let says = |(host, health): (NodeId, LogHealth)| format!("host {host} says {health:?}");
+        let says = |(host, health): (NodeId, LogHealth)| {
+            let LogHealth {
+                id,
+                serves,
+                leader,
+                unmet,
+                ..
+            } = health;
+            format!("host {host} says of log {id}: serves {serves}, leader {leader:?}, {unmet:?}")
+        };
         let mut views = views_of(world, facts.copy);
         if !serves && cluster.probe.promised.contains(&log) {
             let what = views.next().map(says).unwrap_or_default();
