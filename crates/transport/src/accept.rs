@@ -133,7 +133,16 @@ async fn on_connection(shared: Arc<Shared>, mut wire: Wire, slot: HandshakeSlot)
     drop(slot);
     match welcomed {
         Ok(accepted_peer) => serve(shared, wire, accepted_peer).await,
-        Err(error) => shared.events.on_end(&format_args!("from {remote}"), &error),
+        Err(error) => {
+            if let Some(why) = error.mismatch() {
+                // The port differs with each attempt.
+                let host = remote.rsplit_once(':').map_or(&*remote, |(host, _)| host);
+                shared
+                    .refusals
+                    .note(format!("no link from a host at {host}: {why}"));
+            }
+            shared.events.on_end(&format_args!("from {remote}"), &error);
+        }
     }
 }
 
@@ -148,19 +157,25 @@ async fn receive(shared: &Arc<Shared>, wire: &mut Wire) -> Result<AcceptedPeer, 
     if let Network::Tls(tls) = &shared.network {
         tls.accept(wire).await?;
     }
+    let heard = listen(&mut wire.joined(), config).await;
+    #[cfg(feature = "tls")]
+    if let Err(HandshakeError::Tls(_)) = heard {
+        crate::tls::decline(wire).await;
+    }
+    let (hello, version, address) = heard?;
+    let address = reachable(address, &remote);
     let mut stream = wire.joined();
-    let (hello, version, address) = listen(&mut stream, config).await?;
     if let Err(error) = shared.check_version(version) {
         refuse(&mut stream, &hello, config, Refusal::Version).await?;
         return Err(error);
     }
     let mut trust = None;
     if version >= credentials::SINCE {
-        trust = Some(credentials::accept(&mut stream, &hello, shared, version).await?);
+        trust = Some(credentials::accept(&mut stream, &hello, &address, shared, version).await?);
     } else if version >= introduction::SINCE {
         accept_introduction(&mut stream, &hello, shared, version).await?;
     }
-    let guard = match shared.peer_or_stranger(hello.from, &reachable(address, &remote)) {
+    let guard = match shared.peer_or_stranger(hello.from, &address) {
         Ok(peer) => PeerGuard {
             shared: Arc::clone(shared),
             peer,

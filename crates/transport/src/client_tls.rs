@@ -1,5 +1,6 @@
 //! TLS for the client of a server.
 
+use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -10,11 +11,20 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::reload::{Reloaded, Sources};
 use crate::tls::{TlsError, TlsFiles, client_config, reason};
 
 /// TLS for a client of a server with [`ServerTls`](crate::ServerTls).
-#[derive(Clone, Debug)]
-pub struct ClientTls(Arc<ClientConfig>);
+///
+/// The files are read again at the first handshake after they have changed.
+#[derive(Clone)]
+pub struct ClientTls(Arc<Reloaded<Arc<ClientConfig>>>);
+
+impl fmt::Debug for ClientTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ClientTls").field(&self.0.sources).finish()
+    }
+}
 
 impl ClientTls {
     /// Reads the `authorities` that sign the certificates of servers, and the client's `own`
@@ -23,7 +33,11 @@ impl ClientTls {
     /// # Errors
     /// [`TlsError`] if a file is unreadable.
     pub fn open(authorities: &Path, own: Option<&TlsFiles>) -> Result<Self, TlsError> {
-        client_config(authorities, own).map(Self)
+        let load = |sources: &Sources| {
+            let authorities = sources.authorities.as_ref().expect("clients have them");
+            client_config(authorities, sources.own.as_ref())
+        };
+        Reloaded::open(own.cloned(), Some(authorities.to_owned()), load).map(Self)
     }
 
     /// Encrypts a connection. The server's certificate must be valid for the host in `address`.
@@ -36,7 +50,7 @@ impl ClientTls {
     {
         let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
         let name = server_name(address).map_err(invalid)?;
-        let connected = TlsConnector::from(Arc::clone(&self.0)).connect(name, stream);
+        let connected = TlsConnector::from(self.0.current()).connect(name, stream);
         let connected = connected.await;
         connected.map_err(|error| reason(&error).map_or(error, invalid))
     }

@@ -188,7 +188,7 @@ impl LaneLimits {
 /// Timeouts and intervals of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Time limit for resolving an address and connecting. Default: 2 s.
+    /// Time limit for connecting, without the look-up of a name. Default: 2 s.
     pub dial_timeout: Duration,
     /// Time limit for the handshake. Default: 2 s.
     pub handshake_timeout: Duration,

@@ -139,19 +139,22 @@ impl Shared {
     }
 
     /// Passes the credentials of a peer to the verifier. Returns the token if it accepts them.
+    /// `address` is that of the peer, during a handshake.
     pub(crate) async fn check_credentials(
         self: &Arc<Self>,
         (id, life): (NodeId, Life),
+        address: Option<&str>,
         is_incoming: bool,
         theirs: Bytes,
     ) -> Option<CancellationToken> {
         let this = Arc::clone(self);
+        let address = address.map(str::to_owned);
         let checked = spawn_blocking(move || {
             let _entered = this.span.enter();
             let verifier = this.credential_verifier();
             this.verify(Some(id), || {
                 let answering = this.answering(id);
-                verifier.check(
+                let verdict = verifier.check(
                     Encounter {
                         id,
                         life,
@@ -159,7 +162,12 @@ impl Shared {
                         answering,
                     },
                     &theirs,
-                )
+                );
+                if let (Some(address), Some(why)) = (&address, &verdict.refusal) {
+                    this.refusals
+                        .note(format!("no link to host {id} at {address}: {why}"));
+                }
+                verdict
             })
         });
         // After a panic, or at the end of the runtime, nothing was recorded.
@@ -209,16 +217,17 @@ async fn hear<S: AsyncRead + Unpin>(stream: &mut S) -> Result<Bytes, HandshakeEr
 pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     (hello, answer): (&Hello, &Hello),
+    address: &str,
     shared: &Arc<Shared>,
 ) -> Result<Trust, HandshakeError> {
     let peer = (answer.from, answer.life);
     shared
-        .check_credentials(peer, false, hear(stream).await?)
+        .check_credentials(peer, Some(address), false, hear(stream).await?)
         .await;
     let shown = shared.show(stream, answer.from).await?;
     // What the peer makes of these can admit this member, also if it refuses the connection.
     let token = shared
-        .check_credentials(peer, false, hear(stream).await?)
+        .check_credentials(peer, Some(address), false, hear(stream).await?)
         .await;
     hear_answer(stream, hello, &shared.config).await?;
     let withdrawn = token.ok_or(REFUSED)?;
@@ -230,6 +239,7 @@ pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
 pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     hello: &Hello,
+    address: &str,
     shared: &Arc<Shared>,
     version: u8,
 ) -> Result<Trust, HandshakeError> {
@@ -237,7 +247,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     shared.show(stream, hello.from).await?;
     let theirs = hear(stream).await?;
     let token = shared
-        .check_credentials((hello.from, hello.life), true, theirs)
+        .check_credentials((hello.from, hello.life), Some(address), true, theirs)
         .await;
     let shown = shared.show(stream, hello.from).await?;
     let Some(withdrawn) = token else {

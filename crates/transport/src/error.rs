@@ -280,6 +280,29 @@ pub enum LinkError {
     SinkClosed,
 }
 
+impl LinkError {
+    /// Returns the error of a handshake that fails until a certificate or a program is replaced.
+    pub(crate) const fn mismatch(&self) -> Option<&HandshakeError> {
+        match self {
+            #[cfg(feature = "tls")]
+            Self::Handshake(error @ HandshakeError::Tls(_)) => Some(error),
+            Self::Handshake(
+                error
+                @ (HandshakeError::Version { .. } | HandshakeError::Refused(Refusal::Version)),
+            ) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if a peer that stops or starts causes this error.
+    pub(crate) const fn fits_restart(&self) -> bool {
+        matches!(
+            self,
+            Self::Dial { .. } | Self::Io(_) | Self::Closed | Self::Handshake(HandshakeError::Io(_))
+        )
+    }
+}
+
 impl From<io::Error> for LinkError {
     fn from(error: io::Error) -> Self {
         Self::Io(error.kind())

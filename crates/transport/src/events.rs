@@ -161,7 +161,12 @@ impl Events {
         if is_explained || matches!(event, TransportEvent::Ended | TransportEvent::Replaced) {
             tracing::debug!(%who, %error, "connection ended");
         } else if let Some(withheld) = self.may_warn() {
-            tracing::warn!(%who, %error, withheld, "connection ended");
+            if error.fits_restart() {
+                // The link warns if the peer stays away.
+                tracing::info!(%who, %error, withheld, "connection ended");
+            } else {
+                tracing::warn!(%who, %error, withheld, "connection ended");
+            }
         }
     }
 

@@ -80,6 +80,7 @@ mod incoming;
 mod introduction;
 mod link;
 mod memory;
+mod names;
 mod network;
 mod outbox;
 mod peer;
@@ -88,6 +89,9 @@ mod peers;
 mod port;
 mod reader;
 mod receiving_end;
+mod refusals;
+#[cfg(feature = "tls")]
+mod reload;
 mod segments;
 mod shared;
 mod sink;
@@ -121,12 +125,16 @@ pub use faults::{Faults, LinkFault, TrafficDirection};
 pub use frame::{ConnectionId, Frame, Lane, Received};
 pub use incoming::Incoming;
 pub use memory::MemoryNetwork;
+#[doc(hidden)]
+pub use names::{Resolver, check_loopback};
 pub use network::Network;
 pub use peer::{ConnectionStatus, LaneStatus};
 pub use peer_verifier::{
     CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
 };
 pub use port::{Dialer, Port, PortUser};
+#[cfg(feature = "tls")]
+pub use reload::Expiry;
 pub use sink::Sink;
 #[cfg(feature = "tls")]
 pub use tls::{PeerTls, ServerTls, TlsError, TlsFiles, client_config};

@@ -22,12 +22,16 @@ use crate::faults::TrafficDirection;
 use crate::frame::Lane;
 use crate::handshake::{Hello, greet};
 use crate::introduction::{self, introduce};
+use crate::names::Resolver;
 #[cfg(feature = "tls")]
 use crate::network::Network;
 use crate::outbox::Outbox;
 use crate::peer::Peer;
 use crate::shared::Shared;
 use crate::wire::{ReadHalf, Wire};
+
+/// Time without a connection after which a peer is worth a warning. A restart takes less.
+const WARN_AFTER: Duration = Duration::from_secs(60);
 
 /// Keeps one lane to `peer` connected until the peer is removed or the transport stops.
 pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice: Rng) {
@@ -38,6 +42,10 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
     };
     let mut address = peer.addresses.subscribe();
     let (mut first, mut failures) = (None, 0);
+    let mut resolver = Resolver::default();
+    // One warning for each outage is enough, so the other lane has none.
+    let next_warning = || (lane == Lane::Control).then(|| Instant::now() + WARN_AFTER);
+    let mut warn_at = next_warning();
     while !shared.stopping.is_cancelled() {
         let begun = Instant::now();
         let (all, target) = {
@@ -55,12 +63,18 @@ pub(crate) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>, lane: Lane, dice:
             }
         };
         let outdated = until_outdated(&mut address, &target, all);
-        tokio::select! {
+        let attempted = tokio::select! {
             biased;
             () = peer.gone.cancelled() => break,
-            connected = attempt(&shared, &peer, lane, &target, outdated) => {
-                failures = failures.wrapping_add(usize::from(!connected));
+            result = attempt(&shared, &peer, lane, &target, &mut resolver, outdated) => result,
+        };
+        if let Err(error) = attempted {
+            failures = failures.wrapping_add(1);
+            if warn_at.take_if(|due| *due <= Instant::now()).is_some() {
+                tracing::warn!(peer = %peer.id, %error, "no connection for {WARN_AFTER:?}");
             }
+        } else {
+            warn_at = next_warning();
         }
         peer.lane(lane).outbox.close();
         if begun.elapsed() >= shared.config.timing.redial_max {
@@ -119,17 +133,18 @@ impl Backoff {
     }
 }
 
-/// Makes one connection and uses it until it ends. Returns `false` if there was none.
+/// Makes one connection and uses it until it ends. Fails if there was none.
 async fn attempt(
     shared: &Arc<Shared>,
     peer: &Peer,
     lane: Lane,
     target: &str,
+    resolver: &mut Resolver,
     outdated: impl Future<Output = ()>,
-) -> bool {
+) -> Result<(), LinkError> {
     let state = peer.lane(lane);
     let established = tokio::select! {
-        established = establish(shared, peer, lane, target) => established,
+        established = establish(shared, peer, lane, target, resolver) => established,
         () = shared.stopping.cancelled() => Err(LinkError::Unwanted),
     };
     let Established {
@@ -140,6 +155,10 @@ async fn attempt(
     } = match established {
         Ok(established) => established,
         Err(error) => {
+            if let Some(why) = error.mismatch() {
+                let text = format!("no link to host {} at {target}: {why}", peer.id);
+                shared.refusals.note(text);
+            }
             if state.outgoing.on_failed(&error) {
                 shared
                     .events
@@ -147,7 +166,7 @@ async fn attempt(
             } else {
                 shared.events.count(TransportEvent::of(&error));
             }
-            return false;
+            return Err(error);
         }
     };
     let open = |renewed: Option<&Bytes>| {
@@ -157,7 +176,7 @@ async fn attempt(
             .open(wire.write, version, wire.direct_delivery, renewed);
     };
     if !shared.open_trusted(&trust, open) {
-        return false;
+        return Err(LinkError::Replaced);
     }
     shared.events.count(TransportEvent::Connected);
     tracing::info!(peer = %peer.id, %lane, address = target, "connected");
@@ -173,7 +192,7 @@ async fn attempt(
     shared
         .events
         .on_end(&format_args!("to {} {lane}", peer.id), &error);
-    true
+    Ok(())
 }
 
 /// Connection whose handshake has succeeded.
@@ -189,6 +208,7 @@ async fn establish(
     peer: &Peer,
     lane: Lane,
     address: &str,
+    resolver: &mut Resolver,
 ) -> Result<Established, LinkError> {
     let timing = &shared.config.timing;
     let failed = |kind| LinkError::Dial {
@@ -196,19 +216,11 @@ async fn establish(
         kind,
     };
     let dials = peer.lane(lane).dials.load(Ordering::Relaxed);
-    let dialling = async {
-        match &shared.port {
-            Some((port, user)) => port.dial(*user, address, dials).await,
-            None => {
-                shared
-                    .network
-                    .dial(address, dials, timing.dial_timeout)
-                    .await
-            }
-        }
+    let limit = timing.dial_timeout;
+    let dialled = match &shared.port {
+        Some((port, user)) => port.dial(*user, address, dials, resolver).await,
+        None => shared.network.dial(address, dials, resolver, limit).await,
     };
-    let dialled = timeout(timing.dial_timeout, dialling).await;
-    let dialled = dialled.map_err(|_| failed(std::io::ErrorKind::TimedOut))?;
     let mut wire = dialled.map_err(|error| failed(error.kind()))?;
     peer.lane(lane).dials.fetch_add(1, Ordering::Relaxed);
     let dial = shared.dials.fetch_add(1, Ordering::Relaxed) + 1;
@@ -223,7 +235,7 @@ async fn establish(
         let (version, answer) = greet(&mut stream, &hello, &config.advertise, config).await?;
         shared.check_version(version)?;
         if version >= credentials::SINCE {
-            let trust = credentials::dial(&mut stream, (&hello, &answer), shared).await?;
+            let trust = credentials::dial(&mut stream, (&hello, &answer), address, shared).await?;
             return Ok((version, answer, Some(trust)));
         }
         if version >= introduction::SINCE {

@@ -4,12 +4,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::memory::MemoryNetwork;
+use crate::names::Resolver;
 use crate::wire::Wire;
 
 /// Network in which connections are made.
@@ -40,7 +41,8 @@ impl Network {
         TcpListener::bind(address).await.map(Listener::Tcp)
     }
 
-    /// Resolves `address` and connects to the first host that answers.
+    /// Resolves `address` and connects to the first host that answers. The look-up does not count
+    /// against `limit`.
     ///
     /// `dials` is the number of earlier connections. Each starts with another host, because a host that accepts
     /// connections need not be the member.
@@ -48,20 +50,22 @@ impl Network {
         &self,
         address: &str,
         dials: u64,
-        patience: Duration,
+        resolver: &mut Resolver,
+        limit: Duration,
     ) -> io::Result<Wire> {
         if let Self::Memory(network) = self {
             return network.dial(address);
         }
         #[cfg(feature = "turmoil")]
         if turmoil::in_simulation() {
-            let stream = turmoil::net::TcpStream::connect(address).await?;
+            let stream = timeout(limit, turmoil::net::TcpStream::connect(address)).await??;
             return Ok(Wire::simulated(stream, address.to_owned()));
         }
-        let mut hosts: Vec<_> = lookup_host(address).await?.collect();
+        let mut hosts = resolver.resolve(address).await?;
         let first = dials.checked_rem(hosts.len() as u64).unwrap_or(0);
         hosts.rotate_left(first as usize);
-        Wire::tcp(connect(hosts, patience).await?, address.to_owned())
+        let stream = timeout(limit, connect(hosts, limit)).await??;
+        Wire::tcp(stream, address.to_owned())
     }
 }
 
@@ -135,7 +139,6 @@ impl Listener {
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpSocket;
-    use tokio::time::timeout;
 
     use super::*;
 

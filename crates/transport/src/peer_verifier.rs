@@ -93,6 +93,9 @@ pub struct Verdict {
     pub renewed: Option<Bytes>,
     /// Peers whose present connections carry no further frame.
     pub disconnect: Vec<NodeId>,
+    /// Reason for which either side refuses the other, for
+    /// [`Transport::refusals`](crate::Transport::refusals).
+    pub refusal: Option<String>,
 }
 
 /// Facts that a member tells its peers before the first frame.

@@ -15,6 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::accept::{ACCEPT_PAUSE, PendingHandshakes};
+use crate::names::Resolver;
 use crate::network::Listener;
 use crate::sync::lock;
 use crate::wire::Wire;
@@ -158,19 +159,21 @@ impl Port {
         Listener::Memory { calls, name }
     }
 
-    pub(crate) async fn dial(&self, user: PortUser, address: &str, dials: u64) -> io::Result<Wire> {
+    pub(crate) async fn dial(
+        &self,
+        user: PortUser,
+        address: &str,
+        dials: u64,
+        resolver: &mut Resolver,
+    ) -> io::Result<Wire> {
         let Shared { config, dialer, .. } = &*self.shared;
+        let limit = config.timing.dial_timeout;
         let mut wire = match dialer {
-            Some(Dialer(dial)) => dial(address.to_owned()).await?,
-            None => {
-                config
-                    .network
-                    .dial(address, dials, config.timing.dial_timeout)
-                    .await?
-            }
+            Some(Dialer(dial)) => timeout(limit, dial(address.to_owned())).await??,
+            None => config.network.dial(address, dials, resolver, limit).await?,
         };
         if user == PortUser::Logs {
-            wire.write.write_all(&MARK_LOGS).await?;
+            timeout(limit, wire.write.write_all(&MARK_LOGS)).await??;
         }
         Ok(wire)
     }

@@ -172,7 +172,8 @@ impl Reader {
     async fn on_credentials(&mut self, theirs: Bytes) -> Result<(), LinkError> {
         self.shared.sink.on_pause();
         let shared = Arc::clone(&self.shared);
-        let mut checked = pin!(shared.check_credentials((self.peer.id, self.life), true, theirs));
+        let mut checked =
+            pin!(shared.check_credentials((self.peer.id, self.life), None, true, theirs));
         let token = loop {
             tokio::select! {
                 biased;

@@ -20,6 +20,7 @@ use crate::network::Network;
 use crate::peer::Peer;
 use crate::peer_verifier::PeerVerifier;
 use crate::port::{Port, PortUser};
+use crate::refusals::Refusals;
 use crate::sink::Sink;
 
 pub(crate) struct Shared {
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     /// `None` unless the transport shares its address with another one.
     pub(crate) port: Option<(Port, PortUser)>,
     pub(crate) events: Events,
+    pub(crate) refusals: Refusals,
     /// Tracing span in which the transport was created.
     pub(crate) span: Span,
     /// Cancelled when the transport starts to stop. Queued frames are still written.
@@ -71,6 +73,7 @@ impl Shared {
             faults: port.as_ref().map_or(faults, |(port, _)| port.faults()),
             port,
             events: Events::new(),
+            refusals: Refusals::default(),
             span: Span::current(),
             stopping: CancellationToken::new(),
             killed: CancellationToken::new(),

@@ -2,13 +2,9 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-#[cfg(unix)]
-use std::os::unix::fs::MetadataExt;
-#[cfg(windows)]
-use std::os::windows::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -31,7 +27,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::client_tls::server_name;
-use crate::sync::lock;
+use crate::reload::{Expiry, Reloaded, Sources};
 use crate::wire::Wire;
 
 /// Size of the buffer for encrypted data, in bytes. It holds several records, so that a read of the socket is worth it.
@@ -92,8 +88,12 @@ impl PeerTls {
     /// # Errors
     /// [`TlsError`] if a file is unreadable, or the other members would reject the certificate.
     pub fn open(files: TlsFiles, authorities: PathBuf) -> Result<Self, TlsError> {
-        let load = |files: &TlsFiles, authorities: Option<&Path>| {
-            let path = authorities.expect("members have authorities");
+        let load = |sources: &Sources| {
+            let files = sources.own.as_ref().expect("members have certificates");
+            let path = sources
+                .authorities
+                .as_ref()
+                .expect("members have authorities");
             let (own, roots) = (Identity::read(files)?, Arc::new(read_authorities(path)?));
             let verifier = verifier(path, &roots)?;
             let now = UnixTime::now();
@@ -108,7 +108,12 @@ impl PeerTls {
                 authorities: roots,
             })
         };
-        Reloaded::open(files, Some(authorities), load).map(Self)
+        Reloaded::open(Some(files), Some(authorities), load).map(Self)
+    }
+
+    /// Returns the expiry of the certificates in use. Blocks on the disk.
+    pub fn expiry(&self) -> Expiry {
+        self.0.expiry()
     }
 
     /// Encrypts a connection that this member has dialled. The certificate of the peer must be valid for the host in
@@ -116,18 +121,8 @@ impl PeerTls {
     pub(crate) async fn dial(&self, wire: &mut Wire, address: &str) -> Result<(), TlsFailure> {
         let name = server_name(address).map_err(TlsFailure::Reason)?;
         let connector = TlsConnector::from(self.0.current().dial);
-        let connected = connector.connect(name, take(wire)).await;
-        put(
-            wire,
-            connected.map_err(|error| match error.kind() {
-                ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
-                    TlsFailure::Reason(
-                        "the peer closed the connection: it may not use TLS".to_owned(),
-                    )
-                }
-                _ => error.into(),
-            })?,
-        );
+        let stream = connector.connect(name, take(wire)).await?;
+        put(wire, stream);
         Ok(())
     }
 
@@ -159,7 +154,8 @@ impl ServerTls {
     /// # Errors
     /// [`TlsError`] if a file is unreadable, or the certificate has expired.
     pub fn open(files: TlsFiles, authorities: Option<PathBuf>) -> Result<Self, TlsError> {
-        let load = |files: &TlsFiles, authorities: Option<&Path>| {
+        let load = |sources: &Sources| {
+            let files = sources.own.as_ref().expect("servers have certificates");
             let own = Identity::read(files)?;
             // Any authority may have signed it, so only what the certificate itself says is checked.
             match own.check(&RootCertStore::empty()) {
@@ -168,18 +164,23 @@ impl ServerTls {
                 Err(error) if is_of_kind(&error, "CaUsedAsEndEntity") => {}
                 Err(error) => return Err(TlsError::new(&files.cert, explain(&error))),
             }
-            let verifier = match authorities {
+            let verifier = match &sources.authorities {
                 Some(path) => verifier(path, &Arc::new(read_authorities(path)?))?,
                 None => WebPkiClientVerifier::no_client_auth(),
             };
             own.server(files, verifier)
         };
-        Reloaded::open(files, authorities, load).map(Self)
+        Reloaded::open(Some(files), authorities, load).map(Self)
+    }
+
+    /// Returns the expiry of the certificates in use. Blocks on the disk.
+    pub fn expiry(&self) -> Expiry {
+        self.0.expiry()
     }
 
     /// Returns `true` if clients must show a certificate.
     pub fn verifies_clients(&self) -> bool {
-        self.0.authorities.is_some()
+        self.0.sources.authorities.is_some()
     }
 
     /// Encrypts a connection of a client.
@@ -218,80 +219,59 @@ pub fn client_config(
 
 impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PeerTls").field(&self.0.files).finish()
+        f.debug_tuple("PeerTls").field(&self.0.sources).finish()
     }
 }
 
 impl fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ServerTls").field(&self.0.files).finish()
+        f.debug_tuple("ServerTls").field(&self.0.sources).finish()
     }
 }
 
-type Load<T> = fn(&TlsFiles, Option<&Path>) -> Result<T, TlsError>;
+/// Fails if the certificate in a file has expired, or is not valid yet.
+pub(crate) fn check_dates(file: &Path) -> Result<(), TlsError> {
+    use CertificateError::{ExpiredContext, NotValidYetContext};
 
-/// Value from files, which is updated when they change.
-struct Reloaded<T> {
-    files: TlsFiles,
-    authorities: Option<PathBuf>,
-    load: Load<T>,
-    state: Mutex<(Stamps, T)>,
+    match check(&read_certificates(file)?, &RootCertStore::empty()) {
+        Err(
+            error @ Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }),
+        ) => Err(TlsError::new(file, explain(&error))),
+        _ => Ok(()),
+    }
 }
 
-/// Size, inode (zero on Windows) and time of the last change of each file.
-type Stamps = Vec<Option<(u64, u64, i128)>>;
-
-impl<T: Clone> Reloaded<T> {
-    fn open(
-        files: TlsFiles,
-        authorities: Option<PathBuf>,
-        load: Load<T>,
-    ) -> Result<Arc<Self>, TlsError> {
-        let stamps = stamps(&files, authorities.as_deref());
-        let state = Mutex::new((stamps, load(&files, authorities.as_deref())?));
-        Ok(Arc::new(Self {
-            files,
-            authorities,
-            load,
-            state,
-        }))
-    }
-
-    /// Returns the value. If the new files are invalid, for example because only one of them was replaced so far, the
-    /// former value stays in use.
-    fn current(&self) -> T {
-        let authorities = self.authorities.as_deref();
-        let mut state = lock(&self.state);
-        let stamps = stamps(&self.files, authorities);
-        if stamps != state.0 {
-            state.0 = stamps;
-            match (self.load)(&self.files, authorities) {
-                Ok(value) => {
-                    tracing::info!(cert = %self.files.cert.display(), "certificates were read again");
-                    state.1 = value;
-                }
-                Err(error) => tracing::error!(%error, "the former certificates stay in use"),
-            }
+/// Returns the first expiry among the certificates in a file, in seconds since 1970.
+pub(crate) fn first_expiry(file: &Path) -> Option<u64> {
+    // The library names the date only in an error, and it checks the date before anything else.
+    let end_of_time = UnixTime::since_unix_epoch(Duration::MAX);
+    let nobody = RootCertStore::empty();
+    let expiry = |der: &CertificateDer<'_>| {
+        let parsed = ParsedCertificate::try_from(der).ok()?;
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], end_of_time, &[]) {
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
+                not_after, ..
+            })) => Some(not_after.as_secs()),
+            _ => None,
         }
-        state.1.clone()
-    }
+    };
+    read_certificates(file)
+        .ok()?
+        .iter()
+        .filter_map(expiry)
+        .min()
 }
 
-fn stamps(files: &TlsFiles, authorities: Option<&Path>) -> Stamps {
-    let stamp = |path: &Path| {
-        let data = std::fs::metadata(path).ok()?;
-        #[cfg(unix)]
-        let changed = i128::from(data.ctime()) << 32 | i128::from(data.ctime_nsec());
-        #[cfg(unix)]
-        return Some((data.len(), data.ino(), changed));
-        #[cfg(windows)]
-        return Some((data.len(), 0, data.last_write_time().into()));
+/// Answers a peer that begins with TLS in plain text. A peer cannot tell a member without TLS from
+/// one that restarts if both just close the connection.
+pub(crate) async fn decline(wire: &mut Wire) {
+    let answer = async {
+        wire.write.write_all(b"no TLS here\n").await?;
+        wire.write.shutdown().await?;
+        // Closing a socket with unread data could destroy the answer.
+        copy(&mut wire.read, &mut sink()).await
     };
-    [Some(&*files.cert), Some(&*files.key), authorities]
-        .into_iter()
-        .flatten()
-        .map(stamp)
-        .collect()
+    let _ = timeout(REASON_MAX, answer).await;
 }
 
 /// Certificate with its key.
@@ -424,7 +404,9 @@ fn explain(error: &Error) -> String {
         ) => "none of the authorities has signed the certificate".to_owned(),
         Error::InconsistentKeys(_) => "the key does not belong to the certificate".to_owned(),
         Error::NoCertificatesPresented => "the other side shows no certificate".to_owned(),
-        Error::AlertReceived(alert) => format!("the other side refuses: {alert:?}"),
+        Error::AlertReceived(alert) => {
+            format!("the other side refuses: {alert:?}: check the certificates and authorities")
+        }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the other side does not use TLS".to_owned()
         }

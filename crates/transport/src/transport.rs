@@ -253,6 +253,12 @@ impl Transport {
             .collect()
     }
 
+    /// Describes up to 16 handshakes that keep failing because of a certificate, a version or a
+    /// [refusal](Verdict::refusal) of the verifier. Each is listed until 3 s after its last attempt.
+    pub fn refusals(&self) -> Vec<String> {
+        self.shared.refusals.lasting()
+    }
+
     /// Returns `true` if the connection to `peer` on `lane` is open.
     pub fn is_connected(&self, peer: NodeId, lane: Lane) -> bool {
         self.shared

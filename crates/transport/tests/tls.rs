@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::authority::Authority;
 use crate::common::*;
 use quorate_core::NodeId;
 use quorate_transport::{
-    HandshakeError, LinkError, Network, PeerTls, ServerTls, TlsFiles, Transport, TransportConfig,
+    ClientTls, HandshakeError, LinkError, Network, PeerTls, ServerTls, TlsFiles, Transport,
+    TransportConfig,
 };
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 
@@ -72,6 +74,10 @@ async fn a_member_of_another_authority_is_refused_until_its_files_are_replaced()
     let (b, _incoming) = Transport::bind(stranger).await.unwrap();
     a.set_peer(NodeId(2), b.address());
     refused(&a, "none of the authorities").await;
+    for side in [&a, &b] {
+        let is_listed = || side.refusals().concat().contains("certificate");
+        until("both sides list the refusal", is_listed).await;
+    }
     b.set_peer(NodeId(1), a.address());
     refused(&b, "none of the authorities").await;
 
@@ -95,7 +101,7 @@ async fn plain_and_encrypted_members_hear_why_they_do_not_meet() {
     let (b, _incoming) = Transport::bind(config(2)).await.unwrap();
     a.set_peer(NodeId(2), b.address());
     b.set_peer(NodeId(1), a.address());
-    refused(&a, "may not use TLS").await;
+    refused(&a, "does not use TLS").await;
     refused(&b, "this member does not").await;
 }
 
@@ -154,4 +160,55 @@ fn unusable_files_are_refused_with_the_reason() {
     let other = open(&Authority::new(), &one).unwrap_err();
     assert!(other.contains("none of the authorities"), "{other}");
     ServerTls::open(one, None).unwrap();
+}
+
+#[tokio::test]
+async fn a_peer_that_closes_at_once_is_no_problem_of_tls() {
+    // A host does that while it reads its journal.
+    let starting = quorate_transport::Port::open(config(2), None)
+        .await
+        .unwrap();
+    let (a, _incoming) = Transport::bind(member(&Authority::new(), 1)).await.unwrap();
+    a.set_peer(NodeId(2), starting.address());
+    let error = || a.links()[0].outgoing.last_error.clone();
+    until("a plain failure", || {
+        matches!(error(), Some(LinkError::Handshake(HandshakeError::Io(_))))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_refused_certificate_is_taken_once_it_is_valid_and_the_expiry_follows() {
+    let authority = Authority::new();
+    let sign = |begins, ends| {
+        authority.sign("own", |params| {
+            params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(begins);
+            params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(ends);
+        })
+    };
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let server = ServerTls::open(sign(0, now + 1000), None).unwrap();
+    sign(now + 1000, now + 2000);
+    assert_eq!(server.expiry().own, Some(now + 1000));
+    sign(now + 2, now + 3000);
+    until("it is taken", || server.expiry().own == Some(now + 3000)).await;
+}
+
+#[tokio::test]
+async fn a_client_takes_a_new_certificate_only_if_it_is_valid() {
+    let authority = Authority::new();
+    let expired = |params: &mut CertificateParams| params.not_after = date_time_ymd(2020, 1, 1);
+    let server = ServerTls::open(authority.sign("server", any), Some(authority.path())).unwrap();
+    let client = ClientTls::open(&authority.path(), Some(&authority.sign("own", expired))).unwrap();
+    let is_accepted = async || {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::join!(server.accept(far), client.connect("127.0.0.1:1", near))
+            .0
+            .is_ok()
+    };
+    assert!(!is_accepted().await);
+    authority.sign("own", any);
+    assert!(is_accepted().await);
+    authority.sign("own", expired);
+    assert!(is_accepted().await);
 }

@@ -1,0 +1,177 @@
+//! Look-ups of host names, which may take far longer than a connection does.
+
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::time::Duration;
+
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+
+/// Time after which the last answer takes the place of one that has not arrived.
+const LAST_ANSWER_AFTER: Duration = Duration::from_millis(200);
+/// Time after which an attempt without any answer fails. The next attempt waits for the same one.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Answer = io::Result<Vec<SocketAddr>>;
+
+/// Resolver for the attempts to connect to one peer.
+///
+/// A look-up outlives the attempt that has begun it, so that a slow answer is not lost.
+#[derive(Debug, Default)]
+pub struct Resolver {
+    address: String,
+    last: Vec<SocketAddr>,
+    pending: Option<JoinHandle<Answer>>,
+}
+
+impl Resolver {
+    /// Returns the sockets for `host:port`. Nothing is lost if the future is dropped.
+    ///
+    /// # Errors
+    /// If the name is unknown, or no answer arrives within 30 s.
+    pub async fn resolve(&mut self, address: &str) -> Answer {
+        let begin = |address: String| spawn_blocking(move || look_up(&address));
+        self.resolve_with(address, begin).await
+    }
+
+    async fn resolve_with(
+        &mut self,
+        address: &str,
+        begin: impl FnOnce(String) -> JoinHandle<Answer>,
+    ) -> Answer {
+        if let Ok(socket) = address.parse() {
+            return Ok(vec![socket]);
+        }
+        if self.address != address {
+            *self = Self::default();
+            address.clone_into(&mut self.address);
+        }
+        let pending = self
+            .pending
+            .get_or_insert_with(|| begin(address.to_owned()));
+        let answer = if self.last.is_empty() {
+            timeout(FIRST_ANSWER_TIMEOUT, pending).await?
+        } else if let Ok(answer) = timeout(LAST_ANSWER_AFTER, pending).await {
+            answer
+        } else {
+            // Empty members rely on being dialled about once a second.
+            return Ok(self.last.clone());
+        };
+        self.pending = None;
+        self.last.clear();
+        self.last = answer??;
+        Ok(self.last.clone())
+    }
+}
+
+fn look_up(address: &str) -> Answer {
+    let unknown = |error| io::Error::new(ErrorKind::AddrNotAvailable, error);
+    Ok(address.to_socket_addrs().map_err(unknown)?.collect())
+}
+
+/// Checks that a host does not listen on loopback by accident. Blocks on the name server.
+///
+/// Debian, for one, gives a machine's own name the address 127.0.1.1. `address` is `None` if nobody
+/// has chosen one, and the host takes loopback for that reason. Logs a warning with the `advice` if
+/// the `seeds` may all be on this machine.
+///
+/// # Errors
+/// A message with the `advice`, if a seed is on another machine.
+pub fn check_loopback(address: Option<&str>, seeds: &[String], advice: &str) -> Result<(), String> {
+    let is_local = |socket: &SocketAddr| UdpSocket::bind((socket.ip(), 0)).is_ok();
+    let found = judge_loopback(address, seeds, look_up, is_local);
+    if let Some(why) = found.map_err(|why| format!("{why}: {advice}"))? {
+        tracing::warn!("{why}: {advice}");
+    }
+    Ok(())
+}
+
+/// Returns the reason for a warning, or fails with the reason for which the host cannot work.
+fn judge_loopback(
+    address: Option<&str>,
+    seeds: &[String],
+    look_up: impl Fn(&str) -> Answer,
+    is_local: impl Fn(&SocketAddr) -> bool,
+) -> Result<Option<String>, String> {
+    let is_loopback = |socket: &SocketAddr| socket.ip().is_loopback();
+    let names_loopback = |address: &str| {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        host.rsplit('.').next() == Some("localhost")
+            || address.parse().as_ref().is_ok_and(is_loopback)
+    };
+    // A listener takes the first socket.
+    let means_loopback =
+        |address| look_up(address).is_ok_and(|all| all.first().is_some_and(is_loopback));
+    let cause = match address {
+        Some(address) if !names_loopback(address) && means_loopback(address) => {
+            format!("{address} means loopback on this machine")
+        }
+        None if !seeds.iter().all(|seed| names_loopback(seed)) => {
+            "this host has no address, and takes one on loopback".to_owned()
+        }
+        _ => return Ok(None),
+    };
+    let is_near = |socket: &SocketAddr| is_loopback(socket) || is_local(socket);
+    let is_remote = |seed: &&String| look_up(seed).is_ok_and(|all| !all.iter().any(is_near));
+    match seeds.iter().find(is_remote) {
+        Some(seed) => Err(format!("{cause}, where {seed} cannot reach this host")),
+        None => Ok(Some(format!(
+            "{cause}, where no other machine reaches this host"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_answer_outlives_its_attempt_and_serves_until_the_next_one() {
+        let sockets = |port| vec![SocketAddr::from(([127, 0, 0, 1], port))];
+        let slow = |port| {
+            move |_| {
+                tokio::spawn(async move {
+                    sleep(Duration::from_secs(5)).await;
+                    Ok(sockets(port))
+                })
+            }
+        };
+        let mut resolver = Resolver::default();
+        let mut attempt = async |address, port| {
+            let answer = resolver.resolve_with(address, slow(port));
+            timeout(Duration::from_secs(3), answer).await.ok()?.ok()
+        };
+        assert_eq!(attempt("a:1", 1).await, None);
+        assert_eq!(attempt("a:1", 2).await, Some(sockets(1)));
+        let began = Instant::now();
+        assert_eq!(attempt("a:1", 3).await, Some(sockets(1)));
+        assert_eq!(began.elapsed(), LAST_ANSWER_AFTER);
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(attempt("a:1", 4).await, Some(sockets(3)));
+        assert_eq!(attempt("b:1", 5).await, None, "another name");
+    }
+
+    #[test]
+    fn loopback_that_nobody_chose_is_refused_beside_a_remote_seed() {
+        let look_up = |address: &str| match address {
+            "own:1" | "localhost:1" => Ok(vec![([127, 0, 1, 1], 1).into()]),
+            "far:1" => Ok(vec![([192, 0, 2, 1], 1).into()]),
+            _ => Err(ErrorKind::AddrNotAvailable.into()),
+        };
+        let warns = |address, seed: &str| {
+            let found = judge_loopback(address, &[seed.to_owned()], look_up, |_| false);
+            found.map(|warning| warning.is_some()).ok()
+        };
+        for accident in [Some("own:1"), None] {
+            assert_eq!(warns(accident, "far:1"), None);
+            assert_eq!(warns(accident, "late:1"), Some(true));
+            assert_eq!(warns(accident, "own:1"), Some(true));
+        }
+        for chosen in ["localhost:1", "127.0.0.1:1", "far:1"] {
+            assert_eq!(warns(Some(chosen), "far:1"), Some(false));
+        }
+        assert_eq!(warns(None, "[::1]:1"), Some(false));
+    }
+}
