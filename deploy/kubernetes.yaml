@@ -1,5 +1,6 @@
 # A cluster that manages itself. Pod quorate-N is host N + 1. The first start waits until the first three run.
 # After a lost volume, a pod gets its data back from the others.
+# Once the cluster exists, add --join-only, so that pods which lose their volumes found no second one.
 #
 # To grow, raise `replicas`: the data spreads over all pods, with three copies of each key. That
 # needs clients of Redis Cluster, such as `redis-cli -c`, which reach each pod by its name.
@@ -76,7 +77,7 @@ spec:
           args:
             - >-
               exec quorate-kv --id $(( ${HOSTNAME##*-} + 1 )) --data /data/member --cluster-name quorate ${ZONE:+--zone $ZONE}
-              --seeds 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001
+              --seeds 1=quorate-0.quorate:18001,2=quorate-1.quorate:18001,3=quorate-2.quorate:18001 --reuse-id
               --client-addr 0.0.0.0:17001 --peer-addr 0.0.0.0:18001 --metrics-addr 0.0.0.0:19001
               --address $HOSTNAME.quorate:18001 --announce-addr $HOSTNAME.quorate.$NAMESPACE.svc:17001
               --redis-cluster

@@ -23,6 +23,8 @@ pub struct Local {
     pub copies: BTreeMap<CopyId, CopyState>,
     /// Names of the logs whose backups this process is importing.
     pub imports: BTreeSet<String>,
+    /// Descriptions of the connections with other hosts that either side keeps refusing.
+    pub refusals: BTreeSet<String>,
 }
 
 /// Copy of a log on one host.

@@ -20,6 +20,17 @@ pub(crate) enum Message {
     Call(Call),
     /// Copies that the catalog with this serial number gives the receiver, whose own is older.
     Later(u64, BTreeSet<CopyId>),
+    /// Answer to a report or a call from another cluster.
+    Refusal(Identity),
+}
+
+/// Marks by which the hosts of different clusters tell each other apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    /// History of the catalog. `None` for an empty host.
+    pub(crate) cluster: Option<u64>,
+    /// Hash of the name of the cluster. The name itself would let the receiver join.
+    pub(crate) name_hash: Option<u64>,
 }
 
 /// Everything that a host tells the others about itself, twice a second.
@@ -61,6 +72,10 @@ pub(crate) struct Details {
     pub(crate) hints: BTreeMap<CopyId, u32>,
     /// Stopping hosts to which it passes no lead any more.
     pub(crate) noted_stops: BTreeSet<NodeId>,
+    /// `true` if it is empty, and asks to join even if its id was removed.
+    pub(crate) reuses_id: bool,
+    /// Descriptions of the hosts that it refuses, or that refuse it.
+    pub(crate) refusals: BTreeSet<String>,
 }
 
 /// Step of a planned stop.
@@ -238,6 +253,22 @@ pub(crate) enum Verdict {
 }
 
 impl Message {
+    /// Returns the cluster from which the message comes, if it says so.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        match self {
+            Self::Report(_, report) | Self::Relay(_, report) => Some(Identity {
+                cluster: report.cluster,
+                name_hash: report.cluster_name.as_deref().map(hash_name),
+            }),
+            Self::Call(call) => Some(Identity {
+                cluster: Some(call.cluster),
+                name_hash: call.name_hash,
+            }),
+            Self::Refusal(identity) => Some(*identity),
+            Self::Later(..) => None,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = append(self, Vec::new());
         if let Self::Report(_, report) | Self::Relay(_, report) = self
@@ -308,7 +339,12 @@ mod tests {
             serial: 4,
             verdict: Verdict::Member([(NodeId(1), "a".into())].into()),
         };
-        let golden: [(_, &[u8]); 3] = [
+        let identity = Identity {
+            cluster: Some(3),
+            name_hash: None,
+        };
+        let golden: [(_, &[u8]); 4] = [
+            (Message::Refusal(identity), b"\x04\x01\x03\0"),
             (
                 Message::Report(9, report.into()),
                 b"\0\x09\x01\x02\x01a\0\0\0\x01\x03\0\x04\0\0\x01\x08\0\0\0\x01\0\0\x04\x01\x05\x06\x01\x07\0",

@@ -10,6 +10,10 @@ use crate::catalog::HostRecord;
 /// Settings of the [`Keeper`](crate::Keeper) of one host.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub struct Settings {
     /// Id of this host.
     pub id: NodeId,
@@ -17,10 +21,15 @@ pub struct Settings {
     pub record: HostRecord,
     /// Hosts that found the cluster, or some present ones, with their addresses.
     pub seeds: BTreeMap<NodeId, String>,
-    /// Name that lets hosts without certificates join. Hosts with different names ignore each other.
+    /// Name that lets hosts without certificates join. Hosts with different names refuse each other.
     pub cluster_name: Option<String>,
     /// `true` if whoever reaches this host may join: it has a certificate, or is on this machine.
     pub trusts_peers: bool,
+    /// `true` if this host founds no cluster, even as a seed. Default: `false`.
+    pub only_joins: bool,
+    /// `true` if this host, while it is empty, asks to join although its id was removed. Default:
+    /// `false`.
+    pub reuses_id: bool,
     /// Kinds of state machine that the program knows.
     pub kinds: BTreeSet<String>,
     /// Time after which the copies of a silent host are replaced. Default: five minutes.
@@ -42,6 +51,8 @@ impl Settings {
             seeds,
             cluster_name: None,
             trusts_peers: false,
+            only_joins: false,
+            reuses_id: false,
             kinds: BTreeSet::new(),
             replace_after: Duration::from_secs(300),
             is_embedded: false,

@@ -85,7 +85,9 @@ pub(crate) fn warn_of_minority(settings: &Settings, given: &Founders, voters: &[
 }
 
 fn lets_minority_found(settings: &Settings, given: &Founders, voters: &[NodeId]) -> bool {
-    if !given.voters.contains(&settings.id) || !settings.may_create {
+    // Seeds listen for their cluster first, and need not be its voters.
+    let founds_at_once = settings.may_create && !settings.joins && !settings.has_seeds;
+    if !given.voters.contains(&settings.id) || !founds_at_once {
         return false;
     }
     let named = given.voters.len();

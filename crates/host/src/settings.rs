@@ -33,8 +33,12 @@ pub struct Settings {
     /// names, and any other goes on with the members that it knows. Default: `false`.
     pub joins: bool,
     /// `true` if the voters that the log names may be any present members. An empty member then joins
-    /// their cluster whoever has founded it, and listens for one before it founds. Default: `false`.
+    /// their cluster whoever has founded it, and listens for one before it founds. A member with a
+    /// history goes on with its recorded founders. Default: `false`.
     pub has_seeds: bool,
+    /// `false` if an empty member founds nothing, even with all founders. A restored directory is
+    /// not empty. Default: `true`.
+    pub may_found: bool,
     /// Quiet time after which the log [rests](quorate_core::Replica::rest_after). Default: never.
     pub rests_after: Option<Duration>,
     /// `false` if a sole founder founds at once although it `repairs`.
@@ -57,6 +61,7 @@ impl Settings {
             learns_cluster: false,
             joins: false,
             has_seeds: false,
+            may_found: true,
             rests_after: None,
             listens: true,
         }

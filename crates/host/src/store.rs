@@ -158,7 +158,8 @@ impl<D: Disk> Store<D> {
         let id = self.settings.id;
         let configured = L::member_id(&mut log, id);
         let recorded = self.files.as_ref().and_then(|all| all.founders.founders());
-        if self.settings.joins {
+        let has_history = recorded.is_some() && !self.record.is_blank();
+        if self.settings.joins || (self.settings.has_seeds && has_history) {
             let is_empty = self.last() == Mark::ZERO;
             founders::join::<L>(id, &mut log, recorded, is_empty);
         }

@@ -99,26 +99,41 @@ fn is_for_host(file: &Path, host: &str) -> Option<bool> {
     Some(verify_server_name(&first, &host).is_ok())
 }
 
-/// Returns the first expiry among the certificates in a file, in seconds since 1970.
-#[cfg(feature = "metrics")]
-pub(crate) fn expiry(file: &Path) -> Option<u64> {
-    use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor as verify;
-    use tokio_rustls::rustls::pki_types::UnixTime;
-    use tokio_rustls::rustls::{CertificateError, Error, RootCertStore};
-    let text = std::fs::read_to_string(file).ok()?.replace('\u{feff}', "");
-    // The library names the date only in an error, and it checks the date before anything else.
-    let end_of_time = UnixTime::since_unix_epoch(std::time::Duration::MAX);
-    let expiry = |der: CertificateDer<'_>| {
-        let parsed = ParsedCertificate::try_from(&der).ok()?;
-        match verify(&parsed, &RootCertStore::empty(), &[], end_of_time, &[]) {
-            Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
-                not_after, ..
-            })) => Some(not_after.as_secs()),
-            _ => None,
+/// Certificates that both ports use.
+#[derive(Clone)]
+#[cfg_attr(
+    not(feature = "metrics"),
+    allow(dead_code, reason = "only the metrics ask")
+)]
+pub(crate) struct InUse {
+    clients: Option<ServerTls>,
+    network: Network,
+}
+
+impl InUse {
+    pub(crate) fn new(clients: Option<&ForClients>, network: &Network) -> Self {
+        Self {
+            clients: clients.map(|tls| tls.0.clone()),
+            network: network.clone(),
         }
-    };
-    let all = CertificateDer::pem_slice_iter(text.as_bytes());
-    all.flatten().filter_map(expiry).min()
+    }
+
+    /// Returns each setting with its first expiry, in seconds since 1970. Blocks on the disk.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn expiries(&self) -> Vec<(&'static str, Option<u64>)> {
+        let mut all = Vec::new();
+        if let Some(expiry) = self.clients.as_ref().map(ServerTls::expiry) {
+            all.extend([("tls-cert", expiry.own), ("tls-ca", expiry.authorities)]);
+        }
+        if let Network::Tls(tls) = &self.network {
+            let expiry = tls.expiry();
+            all.extend([
+                ("peer-tls-cert", expiry.own),
+                ("peer-tls-ca", expiry.authorities),
+            ]);
+        }
+        all
+    }
 }
 
 fn host(address: &str) -> &str {

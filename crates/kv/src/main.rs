@@ -32,7 +32,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use certificates::ForClients;
+use certificates::{ForClients, InUse};
 use logging::Logging;
 
 /// Snapshots are read and freed on another thread while commands are applied. With the C library's allocator, the two
@@ -42,8 +42,10 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Time limit for remaining tasks at the end of the process.
 const EXIT_GRACE: Duration = Duration::from_millis(200);
-const REMOVED: &str =
-    "this host was removed from the cluster: order QUORATE ADD, or give an empty one a new id";
+/// Time for which a start waits for the names that it needs in order to listen.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(60);
+const REMOVED: &str = "this host was removed from the cluster: order QUORATE ADD, or give an empty \
+                       one a new id or --reuse-id";
 
 /// Time for sending an answer, beyond the time limit of its request.
 const ANSWER_GRACE: Duration = Duration::from_millis(100);
@@ -127,7 +129,9 @@ struct Surroundings {
 
 /// Reads the settings, the users and the certificates, and starts the log output.
 fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
-    let all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
+    let mut all = ProcessOptions::gather().map_err(|error| End::new(78, error))?;
+    all.await_names(NAMES_TIMEOUT)
+        .map_err(|why| End::new(69, why))?;
     let options = &all.member;
     let mut settings = Settings::new(options).map_err(|error| End::new(78, error))?;
     let cluster = all
@@ -138,6 +142,7 @@ fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
     let logging = Logging::start(options.log.as_deref().unwrap_or("info"))?;
     let verifies_clients = tls.as_ref().is_some_and(ForClients::verifies_clients);
     access::warn_of_open_ports(&settings, users.is_some() || verifies_clients);
+    start::check_loopback(&settings)?;
     let announced = all.announce_addr.as_ref().map(|text| {
         let invalid = |error| End::new(78, format_args!("--announce-addr {text}: {error}"));
         text.parse().map_err(invalid)
@@ -145,7 +150,7 @@ fn prepare() -> Result<(Options, Settings, Surroundings, Logging), End> {
     let surroundings = Surroundings {
         announced: announced.transpose()?,
         cluster,
-        metrics: metrics::Endpoint::of(options),
+        metrics: metrics::Endpoint::of(options, InUse::new(tls.as_ref(), &settings.node.network)),
         users,
         tls,
         max_memory: all.max_memory,
@@ -178,7 +183,7 @@ async fn run(
     raise_descriptor_limit();
     let disk = SyncDelay::default();
     let (host, node) = tokio::select! {
-        started = start::start(options, settings, &disk, surroundings.cluster.manages) => started?,
+        started = start::start(options, settings, &disk, &surroundings.cluster) => started?,
         // Nothing is lost: a start can be cut off anywhere, and a repair is repeated.
         name = signals.next() => {
             tracing::info!("{name}: stopping before the data is read");

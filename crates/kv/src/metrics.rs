@@ -8,6 +8,7 @@ use quorate_node::{Host, Node};
 use tokio::net::TcpListener;
 
 use crate::End;
+use crate::certificates::InUse;
 
 /// Address and sources of the metrics.
 pub(crate) struct Endpoint {
@@ -16,11 +17,16 @@ pub(crate) struct Endpoint {
     required: bool,
     #[cfg(feature = "metrics")]
     options: Options,
+    #[cfg_attr(
+        not(feature = "metrics"),
+        allow(dead_code, reason = "only the metrics ask")
+    )]
+    certificates: InUse,
 }
 
 impl Endpoint {
     /// Returns the address in these options, or the default one. `None` if metrics are off.
-    pub(crate) fn of(options: &Options) -> Option<Self> {
+    pub(crate) fn of(options: &Options, certificates: InUse) -> Option<Self> {
         let port = options.id.unwrap_or_default().saturating_add(19_000);
         let default = || format!("127.0.0.1:{port}");
         let given = options.metrics_addr.clone();
@@ -31,6 +37,7 @@ impl Endpoint {
             required,
             #[cfg(feature = "metrics")]
             options: options.clone(),
+            certificates,
         })
     }
 
@@ -46,21 +53,28 @@ impl Endpoint {
             address,
             required,
             options,
+            certificates,
         } = self;
         match TcpListener::bind(address).await {
             Ok(listener) => {
                 tracing::info!(address, "metrics");
-                let sources = (node.clone(), server.clone(), options.clone());
+                let sources = (
+                    node.clone(),
+                    server.clone(),
+                    options.clone(),
+                    certificates.clone(),
+                );
                 let (first, host) = (node.clone(), host.cloned());
                 let logs = {
                     let server = server.clone();
                     move || crate::shard_metrics::counted_logs(first.clone(), server.clone())
                 };
                 let more = move || {
-                    let (node, server, options) = sources.clone();
+                    let (node, server, options, certificates) = sources.clone();
                     let host = host.clone();
                     async move {
-                        let files = tokio::task::spawn_blocking(move || of_files(&options));
+                        let files =
+                            tokio::task::spawn_blocking(move || of_files(&options, &certificates));
                         let text = server.text(&node).await + &files.await.unwrap_or_default();
                         let text = text + &crate::logging::metrics();
                         match host {
@@ -99,7 +113,9 @@ impl Endpoint {
         _: Option<&Host>,
         _: &ServerMetrics,
     ) -> Result<(), End> {
-        let Self { address, required } = self;
+        let Self {
+            address, required, ..
+        } = self;
         let why = format!(
             "--metrics-addr {address}: this program was built without metrics; build quorate-kv with its feature 'metrics'"
         );
@@ -113,7 +129,7 @@ impl Endpoint {
 
 /// Returns the metrics of the data directory and of the certificates. Blocks on the disk.
 #[cfg(feature = "metrics")]
-fn of_files(options: &Options) -> String {
+fn of_files(options: &Options, certificates: &InUse) -> String {
     use std::fmt::Write;
     let files = (options.data.iter())
         .flat_map(|dir| [dir.clone(), dir.join(crate::tools::LOGS)])
@@ -128,16 +144,11 @@ fn of_files(options: &Options) -> String {
         "# HELP quorate_disk_used_bytes Size of the files in the data directory\n\
          # TYPE quorate_disk_used_bytes gauge\n\
          quorate_disk_used_bytes {bytes}\n\
-         # HELP {name} First expiry among the certificates in a file, in seconds since 1970\n\
+         # HELP {name} First expiry among the certificates in use, in seconds since 1970\n\
          # TYPE {name} gauge\n"
     );
-    for (setting, file) in [
-        ("tls-cert", &options.tls_cert),
-        ("tls-ca", &options.tls_ca),
-        ("peer-tls-cert", &options.peer_tls_cert),
-        ("peer-tls-ca", &options.peer_tls_ca),
-    ] {
-        if let Some(expiry) = file.as_deref().and_then(crate::certificates::expiry) {
+    for (setting, expiry) in certificates.expiries() {
+        if let Some(expiry) = expiry {
             let _ = writeln!(text, "{name}{{setting=\"{setting}\"}} {expiry}");
         }
     }

@@ -44,9 +44,19 @@ pub(crate) fn network(options: &Options, _: &str) -> Result<Network, End> {
         .map(|()| Network::Sockets)
 }
 
-#[cfg(feature = "metrics")]
-pub(crate) const fn expiry(_: &Path) -> Option<u64> {
-    None
+#[derive(Clone)]
+pub(crate) struct InUse;
+
+impl InUse {
+    pub(crate) const fn new(_: Option<&ForClients>, _: &Network) -> Self {
+        Self
+    }
+
+    #[cfg(feature = "metrics")]
+    #[allow(clippy::unused_self, reason = "the other version has certificates")]
+    pub(crate) const fn expiries(&self) -> Vec<(&'static str, Option<u64>)> {
+        Vec::new()
+    }
 }
 
 pub(crate) enum ToServer {}

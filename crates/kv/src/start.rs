@@ -4,6 +4,7 @@ use quorate_core::{NodeId, Policy, ReplicatedLog, ReplicationMode};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig as Protocol, Options, Settings};
+use quorate_kv::server::ClusterOptions;
 use quorate_node::{Host, HostConfig, HostError, LogConfig, Node};
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
@@ -12,17 +13,28 @@ use quorate_replication::{Linked, LinkedConfig};
 
 use crate::End;
 
+/// Fails if a name makes the host listen on loopback, out of the reach of its peers.
+pub(crate) fn check_loopback(settings: &Settings) -> Result<(), End> {
+    let listen = &settings.node.listen;
+    let peers: Vec<_> = settings.node.peers.values().cloned().collect();
+    let port = listen.rsplit(':').next().unwrap_or_default();
+    let advice = format!("set --peer-addr to an IP address, such as 0.0.0.0:{port}");
+    quorate_transport::check_loopback(Some(listen), &peers, &advice)
+        .map_err(|why| End::new(78, why))
+}
+
 /// Starts the host and its first log, which the host repairs as far as it may.
 pub(crate) async fn start(
     options: &Options,
     settings: &Settings,
     disk: &SyncDelay,
-    has_seeds: bool,
+    cluster: &ClusterOptions,
 ) -> Result<(Host, Node<KvStore>), End> {
     let mut config = HostConfig::from(settings.node.clone())
         .repair(options.repair.unwrap_or(false))
         .learns_cluster(options.cluster.is_none())
-        .has_seeds(has_seeds);
+        .has_seeds(cluster.manages)
+        .join_only(cluster.only_joins);
     if settings.server.allow_faults {
         config = config.delay_syncs(disk.clone());
     }

@@ -155,6 +155,7 @@ impl Keeper {
         let is_unrecorded = log.history == Some(Log::UNRECORDED);
         kept.is_of_history = state.history.is_some_and(|it| log.has_history(it));
         kept.serves = kept.is_of_history && !log.is_restoring && self.is_informed;
+        kept.serves &= !self.refusals.is_superseded;
         // A copy in memory may not know that it has lost everything, but its members are gone, too.
         let known = if is_unrecorded {
             state.status.last

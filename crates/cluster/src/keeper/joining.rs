@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Policy};
 
@@ -13,6 +14,8 @@ use crate::view::thresholds::SILENCE;
 
 /// Largest number of hosts that wait to be added. Further ones get no answer until some have gone.
 const OUTSIDERS_MAX: usize = 2 * Catalog::HOSTS_MAX;
+/// Time for which a host waits without a warning, because the others may still be starting.
+const STARTING: Duration = Duration::from_secs(60);
 
 /// Knowledge about the hosts that are not in the cluster yet, which may include this one.
 #[derive(Debug, Default)]
@@ -23,6 +26,12 @@ pub(super) struct Joining {
     founds: bool,
     /// Voters of the catalog, as a member has named them to this host.
     pub(super) invitation: Option<BTreeMap<NodeId, String>>,
+    /// Serial number of the latest catalog from which an invitation has come.
+    invited_at: u64,
+    /// `true` once this host has had the files of any log.
+    has_files: bool,
+    /// Last reason for a wait that was logged.
+    logged: Option<String>,
     /// Reason for which a member has not added this host.
     refusal: Option<String>,
     /// Reason for which this host has no confirmed catalog.
@@ -37,12 +46,18 @@ impl Keeper {
         let (own, now) = (local.copies.get(&CopyId::CATALOG), self.now());
         (self.joining.outsiders).retain(|_, (at, _)| now.since(*at) < SILENCE);
         let waits_for = self.explain_wait(own.and_then(|it| it.failure.as_deref()));
-        let is_news = waits_for != self.joining.waits_for;
-        if let Some(why) = waits_for.as_ref().filter(|_| is_news)
-            && now.since(self.began) >= LISTENING + SILENCE
+        let is_refused = self.cluster.is_none()
+            && self.joining.invitation.is_none()
+            && self.joining.refusal.is_some();
+        let usual = if is_refused { 2 * LISTENING } else { STARTING };
+        if let Some(why) = &waits_for
+            && waits_for != self.joining.logged
+            && now.since(self.began) >= usual
         {
             tracing::warn!("{why}");
+            self.joining.logged.clone_from(&waits_for);
         }
+        self.joining.has_files |= local.copies.values().any(|copy| copy.is_stored);
         self.joining.waits_for = waits_for;
         if self.settings.is_embedded {
             return;
@@ -77,7 +92,7 @@ impl Keeper {
     pub(super) fn founders(&self) -> Vec<NodeId> {
         let seeds = &self.settings.seeds;
         let is_new = self.cluster.is_none() && !self.joining.knows_of_a_cluster;
-        let founds = is_new && seeds.contains_key(&self.id());
+        let founds = is_new && seeds.contains_key(&self.id()) && !self.settings.only_joins;
         seeds.keys().copied().filter(|_| founds).collect()
     }
 
@@ -122,29 +137,43 @@ impl Keeper {
                  directory is an older copy, start it on an empty one"
             )
         } else if self.cluster.is_some() || self.joining.invitation.is_some() {
-            "this host waits for a quorum of the catalog. Hosts of another cluster ignore it"
-                .to_owned()
+            "this host waits for a quorum of the catalog".to_owned()
         } else if let Some(why) = &self.joining.refusal {
             format!("this host waits to be added: {why}")
         } else if let Some(seed) = missing.first() {
             format!("this host is empty, and waits for seed {seed} to start with the same seeds")
-        } else {
-            "this host is empty, and waits for a call from its cluster. Hosts with another cluster \
-             name ignore it"
+        } else if self.settings.only_joins {
+            "this host is empty, and waits for a call from its cluster. To found a new one, start \
+             the seeds without the setting join-only"
                 .to_owned()
+        } else {
+            "this host is empty, and waits for a call from its cluster".to_owned()
         })
     }
 
-    /// Returns `true` if this host and one with that hash of a name are not in different clusters.
-    pub(super) fn shares_name(&self, hash: Option<u64>) -> bool {
-        let own = self.settings.cluster_name.as_deref().map(hash_name);
-        own.zip(hash).is_none_or(|(own, theirs)| own == theirs)
+    /// Returns `true` if this host asks to join even if its id was removed. It asks only until it is
+    /// invited, so that a later removal holds.
+    pub(super) const fn reuses_id(&self) -> bool {
+        let is_empty = self.cluster.is_none() && !self.joining.has_files;
+        self.settings.reuses_id && is_empty && self.joining.invitation.is_none()
+    }
+
+    /// Returns `true` if an id is removed, but a log may still take its next host for the former.
+    fn is_still_listed(&self, host: NodeId) -> bool {
+        let catalog = &self.catalog;
+        let is_removed = catalog
+            .hosts
+            .get(&host)
+            .is_some_and(|known| known.state == HostState::Removed);
+        // The catalog removes a host only once none of the other logs lists it.
+        is_removed && self.configuration.contains(host)
     }
 
     /// Returns `true` if an empty host may take the id in its report.
     pub(super) fn may_join(&self, theirs: &Report) -> bool {
         let has_name = theirs.cluster_name.is_some() && self.settings.cluster_name.is_some();
         let known = self.catalog.hosts.get(&theirs.id);
+        let known = known.filter(|host| host.state != HostState::Removed);
         let is_in_place = known.is_some_and(|it| it.record.address == theirs.record.address);
         self.settings.trusts_peers || has_name || is_in_place
     }
@@ -159,11 +188,16 @@ impl Keeper {
 
     /// Proposes to add the empty hosts that may join.
     pub(super) fn admit(&mut self) {
-        let is_new = |theirs: &&Report| !self.catalog.hosts.contains_key(&theirs.id);
-        let new = self.joining.outsiders.values().map(|(_, it)| &**it);
-        let new = new.filter(is_new).filter(|it| self.refusal(it).is_none());
-        let admit = |it: &Report| Order::Admit(it.id, it.record.clone());
-        let orders: Vec<_> = new.filter(|_| self.is_confirmed()).map(admit).collect();
+        let admit = |theirs: &Report| match self.catalog.hosts.get(&theirs.id) {
+            _ if !self.is_confirmed() || self.refusal(theirs).is_some() => None,
+            None => Some(Order::Admit(theirs.id, theirs.record.clone())),
+            Some(host) if host.state == HostState::Removed && asks_for_reuse(theirs) => {
+                Some(Order::Add(theirs.id, theirs.record.clone()))
+            }
+            Some(_) => None,
+        };
+        let outsiders = self.joining.outsiders.values();
+        let orders: Vec<_> = outsiders.filter_map(|(_, theirs)| admit(theirs)).collect();
         for order in orders {
             self.order(order);
         }
@@ -172,7 +206,15 @@ impl Keeper {
     /// Returns the reason for which an empty host is not taken in without an operator.
     pub(super) fn refusal(&self, theirs: &Report) -> Option<String> {
         let is_member = self.catalog.state_of(theirs.id) != HostState::Removed;
-        if !self.may_join(theirs) || !(is_member || self.catalog.is_managed) {
+        if !is_member && self.catalog.hosts.contains_key(&theirs.id) && !asks_for_reuse(theirs) {
+            return Some(
+                "its id was removed: give it a new one, or the setting reuse-id".to_owned(),
+            );
+        } else if self.is_still_listed(theirs.id) {
+            return Some(
+                "the log of the catalog still lists the former host with its id".to_owned(),
+            );
+        } else if !self.may_join(theirs) || !(is_member || self.catalog.is_managed) {
             let address = theirs.record.address.escape_debug();
             return Some(format!(
                 "it has neither a certificate nor the name of the cluster: add it, at {address}"
@@ -194,10 +236,14 @@ impl Keeper {
         let verdict = match self.catalog.hosts.get(&host).map(|it| it.state) {
             // An operator may have added it again.
             _ if !self.is_confirmed() => waiting("the catalog has no quorum"),
-            Some(HostState::Removed) => Verdict::Removed,
+            Some(HostState::Removed) if !theirs.is_some_and(|theirs| asks_for_reuse(theirs)) => {
+                Verdict::Removed
+            }
             state => match theirs.and_then(|it| self.refusal(it)) {
                 Some(why) => Verdict::Waiting(why),
-                None if state.is_none() || theirs.is_none() => waiting("it is being added"),
+                None if matches!(state, None | Some(HostState::Removed)) || theirs.is_none() => {
+                    waiting("it is being added")
+                }
                 None => {
                     let voters = self.configuration.voters().into_iter();
                     Verdict::Member(voters.filter_map(address).collect())
@@ -213,14 +259,17 @@ impl Keeper {
     }
 
     pub(super) fn on_call(&mut self, call: Call) {
-        if !self.shares_name(call.name_hash) || self.cluster.is_some_and(|it| it != call.cluster) {
-            return;
-        }
         self.joining.knows_of_a_cluster = true;
         match call.verdict {
-            Verdict::Member(voters) => self.joining.invitation = Some(voters),
+            Verdict::Member(voters) => {
+                self.joining.invitation = Some(voters);
+                self.joining.invited_at = self.joining.invited_at.max(call.serial);
+            }
             Verdict::Waiting(why) => self.joining.refusal = Some(why),
-            Verdict::Removed if call.serial >= self.catalog.serial => {
+            // A removed seed is called before its request has arrived.
+            Verdict::Removed if self.reuses_id() => {}
+            // A caller that is behind may speak of the former host with this id.
+            Verdict::Removed if call.serial >= self.catalog.serial.max(self.joining.invited_at) => {
                 if !self.actions.iter().any(|it| matches!(it, Action::End)) {
                     self.actions.push(Action::End);
                 }
@@ -228,4 +277,11 @@ impl Keeper {
             Verdict::Removed => {}
         }
     }
+}
+
+fn asks_for_reuse(theirs: &Report) -> bool {
+    theirs
+        .details
+        .as_ref()
+        .is_some_and(|details| details.reuses_id)
 }

@@ -3,6 +3,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `joining.rs` | who founds the cluster, and who may join it |
+//! | `refusals.rs` | which hosts belong to another cluster |
 //! | `copies.rs` | which copies are opened, serve, and are deleted |
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
 //! | `follower.rs` | when a follower takes the lead |
@@ -16,6 +17,7 @@ mod joining;
 mod leader;
 mod members;
 mod progress;
+mod refusals;
 mod reports;
 mod stopping;
 #[cfg(test)]
@@ -30,6 +32,7 @@ use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
 
 use self::copies::Kept;
 use self::joining::Joining;
+use self::refusals::Refusals;
 use self::reports::Sent;
 use crate::catalog::{Catalog, CopyId, Order};
 use crate::driver::{Action, Local, LogState, Task};
@@ -81,6 +84,7 @@ pub struct Keeper {
     /// Serial number of the stored catalog.
     saved: u64,
     joining: Joining,
+    refusals: Refusals,
     copies: BTreeMap<CopyId, Kept>,
     /// Number of logs that this host is founding.
     foundings: usize,
@@ -137,6 +141,7 @@ impl Keeper {
             needs_read: now,
             pending: Pending::default(),
             joining: Joining::default(),
+            refusals: Refusals::default(),
             copies: BTreeMap::new(),
             foundings: 0,
             due: BTreeSet::new(),
@@ -162,6 +167,7 @@ impl Keeper {
         }
         self.heard.advance(clock.now, self.catalog.serial);
         (self.wall, self.is_busy) = (clock.wall, !self.is_confirmed());
+        self.review_refusals();
         self.join(local);
         let latest = self.heard.latest().map_or(0, |it| it.0);
         self.is_informed |= self.is_confirmed() || (self.has_listened() && self.obeys() >= latest);

@@ -10,7 +10,7 @@ use super::copies::Kept;
 use super::{Keeper, TICK};
 use crate::catalog::{CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
-use crate::report::{Condition, CopyReport, Details, Message, Report, hash_name};
+use crate::report::{Condition, CopyReport, Details, Message, Report};
 
 /// Longest time between two reports. One that differs from the last leaves sooner.
 const REPORT_EVERY: Duration = Duration::from_millis(450);
@@ -41,7 +41,7 @@ impl Sent {
 impl Keeper {
     /// Takes a message from the keeper of another host. The next turn returns what follows from it.
     pub fn receive(&mut self, now: Instant, from: NodeId, message: &[u8]) {
-        match Message::decode(message) {
+        match Message::decode(message).filter(|message| !self.refuses(now, from, message)) {
             Some(Message::Report(number, theirs)) if theirs.id == from => {
                 if self.on_report(now, number, &theirs, true) {
                     self.relay(number, theirs);
@@ -60,7 +60,7 @@ impl Keeper {
                     self.later = Some((serial, copies));
                 }
             }
-            Some(Message::Report(..)) | None => {}
+            Some(Message::Report(..) | Message::Refusal(_)) | None => {}
         }
     }
 
@@ -72,12 +72,7 @@ impl Keeper {
         theirs: &Arc<Report>,
         is_direct: bool,
     ) -> bool {
-        let is_foreign = self
-            .cluster
-            .zip(theirs.cluster)
-            .is_some_and(|(a, b)| a != b);
-        let name = theirs.cluster_name.as_deref().map(hash_name);
-        if is_foreign || !self.shares_name(name) || theirs.id == self.id() {
+        if theirs.id == self.id() {
             return false;
         }
         self.joining.knows_of_a_cluster |= theirs.cluster.is_some();
@@ -85,6 +80,9 @@ impl Keeper {
         let (is_empty, is_removed) = (theirs.cluster.is_none(), state == Some(HostState::Removed));
         if is_direct && (is_empty || is_removed) && self.cluster.is_some() {
             self.note_outsider(now, Arc::clone(theirs));
+        } else if is_direct {
+            // Its request to join must not outlast a removal that follows.
+            self.joining.outsiders.remove(&theirs.id);
         }
         let may_be_member = self.cluster.is_none() || (state.is_some() && self.may_join(theirs));
         let counts = !is_removed && (!is_empty || may_be_member);
@@ -247,6 +245,8 @@ impl Keeper {
                 phase: self.phase,
                 hints: hints.collect(),
                 noted_stops: self.noted_stops(),
+                reuses_id: self.reuses_id(),
+                refusals: self.reported_refusals(local),
             }),
         }
     }

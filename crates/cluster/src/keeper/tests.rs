@@ -1,5 +1,7 @@
 //! Tests of the decisions on copies and reports that simulated runs lack.
 
+mod joining;
+
 use quorate_core::{Durability, Epoch, Position, RoleKind, Status};
 
 use super::*;
@@ -258,7 +260,7 @@ fn only_a_present_catalog_of_the_own_cluster_ends_a_host() {
                 verdict,
             }),
         );
-        assert_eq!(matches!(bench.keeper.actions[..], [Action::End]), ends);
+        assert_eq!(matches!(bench.keeper.actions[..], [.., Action::End]), ends);
     }
 }
 

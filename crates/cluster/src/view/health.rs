@@ -1,6 +1,6 @@
 //! Health of a cluster: one function of the catalog and of what the hosts report.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 
 use quorate_core::{NodeId, Policy};
@@ -141,6 +141,7 @@ let host = report.id;
             hosts: catalog.members().map(host).collect(),
             notes: Vec::new(),
             problems: waiting
+                .chain(refusals(view))
                 .chain(full)
                 .chain(cut_off)
                 .chain(failed)
@@ -381,4 +382,22 @@ fn placement(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Optio
         }
         (unmet, _) => unmet,
     }
+}
+
+/// Returns each refusal once, behind the hosts that report it.
+fn refusals(view: &View<'_>) -> Vec<String> {
+    let mut reporters = BTreeMap::<_, Vec<_>>::new();
+    for report in view.heard.reports() {
+        for why in report.details.iter().flat_map(|details| &details.refusals) {
+            reporters
+                .entry(why)
+                .or_default()
+                .push(report.id.to_string());
+        }
+    }
+    let line = |(why, hosts): (_, Vec<String>)| {
+        let noun = if hosts.len() == 1 { "host" } else { "hosts" };
+        format!("on {noun} {}: {why}", hosts.join(" "))
+    };
+    reporters.into_iter().map(line).collect()
 }

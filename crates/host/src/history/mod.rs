@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use quorate_core::{ClusterId, Founders, Instant, Life, NodeId, Position, Retention, Rng};
 use quorate_journal::{Disk, FoundersFile, JournalError};
+use tracing::Level;
 
 use self::credentials::Founds;
 pub use self::credentials::{Credentials, View};
@@ -49,6 +50,8 @@ use crate::Settings;
 const LISTENING: Duration = Duration::from_secs(5);
 /// Time for which the credentials of a peer show that it runs.
 const FRESH: Duration = Duration::from_secs(3);
+/// Time for which a new directory waits without a warning, because the others are still starting.
+const STARTING: Duration = Duration::from_secs(60);
 /// Largest number of peers whose credentials are kept. The oldest make room.
 const HEARD_MAX: usize = 256;
 
@@ -79,8 +82,8 @@ pub struct Admission<D: Disk> {
     ending: Option<Ending>,
     /// Number of the cluster whose members it has asked for its id.
     met_cluster: Option<ClusterId>,
-    /// Reason for which the member waits, and `true` once that is logged.
-    waiting: Option<(String, bool)>,
+    /// Reason for which the member waits, and the level at which that is logged.
+    waiting: Option<(String, Option<Level>)>,
     /// Last problem that was logged for each peer.
     reported: BTreeMap<NodeId, String>,
     has_founded: bool,
@@ -145,6 +148,7 @@ impl<D: Disk> Admission<D> {
         let settings = &start.settings;
         let is_wary = settings.repairs || !settings.may_create;
         let founds = match &files {
+            _ if !settings.may_found && record.restored.is_none() => Founds::Never,
             Some(files) if files.run.is_repaired() => Founds::Never,
             // A restored directory is no lost disk.
             Some(_) if is_wary && record.restored.is_none() => Founds::WithAll,
@@ -304,14 +308,24 @@ impl<D: Disk> Admission<D> {
                 files.founders.settle()?;
             }
         }
-        // Most waits end within a moment, and need no line in the log.
-        if let Some((text, is_logged)) = &mut self.waiting
-            && now.since(self.start.at) >= Duration::from_secs(1)
-            && !std::mem::replace(is_logged, true)
-        {
-            tracing::warn!("this member has no vote: {text}");
-        }
+        self.log_wait(now.since(self.start.at));
         Ok(outcome)
+    }
+
+    fn log_wait(&mut self, waited: Duration) {
+        let is_usual = self.own.record.is_blank() && waited < STARTING;
+        let level = if is_usual { Level::INFO } else { Level::WARN };
+        // Most waits end within a moment, and need no line in the log.
+        if let Some((text, logged)) = &mut self.waiting
+            && waited >= Duration::from_secs(1)
+            && logged.replace(level) != Some(level)
+        {
+            if is_usual {
+                tracing::info!("this member has no vote: {text}");
+            } else {
+                tracing::warn!("this member has no vote: {text}");
+            }
+        }
     }
 
     /// Returns `true` if only a peer or a new view can change anything.
@@ -389,7 +403,7 @@ impl<D: Disk> Admission<D> {
             Standing::Admitted | Standing::Retired => None,
         };
         if self.waiting.as_ref().map(|(text, _)| text) != waits_for.as_ref() {
-            self.waiting = waits_for.map(|text| (text, false));
+            self.waiting = waits_for.map(|text| (text, None));
         }
         if self.own.record.standing == Standing::Admitted {
             self.name_history(now);
@@ -439,7 +453,15 @@ impl<D: Disk> Admission<D> {
             let (history, cluster) = (history.id, record.cluster);
             tracing::info!(%history, %cluster, "this directory belongs to a history now");
         }
-        if record.admission != before.admission {
+        if record.admission == before.admission {
+            return;
+        }
+        // A log that moves back to a host replaces the copy that was deleted there.
+        if before.is_blank() && (record.former.is_empty() || self.start.settings.joins) {
+            tracing::info!(
+                "this directory is new: it does not vote or count until it has caught up"
+            );
+        } else {
             tracing::warn!(
                 "this directory may lack data that its member had confirmed: \
                  it does not vote or count until it has caught up"

@@ -200,7 +200,7 @@ impl Record {
     }
 
     /// Returns `true` if nothing ties this directory to a history.
-    pub(super) fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.standing != Standing::Admitted && self.history.is_none() && self.peers.is_empty()
     }
 

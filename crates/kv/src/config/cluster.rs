@@ -1,12 +1,14 @@
 //! Settings of a host for its cluster: seeds, zone, and what the cluster does by itself.
 
+use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_cluster::{Catalog, HostRecord};
 use quorate_core::{Durability, NodeId};
 
-use super::members::peers;
+use super::members::{is_address, peers};
 use super::settings::{absurd, within};
 use super::{ConfigError, ProcessOptions, Settings};
 use crate::server::ClusterOptions;
@@ -41,16 +43,53 @@ impl ProcessOptions {
         };
         *list = Some(given.clone());
         if member.peer_addr.is_none() {
-            let port = u16::try_from(id.saturating_add(18_000)).unwrap_or_default();
-            let near = || {
-                Some(
-                    SocketAddr::new(seeds.values().find_map(|it| source_for(it))?, port)
-                        .to_string(),
-                )
-            };
+            let near = || address_near(&seeds, id);
             member.peer_addr = member.address.clone().or(own).or_else(near);
         }
         Ok(self)
+    }
+
+    /// Waits up to `limit` for the names that a host with `--seeds` needs in order to listen. At a
+    /// boot, the name server may come later than this process.
+    ///
+    /// # Errors
+    /// A message that says what to set.
+    #[doc(hidden)]
+    pub fn await_names(&mut self, limit: Duration) -> Result<(), String> {
+        let began = Instant::now();
+        let Err(why) = self.resolve_peer_addr() else {
+            return Ok(());
+        };
+        let _ = writeln!(
+            std::io::stderr(),
+            "quorate-kv: waiting up to {limit:?}, because {why}"
+        );
+        while began.elapsed() < limit {
+            std::thread::sleep(Duration::from_millis(500));
+            if self.resolve_peer_addr().is_ok() {
+                return Ok(());
+            }
+        }
+        Err(why)
+    }
+
+    fn resolve_peer_addr(&mut self) -> Result<(), String> {
+        let (Some(seeds), Some(id)) = (&self.seeds, self.member.id) else {
+            return Ok(());
+        };
+        match &self.member.peer_addr {
+            Some(own) if is_address(own) && own.to_socket_addrs().is_err() => Err(format!(
+                "the name in {own} is unknown: correct it, or set --peer-addr to an IP address"
+            )),
+            Some(_) => Ok(()),
+            None => {
+                let why = "no seed has a known name and a route, so this host cannot tell its own \
+                           address: correct --seeds, or set --peer-addr";
+                let seeds = peers("seeds", seeds).map_err(|error| error.to_string())?;
+                self.member.peer_addr = Some(address_near(&seeds, id).ok_or(why)?);
+                Ok(())
+            }
+        }
     }
 
     /// Returns the settings for a cluster with data sets and shards. `settings` are those of `member`.
@@ -66,6 +105,8 @@ impl ProcessOptions {
         let options = ClusterOptions {
             seeds: node.peers.clone(),
             joins: !settings.founding.learners.is_empty(),
+            only_joins: self.join_only.unwrap_or(false),
+            reuses_id: self.reuse_id.unwrap_or(false),
             manages: self.seeds.is_some(),
             is_redis_cluster: self.redis_cluster.unwrap_or(false),
             address: node.advertise.clone(),
@@ -100,6 +141,8 @@ impl ProcessOptions {
             .parse::<SocketAddr>()
             .is_ok_and(|it| it.ip().is_unspecified());
         match &self.seeds {
+            None if options.only_joins => absurd("join-only", true, "needs --seeds"),
+            None if options.reuses_id => absurd("reuse-id", true, "needs --seeds"),
             None if options.is_redis_cluster => absurd(
                 "redis-cluster",
                 true,
@@ -122,6 +165,28 @@ impl ProcessOptions {
     }
 }
 
+/// Returns the default address of host `id`, which is no seed.
+fn address_near(seeds: &BTreeMap<NodeId, String>, id: u64) -> Option<String> {
+    let port = u16::try_from(id.saturating_add(18_000)).unwrap_or_default();
+    let source = choose_source(seeds.values().map(|seed| source_for(seed)))?;
+    Some(SocketAddr::new(source, port).to_string())
+}
+
+/// Chooses among the addresses from which this machine reaches each seed. Loopback serves only if
+/// all seeds are known to be there.
+fn choose_source(sources: impl Iterator<Item = Option<IpAddr>>) -> Option<IpAddr> {
+    let mut loopback = None;
+    let mut knows_all = true;
+    for source in sources {
+        match source {
+            Some(ip) if ip.is_loopback() => loopback = loopback.or(source),
+            Some(_) => return source,
+            None => knows_all = false,
+        }
+    }
+    loopback.filter(|_| knows_all)
+}
+
 /// Returns the address of this machine from which it would reach `address`. It sends nothing.
 fn source_for(address: &str) -> Option<IpAddr> {
     let to = address.to_socket_addrs().ok()?.next()?;
@@ -133,4 +198,31 @@ fn source_for(address: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect(to).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_takes_loopback_only_if_all_seeds_are_there() {
+        let local = Some(IpAddr::from([127, 0, 0, 1]));
+        let outer = Some(IpAddr::from([192, 0, 2, 1]));
+        assert_eq!(choose_source([local, local].into_iter()), local);
+        assert_eq!(choose_source([local, None].into_iter()), None);
+        assert_eq!(choose_source([local, None, outer].into_iter()), outer);
+    }
+
+    #[test]
+    fn a_host_whose_names_stay_unknown_says_what_to_set() {
+        for id in [1, 2] {
+            let mut options = ProcessOptions::default();
+            options.member.id = Some(id);
+            // This name fails without a question to a name server.
+            options.seeds = Some("1=\0:1".to_owned());
+            let mut options = options.with_seeds().expect("valid seeds");
+            let why = options.await_names(Duration::ZERO).expect_err("no address");
+            assert!(why.contains("set --peer-addr"), "{why}");
+        }
+    }
 }

@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_backup;
 mod data_sets;
 mod help;
+mod joining;
 mod limits;
 mod membership;
 #[cfg(target_os = "linux")]

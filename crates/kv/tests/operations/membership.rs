@@ -251,7 +251,13 @@ fn a_paxos_leader_that_was_stopped_answers_no_old_lease_read() {
 #[test]
 fn the_log_names_the_commands_of_the_server() {
     let cluster = Cluster::new();
-    let mut command = cluster.command(1, &["--peers", &cluster.peers(&[1, 2, 3]), "--repair"]);
+    let mut command = crate::process::member(NEW, 1, &cluster.data(1), &["--repair"]);
+    command.args([
+        "--peer-addr",
+        &cluster.peer(1),
+        "--peers",
+        &cluster.peers(&[1, 2, 3]),
+    ]);
     let mut member = Member::spawn(command.stderr(Stdio::piped()));
     let mut lines = BufReader::new(member.child.stderr.take().unwrap()).lines();
     let said = lines.find_map(|line| line.ok().filter(|line| line.contains("has no vote")));

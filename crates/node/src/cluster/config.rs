@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_cluster::{Catalog, HostRecord, Settings};
 use quorate_core::NodeId;
+use quorate_transport::check_loopback;
 use tokio::net::TcpListener;
 
 use super::ClusterError;
@@ -15,7 +16,11 @@ use super::typed::Machine;
 use crate::host::HostConfig;
 use crate::remote::route::CLUSTER;
 use crate::remote::{ClientConfig, ClusterClient, PortConfig, Queryable};
+use crate::runtime::blocking;
 use crate::{SessionConfig, StartError};
+
+/// Address of a host that is no seed, and was given none.
+const NO_ADDRESS: &str = "127.0.0.1:0";
 
 /// Settings of a [`Cluster`](crate::Cluster). They are the same on all hosts, apart from the id, the
 /// zone and the addresses.
@@ -35,7 +40,7 @@ impl ClusterConfig {
     ///
     /// The `seeds` are hosts with their addresses for other hosts, `host:port`. They found the
     /// cluster once all of them run, are empty and name the same seeds. For a host that joins,
-    /// they may be any present hosts.
+    /// they may be any present hosts. For a host with data, they are only addresses to call.
     pub fn new(
         id: NodeId,
         dir: impl Into<PathBuf>,
@@ -43,7 +48,7 @@ impl ClusterConfig {
     ) -> Self {
         let seeds = seeds.into_iter().map(|(id, address)| (id, address.into()));
         let seeds: BTreeMap<_, String> = seeds.collect();
-        let record = HostRecord::at(seeds.get(&id).map_or("127.0.0.1:0", String::as_str));
+        let record = HostRecord::at(seeds.get(&id).map_or(NO_ADDRESS, String::as_str));
         let mut host = HostConfig::new(CLUSTER, id, dir)
             .peers(seeds.clone())
             .repair(true);
@@ -112,6 +117,22 @@ impl ClusterConfig {
         self
     }
 
+    /// Lets an empty host only join a cluster, and never found one. Default: `false`.
+    ///
+    /// Set it on all hosts once the cluster exists. Otherwise, seeds that have all lost their disks
+    /// found a second cluster unless another host reaches them within 5 s.
+    pub const fn join_only(mut self, only_joins: bool) -> Self {
+        self.settings.only_joins = only_joins;
+        self
+    }
+
+    /// Lets an empty host join although its id was removed, once no log lists that id. It needs
+    /// what any new host needs. A removed host on its old directory still ends. Default: `false`.
+    pub const fn reuse_id(mut self, reuses: bool) -> Self {
+        self.settings.reuses_id = reuses;
+        self
+    }
+
     /// Sets the time after which the copies of a silent host are replaced. Default: five minutes.
     pub const fn replace_after(mut self, time: Duration) -> Self {
         self.settings.replace_after = time;
@@ -172,6 +193,7 @@ impl ClusterConfig {
     /// Checks the settings, and opens the port for clients.
     pub(super) async fn bind(&mut self) -> Result<TcpListener, ClusterError> {
         self.check().map_err(ClusterError::Config)?;
+        self.check_loopback().await?;
         let record = &mut self.settings.record;
         if record.client_address.is_empty() {
             record.client_address = with_port(&record.address, 0);
@@ -193,6 +215,25 @@ impl ClusterConfig {
         record.client_address = with_port(&record.client_address, port);
         self.client.members = vec![record.client_address.clone()];
         Ok(listener)
+    }
+
+    /// Fails if the host would listen on loopback by accident, out of the reach of a seed.
+    fn check_loopback(&self) -> impl Future<Output = Result<(), ClusterError>> + use<> {
+        let Settings { record, seeds, .. } = &self.settings;
+        let address = Some(record.address.clone()).filter(|address| address != NO_ADDRESS);
+        let is_chosen = self.listen_on.is_some();
+        let seeds: Vec<_> = seeds.values().cloned().collect();
+        let advice = match address {
+            Some(_) => "set `ClusterConfig::listen_on`, for example to 0.0.0.0",
+            None => "set `ClusterConfig::address`",
+        };
+        let check = move || Ok::<_, StartError>(check_loopback(address.as_deref(), &seeds, advice));
+        async move {
+            if is_chosen {
+                return Ok(());
+            }
+            blocking(check).await?.map_err(ClusterError::Config)
+        }
     }
 
     fn check(&self) -> Result<(), String> {

@@ -332,6 +332,11 @@ impl<P: Program> Driver<P> {
         if !self.open.contains_key(&CopyId::CATALOG) {
             (self.log, self.looked_at) = (None, None);
         }
+        // The first log has connections of its own.
+        let of_catalog = self.log.iter().flat_map(Node::refusals);
+        self.local.refusals = of_catalog
+            .chain(self.mailbox.transport.refusals())
+            .collect();
         self.local.catalog = self.looked_at.as_ref().map(P::placement).cloned();
     }
 

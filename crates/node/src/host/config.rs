@@ -20,11 +20,16 @@ use crate::runtime::any_disk::AnyDisk;
 /// For settings without a method here, fill in a [`NodeConfig`] and convert it with `into`. They
 /// then hold for each log.
 #[must_use]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub struct HostConfig {
     pub(crate) node: NodeConfig,
     pub(crate) repairs: bool,
     pub(crate) learns_cluster: bool,
     pub(crate) has_seeds: bool,
+    pub(crate) may_found: bool,
     pub(crate) sync_delay: Option<SyncDelay>,
     /// Takes the place of the directory, for the first log.
     pub(crate) disk: Option<AnyDisk>,
@@ -45,6 +50,7 @@ impl HostConfig {
             repairs: false,
             learns_cluster: false,
             has_seeds: false,
+            may_found: true,
             sync_delay: None,
             disk: None,
             dialer: None,
@@ -84,9 +90,17 @@ impl HostConfig {
 
     /// Says that the voters which the [first log](Host::FIRST_LOG) names may be any present members.
     /// An empty one then joins their cluster whoever has founded it. With [`Self::repair`], it also
-    /// listens for 5 s before it founds one. Default: `false`.
+    /// listens for 5 s before it founds one. One with a history ignores those voters.
+    /// Default: `false`.
     pub const fn has_seeds(mut self, has_seeds: bool) -> Self {
         self.has_seeds = has_seeds;
+        self
+    }
+
+    /// Keeps an empty [first log](Host::FIRST_LOG) from founding a cluster, even together with all
+    /// founders. It needs [`Self::repair`] to join one. Default: `false`.
+    pub const fn join_only(mut self, only_joins: bool) -> Self {
+        self.may_found = !only_joins;
         self
     }
 

@@ -38,6 +38,7 @@ pub(super) struct Root {
     pub(super) disk: Option<AnyDisk>,
     pub(super) settings: Settings,
     has_seeds: bool,
+    may_found: bool,
     /// Limit for the snapshots of all logs of the host.
     pub(super) bandwidth: Option<Arc<Bandwidth>>,
     /// Set once the directory has named logs, or is about to.
@@ -59,6 +60,7 @@ impl Root {
             disk,
             settings,
             has_seeds: config.has_seeds,
+            may_found: config.may_found,
             bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
             has_named: Arc::default(),
         })
@@ -76,6 +78,7 @@ impl Root {
         settings.repairs = self.settings.repairs;
         settings.learns_cluster = self.settings.learns_cluster;
         settings.has_seeds = self.has_seeds;
+        settings.may_found = self.may_found;
         LogParts {
             config,
             settings,

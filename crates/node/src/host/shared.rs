@@ -74,7 +74,12 @@ impl SharedParts {
         let mut bound = transport_config(config);
         (bound.incarnation, bound.life) = identity;
         (bound.cluster, bound.versions.oldest) = (cluster, 3);
-        let verifier = Arc::new(HostVerifier(cluster, Mutex::default()));
+        let verifier = Arc::new(HostVerifier {
+            cluster,
+            id: config.id,
+            life: bound.life,
+            logged: Mutex::default(),
+        });
         let transport = port
             .bind(PortUser::Logs, bound, Arc::clone(&router) as _, verifier)
             .await?;
@@ -162,31 +167,58 @@ async fn tend(
 
 /// Accepts the hosts of one cluster, one process for each id. Each log judges their disks by itself.
 ///
-/// It remembers whose refusal it has logged.
-struct HostVerifier(ClusterId, Mutex<BTreeSet<NodeId>>);
+/// Its credentials are the number of the cluster. The start number of the process that answers under
+/// the id of the peer may follow, so that a second process learns why it is refused.
+struct HostVerifier {
+    cluster: ClusterId,
+    id: NodeId,
+    life: Life,
+    /// Peers whose refusal is logged.
+    logged: Mutex<BTreeSet<NodeId>>,
+}
+
+impl HostVerifier {
+    fn refusal(&self, peer: Encounter, theirs: &[u8]) -> Option<String> {
+        let Some(rest) = theirs.strip_prefix(&self.cluster.get().to_le_bytes()) else {
+            let advice = "check the addresses and the number of the cluster";
+            return Some(format!("it belongs to another cluster: {advice}"));
+        };
+        let heard_there = rest
+            .first_chunk()
+            .map(|bytes| Life(u64::from_le_bytes(*bytes)));
+        let id = if peer.answering.is_some_and(|life| life != peer.life) {
+            peer.id
+        } else if heard_there.is_some_and(|life| life != self.life) {
+            self.id
+        } else {
+            return None;
+        };
+        Some(format!(
+            "another process still answers under id {id}: stop one of the two hosts"
+        ))
+    }
+}
 
 impl CredentialVerifier for HostVerifier {
-    fn show(&self, _: Option<Life>) -> Bytes {
-        Bytes::copy_from_slice(&self.0.get().to_le_bytes())
+    fn show(&self, answering: Option<Life>) -> Bytes {
+        let numbers = [self.cluster.get()]
+            .into_iter()
+            .chain(answering.map(Life::get));
+        numbers.flat_map(u64::to_le_bytes).collect()
     }
 
     fn check(&self, peer: Encounter, theirs: &[u8]) -> Verdict {
-        let why = if !theirs.starts_with(&self.show(None)) {
-            Some("it belongs to another cluster: check the addresses and the number of the cluster")
-        } else if peer.answering.is_some_and(|life| life != peer.life) {
-            Some("another process still answers under its id: stop one of them")
-        } else {
-            None
-        };
-        let (mut verdict, mut logged) = (Verdict::default(), lock(&self.1));
-        match why {
-            None => verdict.accepted = true,
+        let mut verdict = Verdict::default();
+        verdict.refusal = self.refusal(peer, theirs);
+        verdict.accepted = verdict.refusal.is_none();
+        let mut logged = lock(&self.logged);
+        match &verdict.refusal {
+            None => drop(logged.remove(&peer.id)),
             Some(why) if logged.len() < 256 && logged.insert(peer.id) => {
                 tracing::error!(peer = %peer.id, "host refused: {why}");
             }
             Some(_) => {}
         }
-        logged.retain(|id| *id != peer.id || !verdict.accepted);
         verdict
     }
 

@@ -160,7 +160,7 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
             |view| is_same && view.has_status_of(replica),
             || View::of(replica),
         );
-        io.follow_participation(replica.participation());
+        io.follow_participation(replica.participation(), || replica.log().status().last);
         io.follow_health(now, || replica.health(now));
         io.warn_of_short_timeout(|| replica.log().too_far());
         let version = replica.machine().version_in_use();

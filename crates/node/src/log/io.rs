@@ -266,15 +266,20 @@ impl LogIo {
         self.orders.on_report(report);
     }
 
-    /// Logs changes of this member's participation.
-    pub(crate) fn follow_participation(&mut self, participation: Participation) {
+    /// Logs changes of this member's participation. `last` returns its last log index.
+    pub(crate) fn follow_participation(
+        &mut self,
+        participation: Participation,
+        last: impl FnOnce() -> Position,
+    ) {
         if std::mem::replace(&mut self.notes.participation, participation) == participation {
             return;
         }
         let standing = self.verifier.0.status.borrow().standing;
         match participation {
-            // The admission says what such a member waits for.
-            Participation::Excluded if standing != Standing::Admitted => {}
+            // The admission says what such a member waits for, and whether an empty one is new.
+            Participation::Excluded
+                if standing != Standing::Admitted || last() == Position::ZERO => {}
             Participation::Excluded => tracing::warn!(
                 "this member may have lost entries that it had confirmed: \
                  it does not vote or count until it has caught up"

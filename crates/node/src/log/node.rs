@@ -486,6 +486,12 @@ impl<S: StateMachine> Node<S> {
         self.handle.run().connections.transport().links()
     }
 
+    /// Describes the handshakes with other members that keep failing, for example because of a
+    /// certificate.
+    pub fn refusals(&self) -> Vec<String> {
+        self.handle.run().connections.transport().refusals()
+    }
+
     /// Returns the handle for injecting faults into the links, for tests and demos.
     pub fn faults(&self) -> &Faults {
         self.handle.transport.faults()

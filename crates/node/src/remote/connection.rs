@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use quorate_core::RequestError;
 use quorate_host::HistoryId;
-use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
+use quorate_transport::{ChannelReader, ChannelWriter, Frame, Resolver, channel};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -32,6 +32,7 @@ pub(crate) struct Remote {
     /// History to which the client belongs. The first member that names one decides it.
     history: Arc<OnceLock<HistoryId>>,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+    resolver: tokio::sync::Mutex<Resolver>,
     /// Reason why the last attempt to connect failed. `None` if it did not.
     problem: Mutex<Option<io::Error>>,
 }
@@ -75,6 +76,7 @@ impl Remote {
             config,
             history,
             connection: tokio::sync::Mutex::default(),
+            resolver: tokio::sync::Mutex::default(),
             problem: Mutex::default(),
         }
     }
@@ -153,7 +155,8 @@ impl Remote {
     }
 
     async fn connect(&self) -> io::Result<(ChannelReader, ChannelWriter)> {
-        let stream = TcpStream::connect(&self.address).await?;
+        let sockets = self.resolver.lock().await.resolve(&self.address).await?;
+        let stream = TcpStream::connect(&sockets[..]).await?;
         stream.set_nodelay(true)?;
         let bytes_max = ANSWER_BYTES_MAX + HEAD_BYTES_MAX;
         #[cfg(feature = "tls")]

@@ -59,6 +59,7 @@ const RARE: &[&str] = &[
     "a stop was refused",
     "a third of the hosts was cut off",
     "all seeds came back empty",
+    "an empty disk joined under a removed id",
     "an older copy with its own quorum was opened",
     "an heir stopped before its move was done",
     "an older copy of the catalog waited",

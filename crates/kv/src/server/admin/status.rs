@@ -284,6 +284,12 @@ pub(crate) fn joined(all: impl IntoIterator<Item: ToString>) -> String {
 /// Returns the history of the member, with the server's flags in what it waits for.
 fn history(node: &Node<KvStore>) -> HistoryStatus {
     let mut history = node.history();
+    if let Some(waits_for) = &mut history.waits_for
+        && let Some(refusal) = node.refusals().pop()
+    {
+        // An empty member has no keeper whose health could say so.
+        *waits_for = format!("{refusal}. So {waits_for}");
+    }
     history.waits_for = history.waits_for.as_deref().map(crate::config::with_flags);
     history
 }

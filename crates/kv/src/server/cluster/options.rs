@@ -24,6 +24,10 @@ pub struct ClusterOptions {
     pub seeds: BTreeMap<NodeId, String>,
     /// `true` if this host has joined the seeds, and is none of them.
     pub joins: bool,
+    /// `true` if this host founds no cluster. Its `HostConfig` has to say the same. Default: `false`.
+    pub only_joins: bool,
+    /// `true` if this host may join under a removed id while it is empty. Default: `false`.
+    pub reuses_id: bool,
     /// `true` if a cluster without a catalog gets one at once, and manages itself. Default: `false`.
     pub manages: bool,
     /// `true` if database 0 of such a cluster speaks Redis Cluster. Default: `false`.
@@ -47,6 +51,8 @@ impl Default for ClusterOptions {
         Self {
             seeds: BTreeMap::new(),
             joins: false,
+            only_joins: false,
+            reuses_id: false,
             manages: false,
             is_redis_cluster: false,
             address: String::new(),
@@ -91,6 +97,8 @@ impl ClusterOptions {
         let is_local = listening.is_ok_and(|it| it.ip().is_loopback());
         settings.trusts_peers = self.has_certificates || (is_local && self.name.is_none());
         (settings.cluster_name, settings.replace_after) = (self.name.clone(), self.replace_after);
+        settings.only_joins = self.only_joins;
+        settings.reuses_id = self.reuses_id;
         settings.kinds.insert(ClusterCatalog::KIND.to_owned());
         // An empty first log listens by itself.
         (settings.is_embedded, settings.listens) =

@@ -80,3 +80,56 @@ async fn with_tls_a_host_joins_by_its_certificate_and_clients_need_one() {
     assert!(connect(None, Duration::from_secs(1)).await.is_err());
     hosts.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_sides_name_another_cluster_name_and_a_used_id() {
+    let mut hosts = Hosts::new(5);
+    for id in 1..=4 {
+        let name = if id == 4 { "Shop" } else { "shop" };
+        hosts.start_with(hosts.config(id).cluster_name(name)).await;
+    }
+    let says = |text: &'static str| move |health: &Health| health.to_string().contains(text);
+    hosts
+        .until(1, says("host 4: it has another cluster name than \"shop\""))
+        .await;
+    hosts
+        .until(4, says("host 1: it has another cluster name than \"Shop\""))
+        .await;
+    hosts.stop_host(4).await;
+    hosts.until(1, Health::is_settled).await;
+
+    let seeds = [(NodeId(1), &hosts.addresses[0])];
+    let twin = ClusterConfig::new(NodeId(3), hosts.dir(5), seeds).address(&hosts.addresses[4]);
+    hosts.running.insert(5, Cluster::start(twin).await.unwrap());
+    // Host 2 learns it from host 1.
+    for id in [1, 2, 5] {
+        hosts
+            .until(id, says("another process still answers under id 3"))
+            .await;
+    }
+    hosts.stop_host(5).await;
+    hosts.until(1, Health::is_settled).await;
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_seed_joins_again_only_on_an_empty_directory() {
+    let mut hosts = Hosts::start(4).await;
+    add(&hosts[2].create("a", spec("raft")).await.unwrap(), 5).await;
+    hosts[2].remove(NodeId(1)).await.unwrap();
+    for is_emptied in [false, true] {
+        let end = tokio::time::timeout(PATIENCE, hosts[1].stopped()).await;
+        assert_eq!(end.unwrap().exit_code(), 77);
+        if is_emptied {
+            std::fs::remove_dir_all(hosts.dir(1)).unwrap();
+        }
+        hosts
+            .start_with(hosts.config(1).reuse_id(true).join_only(true))
+            .await;
+    }
+    hosts
+        .until(1, |health| health.is_settled() && health.hosts.len() == 4)
+        .await;
+    assert_eq!(sum(&hosts[1], "a").await, 5);
+    hosts.stop().await;
+}

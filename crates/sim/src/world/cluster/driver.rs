@@ -9,6 +9,7 @@ use quorate_cluster::{Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId,
 use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
 use quorate_host::engine::{Request, WriteKind};
 
+use super::reuse;
 use crate::Moment;
 use crate::checker::{Verdict, fingerprint};
 use crate::world::engine::Input;
@@ -92,6 +93,10 @@ impl World<'_> {
             (!cluster.has_name, cluster.replace_after);
         let has_name = cluster.has_name && !cluster.lacks_name(member);
         settings.cluster_name = has_name.then(|| "simulated".to_owned());
+        let is_empty = self.hosts[host].catalog.is_none();
+        self.cluster_mut().places[member]
+            .reuse
+            .on_start(is_empty, &mut settings);
         let (run, one) = (self.rng.next(), &mut self.hosts[host]);
         let now = one.clock.monotonic(self.now);
         one.driver = Some(Box::new(Driver {
@@ -237,6 +242,9 @@ impl World<'_> {
                 orders
                     .iter()
                     .try_for_each(|order| self.check_order(order))?;
+                for order in &orders {
+                    reuse::check_order(self, order)?;
+                }
                 return self.propose(host, Awaited::Proposal, orders);
             }
             Action::Copy(copy, task) => return self.begin_task(host, copy, task),
@@ -251,6 +259,7 @@ impl World<'_> {
                 self.trace.mark("a removed host was told so");
                 self.hosts[host].is_mounted = false;
                 self.kill(host);
+                reuse::on_end(self, member);
             }
             action => unreachable!("no keeper asks for {action:?}"),
         }
@@ -326,6 +335,7 @@ impl World<'_> {
         };
         self.cluster_mut().truth_at = applied;
         let former = std::mem::replace(&mut self.cluster_mut().truth, later);
+        reuse::note_returns(self, &former);
         self.check_catalog(&former)
     }
 }

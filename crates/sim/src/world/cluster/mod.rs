@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
 //! | `operator.rs` | orders, and faults that only a cluster has |
+//! | `reuse.rs` | removed hosts that start again under their ids |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
 //! | `machines.rs`, `stalls.rs`, `stops.rs` | slow and hanging state machines, crash loops, planned stops |
 //! | `probe.rs` | the comparison of the view with real writes |
@@ -17,6 +18,7 @@ mod goals;
 mod machines;
 mod operator;
 mod probe;
+mod reuse;
 mod scenes;
 mod stalls;
 mod stops;
@@ -81,6 +83,7 @@ struct Place {
     /// `true` once an operator has ordered to add it, and once a catalog had it as removed.
     is_invited: bool,
     was_removed: bool,
+    reuse: reuse::Reuse,
     /// Last start number of one of its copies in memory.
     life: u64,
     /// Time of the last turn of its keeper.

@@ -121,6 +121,11 @@ impl Script {
         self.calm_since.is_some_and(|it| it.after(time) <= now)
     }
 
+    /// Returns `true` once the scene has begun.
+    pub(super) fn is_in_scene(&self) -> bool {
+        self.began > Moment::START && !self.cues.iter().any(|cue| matches!(cue, Cue::Scene))
+    }
+
     /// Notes that a cue has disturbed the cluster.
     fn note_calm(&mut self, cue: &Cue, now: Moment) {
         match cue {

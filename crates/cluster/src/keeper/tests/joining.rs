@@ -1,0 +1,109 @@
+//! Hosts that are refused, only join, or ask for a removed id.
+
+use super::*;
+use crate::HostState;
+use crate::report::Details;
+
+/// Returns the keeper of an empty host 1, which is its only seed.
+fn empty(edit: impl FnOnce(&mut Settings)) -> Keeper {
+    let seeds = [(NodeId(1), "a".to_owned())].into();
+    let mut settings = Settings::new(NodeId(1), HostRecord::at("a"), seeds);
+    edit(&mut settings);
+    Keeper::new(settings, Instant::ZERO, 1, None)
+}
+
+#[test]
+fn a_seed_that_only_joins_founds_nothing() {
+    for only_joins in [false, true] {
+        let now = Instant::ZERO + 10 * LISTENING;
+        let wall = Timestamp::ZERO;
+        let mut keeper = empty(|settings| settings.only_joins = only_joins);
+        let actions = keeper.turn(Clock { now, wall }, &Local::default());
+        let opens = actions
+            .iter()
+            .any(|action| matches!(action, Action::Copy(..)));
+        assert_eq!(opens, !only_joins);
+    }
+}
+
+#[test]
+fn a_removed_id_goes_to_a_host_that_asks_and_is_trusted_once_no_log_lists_it() {
+    let is_added = |reuses_id, is_trusted, members: &[u64]| {
+        let mut bench = Bench::new(None, |_| {});
+        let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it has one"));
+        for order in [
+            Order::Host(NodeId(2), HostState::Leaving),
+            Order::Remove(NodeId(2)),
+        ] {
+            catalog
+                .apply(Timestamp::ZERO, order)
+                .expect("a valid order");
+        }
+        bench.local.copies = [(CopyId::CATALOG, running(CLUSTER, members, 0))].into();
+        bench.keeper.settings.trusts_peers = is_trusted;
+        bench.report = Some(Report {
+            id: NodeId(2),
+            // The address of the former host proves nothing.
+            record: HostRecord::at("a"),
+            details: Some(Details {
+                reuses_id,
+                ..Details::default()
+            }),
+            ..Report::default()
+        });
+        bench.run(2);
+        bench
+            .orders
+            .contains(&Order::Add(NodeId(2), HostRecord::at("a")))
+    };
+    assert!(is_added(true, true, &[1, 3]));
+    assert!(!is_added(false, true, &[1, 3]));
+    assert!(!is_added(true, false, &[1, 3]));
+    assert!(!is_added(true, true, &[1, 2, 3]));
+}
+
+#[test]
+fn a_host_under_a_removed_id_ends_only_for_a_later_removal() {
+    let mut keeper = empty(|settings| settings.reuses_id = true);
+    let mut ends = |serial, verdict| {
+        keeper.on_call(Call {
+            cluster: CLUSTER,
+            name_hash: None,
+            serial,
+            verdict,
+        });
+        matches!(keeper.actions[..], [Action::End])
+    };
+    assert!(!ends(5, Verdict::Removed));
+    assert!(!ends(6, Verdict::Member(BTreeMap::new())));
+    assert!(!ends(5, Verdict::Removed));
+    assert!(ends(7, Verdict::Removed));
+}
+
+#[test]
+fn another_history_is_reported_and_stops_only_a_lone_host_that_it_counts_on() {
+    for (hosts, is_confirmed, serves) in [(1, true, false), (1, false, true), (3, true, true)] {
+        let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), |_| {});
+        let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it has one"));
+        catalog.hosts.retain(|id, _| id.get() <= hosts);
+        let is_reported = |bench: &Bench| {
+            bench
+                .keeper
+                .health()
+                .problems
+                .concat()
+                .contains("another history")
+        };
+        bench.report = Some(Report {
+            cluster: Some(CLUSTER + 1),
+            is_confirmed,
+            ..report(Condition::Whole)
+        });
+        bench.run(2);
+        assert!(is_reported(&bench));
+        assert_eq!(bench.keeper.serves(COPY), serves);
+        bench.report = None;
+        bench.run(4);
+        assert!(!is_reported(&bench) && bench.keeper.serves(COPY));
+    }
+}

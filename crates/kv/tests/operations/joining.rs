@@ -1,0 +1,120 @@
+//! Hosts with `--seeds` that join, return or are refused.
+
+use std::fs::{self, File};
+
+use crate::cluster::Cluster;
+use crate::process::{Member, until};
+use crate::shards::rows;
+
+impl Cluster {
+    /// Starts a host, which adds its log lines to a file beside its directory.
+    fn run_with_seeds(&mut self, id: u64, seeds: &[u64], more: &[&str]) {
+        let path = self.data(id).with_extension("log");
+        let log = File::options().create(true).append(true).open(path);
+        let mut command = self.command(id, &["--seeds", &self.peers(seeds)]);
+        self.running
+            .insert(id, Member::ready(command.args(more).stderr(log.unwrap())));
+    }
+
+    fn until_members(&self, id: u64, count: usize) {
+        self.host(id).until("QUORATE AUTOPILOT\n", "$2\r\non\r\n");
+        until(|| rows(self.host(id), "MEMBERS").len() == count);
+        self.settles(id, |_| true);
+    }
+
+    fn wipe(&mut self, id: u64) {
+        self.kill(id);
+        fs::remove_dir_all(self.data(id)).unwrap();
+    }
+}
+
+#[test]
+fn hosts_restart_with_other_seeds_and_log_no_false_warning() {
+    let mut hosts = Cluster::new();
+    (1..=4).for_each(|id| hosts.run_with_seeds(id, &[1, 2, 3], &[]));
+    hosts.until_members(4, 4);
+    hosts.order("QUORATE DATABASE 1 CREATE raft HOSTS 1 2 3");
+    hosts.settles(1, |shards| shards.len() == 2);
+    for wanted in ["2,3,4", "1,2,3"] {
+        hosts.order(&format!(
+            "QUORATE SHARD 1 HOSTS {}",
+            wanted.replace(',', " ")
+        ));
+        hosts.settles(1, |shards| shards[1]["hosts"] == wanted);
+    }
+    for id in 1..=4 {
+        hosts.running.remove(&id).unwrap().stop();
+        hosts.run_with_seeds(id, &[2, 4], &["--join-only"]);
+        hosts.until_members(id, 4);
+    }
+    hosts.increment();
+    for id in 1..=4 {
+        let log = fs::read_to_string(hosts.data(id).with_extension("log")).unwrap();
+        // A busy machine causes true warnings, such as those about slow leaders.
+        let untrue = [
+            "may lack",
+            "may have lost",
+            "no vote",
+            "founders",
+            "closed by",
+            "refused",
+        ];
+        for line in log.lines().filter(|line| line.contains("WARN")) {
+            assert!(!untrue.iter().any(|text| line.contains(text)), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_lone_seed_that_has_founded_anew_is_reported_and_the_advice_brings_it_back() {
+    let mut hosts = Cluster::new();
+    (1..=3).for_each(|id| hosts.run_with_seeds(id, &[1], &[]));
+    hosts.until_members(2, 3);
+    until(|| (1..=3).all(|id| hosts.field(id, "members") == "1,2,3"));
+    hosts.settles(1, |_| true);
+    let count = hosts.increment();
+    hosts.agree();
+    (2..=3).for_each(|id| hosts.kill(id));
+    hosts.wipe(1);
+    hosts.run_with_seeds(1, &[1], &["--join-only"]);
+    until(|| {
+        hosts
+            .field(1, "waits_for")
+            .contains("the members of its cluster")
+    });
+    assert!(hosts.ask(1, "QUORATE FOUND").starts_with('-'));
+
+    hosts.kill(1);
+    hosts.run_with_seeds(1, &[1], &[]);
+    hosts.until_members(1, 1);
+    (2..=3).for_each(|id| hosts.run_with_seeds(id, &[1], &[]));
+    until(|| hosts.ask(1, "QUORATE HEALTH").contains("join-only"));
+    hosts.shows(1, "another history");
+
+    hosts.wipe(1);
+    hosts.run_with_seeds(1, &[1], &["--join-only"]);
+    hosts
+        .host(1)
+        .until("GET n\n", &format!("$1\r\n{count}\r\n"));
+}
+
+#[test]
+fn a_removed_id_is_reused_only_by_an_empty_directory() {
+    let mut hosts = Cluster::new();
+    let run = |hosts: &mut Cluster, id| hosts.run_with_seeds(id, &[1, 2, 3], &["--reuse-id"]);
+    (1..=4).for_each(|id| run(&mut hosts, id));
+    hosts.until_members(4, 4);
+    let count = hosts.increment();
+    hosts.order("QUORATE REMOVE 3");
+    for is_emptied in [false, true] {
+        until(|| hosts.running.get_mut(&3).unwrap().exit_code() == Some(77));
+        if is_emptied {
+            hosts.wipe(3);
+        }
+        run(&mut hosts, 3);
+    }
+    hosts.until_members(3, 4);
+    hosts
+        .host(3)
+        .until("GET n\n", &format!("$1\r\n{count}\r\n"));
+}
