@@ -151,6 +151,7 @@ mod restore;
 mod role;
 mod snapshots;
 mod surviving;
+mod sync_time;
 mod term;
 mod transfer;
 mod transitions;

@@ -12,6 +12,7 @@ use quorate_core::{
 
 use crate::role::{Role, Timer, Transfer};
 use crate::snapshots::Snapshots;
+use crate::sync_time::SyncTime;
 use crate::{Message, Point, RaftConfig, Record, Term};
 
 pub(crate) type Out = Outbox<Raft>;
@@ -35,6 +36,7 @@ pub struct Raft {
     pub(crate) too_far: Option<Duration>,
     /// The journal. A message waits there until its term and vote are durable.
     pub(crate) disk: DiskCursor<Message>,
+    pub(crate) sync_time: SyncTime,
     /// The last record with term and vote.
     pub(crate) shown: Mark,
     pub(crate) snapshots: Snapshots,
@@ -368,6 +370,7 @@ impl ReplicatedLog for Raft {
         }
         self.commit_with_leader(out);
         self.settle_transfer(now, out);
+        self.sync_time.follow(now, &self.disk);
     }
 
     fn describe(&self, info: &mut SenderInfo) {

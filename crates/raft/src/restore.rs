@@ -11,6 +11,7 @@ use quorate_core::{
 use crate::raft::{HardState, Out, Raft};
 use crate::role::{Follower, Role, Timer};
 use crate::snapshots::Snapshots;
+use crate::sync_time::SyncTime;
 use crate::{ConfigError, Configured, Point, RaftConfig, Record, Run, Term};
 
 impl Raft {
@@ -56,6 +57,7 @@ impl Raft {
             shown: mark,
             snapshots: Snapshots::new(memory.snapshot, unwritten),
             transfer: None,
+            sync_time: SyncTime::default(),
             vote_hold: config
                 .lease
                 .map(|_| VoteHold::after_start(None, now, config.election_timeout)),

@@ -104,7 +104,9 @@ impl Raft {
             to,
             term: self.hard.term,
             // First the target receives all missing entries. Then it is asked to campaign.
-            until: now + self.timeout(self.trips.to(to) * 2),
+            // It stores the entries and its vote, perhaps behind another write. If this leader went on
+            // before that, the target would depose it, and lack the entries to be elected.
+            until: now + self.timeout(self.trips.to(to) * 2 + self.sync_time.last * 3),
             told: false,
         });
         if let Role::Leader(leader) = &mut self.role {

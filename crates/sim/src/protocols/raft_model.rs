@@ -107,6 +107,7 @@ impl Model for RaftModel {
             "acknowledged",
             "told",
             "trips",
+            "sync_time",
         ]
     }
 }
