@@ -249,3 +249,43 @@ fn nothing_is_told_while_nothing_is_written() {
     assert_eq!(bench.replica.deadline(), None);
     assert_eq!(bench.seen(), [""; 0]);
 }
+
+#[test]
+fn a_preferred_member_asks_its_leader_to_wait_while_it_replays() {
+    let mut bench = Bench::new();
+    let members = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
+    bench.order(Order::Members(
+        members.changed(&Change::Prefer(NodeId(1), 7)).unwrap(),
+    ));
+    // Unlike `receive`, this applies nothing.
+    let step = |bench: &mut Bench, parcel| {
+        let from = NodeId(2);
+        bench
+            .replica
+            .step(bench.clock, Event::Receive { from, parcel }, &mut bench.out);
+    };
+    let asks_to_wait = |bench: &mut Bench| {
+        let none = TransferCooldown::default();
+        bench.clock.now = bench.clock.now + Duration::from_millis(500);
+        step(
+            bench,
+            ReplicaMessage::Health {
+                round: theirs(1),
+                health: Health::default(),
+                rest: none,
+            },
+        );
+        bench.out.drain(..).any(|effect| {
+            matches!(effect, Effect::Send { parcel: ReplicaMessage::HealthSeen { rest, .. }, .. } if rest != none)
+        })
+    };
+    let batch = crate::support::foreign(2, 0, &[b"a"]);
+    step(&mut bench, ReplicaMessage::Log(Order::Commit(batch)));
+    assert!(
+        !asks_to_wait(&mut bench),
+        "the command has only just arrived"
+    );
+    assert!(asks_to_wait(&mut bench));
+    bench.turn();
+    assert!(!asks_to_wait(&mut bench));
+}

@@ -21,7 +21,7 @@ use self::cooldown::Cooldown;
 pub use self::cooldown::TransferCooldown;
 use self::echoes::Echoes;
 use self::gauge::{DiskGauge, LinkGauge};
-use crate::{Configuration, Epoch, Instant, Life, Mark, NodeId, Rejection, Ticket};
+use crate::{Configuration, Epoch, Instant, Life, Mark, NodeId, Position, Rejection, Ticket};
 
 /// Thresholds for automatic leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +117,8 @@ pub(crate) struct Healths {
     told: BTreeMap<NodeId, (Health, Instant)>,
     cooldown: Cooldown,
     watch: Watch,
+    /// Commit index that this member had yet to apply at an earlier exchange, and the time of that.
+    unapplied: Option<(Position, Instant)>,
 }
 
 /// Reasons for a transfer, as the leader observes them.
@@ -141,6 +143,7 @@ impl Healths {
             told: BTreeMap::new(),
             cooldown: Cooldown::default(),
             watch: Watch::default(),
+            unapplied: None,
         }
     }
 

@@ -83,12 +83,30 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if is_preferred && self.health.links.is_overdue(now, self.health.patience()) {
             self.health.next.get_or_insert(now);
         }
+        let mut rest = self.health.cooldown.told(now);
+        if is_preferred && self.is_replaying(now) {
+            // The leader sees only what this member has stored. Clients would wait for its replay.
+            rest.left = rest.left.max(self.health.patience());
+        }
         let parcel = ReplicaMessage::HealthSeen {
             round,
             health: self.health(now),
-            rest: self.health.cooldown.told(now),
+            rest,
         };
         out.push(Effect::Send { to: from, parcel });
+    }
+
+    /// Returns `true` if this member has not yet applied what was committed one exchange ago.
+    fn is_replaying(&mut self, now: Instant) -> bool {
+        let health = &mut self.health;
+        health
+            .unapplied
+            .take_if(|(index, _)| *index <= self.state.applied);
+        let (_, since) = health
+            .unapplied
+            .get_or_insert((self.leading.status.committed, now));
+        now.since(*since) >= health.config.every
+            && self.state.applied < self.leading.status.committed
     }
 
     pub(crate) fn on_health_seen(
