@@ -97,6 +97,14 @@ impl Keeper {
         }
     }
 
+    /// Passes on the lead of a copy that was elected during its replay, which clients would wait for.
+    pub(super) fn yield_to_live_copy(&mut self, id: CopyId, state: &LogState) {
+        let next = self.successor(id, state, &BTreeMap::new());
+        if next.is_some_and(|host| self.heard.is_live(host, id)) {
+            self.resign(id, state);
+        }
+    }
+
     fn members<'a>(&self, id: CopyId, state: &'a LogState) -> Members<'a> {
         let own = self.id();
         let heard = &self.heard;

@@ -5,7 +5,10 @@ mod joining;
 use quorate_core::{Durability, Epoch, Position, RoleKind, Status};
 
 use super::*;
-use crate::report::{Call, Condition, CopyReport, Message, Report, Verdict};
+use crate::report::{
+    Call, CommitIndex, Condition, CopyReport, Details, Lead, Message, Pace, Progress, Report,
+    Stall, Verdict,
+};
 use crate::{CopyState, HostRecord, Log, LogId, LogSpec};
 
 const CLUSTER: u64 = 5;
@@ -415,4 +418,102 @@ fn a_host_founds_some_logs_at_once_in_their_order_and_passes_those_that_hang() {
     (bench.local.copies).insert(first, running(HISTORY, &[1, 2, 3], 0));
     assert_eq!(opened(&mut bench, 1), upto(66));
     assert_eq!(opened(&mut bench, 3), upto(130));
+}
+
+/// Returns the report of host 2 as this version sends it.
+fn current(condition: Condition, progress: Progress) -> Report {
+    let mut report = report(condition);
+    report.details = Some(Details::default());
+    report.copies.entry(COPY).or_default().progress = Some(progress);
+    report
+}
+
+#[test]
+fn a_move_to_a_disk_that_fills_up_is_undone_with_that_reason() {
+    let pace = Pace::Stalled(Stall::NoRoomToFetch);
+    let during_the_fetch = current(
+        Condition::CatchingUp,
+        Progress {
+            pace,
+            ..Progress::default()
+        },
+    );
+    let afterwards = Report {
+        is_full: true,
+        ..report(Condition::Whole)
+    };
+    for report in [during_the_fetch, afterwards] {
+        let mut bench = moving(report);
+        bench.run(2);
+        let has_reason =
+            |order: &Order| matches!(order, Order::Undo(_, why) if why.contains("no room"));
+        assert!(bench.orders.iter().any(has_reason), "{:?}", bench.orders);
+    }
+}
+
+#[test]
+fn a_move_waits_for_a_host_that_reports_while_its_disk_is_slow() {
+    let mut report = current(Condition::Closed, Progress::default());
+    report.hears.insert(NodeId(1));
+    let mut bench = moving(report);
+    bench.run(200);
+    assert!(
+        !bench
+            .orders
+            .iter()
+            .any(|order| matches!(order, Order::Undo(..)))
+    );
+}
+
+#[test]
+fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
+    use crate::Standing::{CatchingUp, Live, Stalled};
+    let mut bench = Bench::new(Some(running(HISTORY, &[1, 2], 0)), |log| {
+        log.hosts.push(NodeId(2))
+    });
+    let mut after = |seconds, leader_committed, edit: fn(&mut LogState)| {
+        let committed = Some(CommitIndex(Position(leader_committed)));
+        let lead = Some(Lead {
+            committed,
+            ..Lead::default()
+        });
+        bench.report = Some(current(
+            Condition::Whole,
+            Progress {
+                lead,
+                ..Progress::default()
+            },
+        ));
+        for _ in 0..seconds {
+            let copy = bench
+                .local
+                .copies
+                .get_mut(&COPY)
+                .and_then(|copy| copy.log.as_mut());
+            let state = copy.expect("it runs");
+            state.status.leader = Some(NodeId(2));
+            edit(state);
+            bench.run(1);
+        }
+        bench.keeper.view().logs[0].copies[0].standing
+    };
+    let apply_one: fn(&mut LogState) = |state| {
+        state.applied = state.applied.next();
+        state.status.committed = state.applied;
+    };
+    assert_eq!(after(19, 20, apply_one), CatchingUp);
+    assert_eq!(after(1, 20, apply_one), Live);
+    assert_eq!(after(60, 20, |_| {}), Live, "the log is idle");
+    assert_eq!(after(4, 99, |_| {}), Live);
+    assert_eq!(after(2, 99, |_| {}), Stalled);
+    assert_eq!(
+        after(60, 99, |state| state.status.compacted = Position(99)),
+        CatchingUp,
+        "it loads"
+    );
+    assert_eq!(after(79, 99, apply_one), Live);
+    assert_eq!(
+        after(1, 99, |state| state.snapshot_failure = Some("no room")),
+        Stalled
+    );
 }

@@ -322,6 +322,9 @@ fn a_copy_is_replaced_only_once_its_failure_lasts_and_not_at_the_level_all() {
         for report in &mut reports {
             report.serial = bench.catalog.serial;
         }
+        while is_lasting && bench.millis < 300_000 {
+            bench.orders(&reports, &Configuration::default());
+        }
         let orders = bench.orders(&reports, &Configuration::default());
         let is_move =
             |it: &Order| matches!(it, Order::Change { hosts, .. } if !hosts.contains(&NodeId(3)));
@@ -343,4 +346,11 @@ fn a_founding_hangs_only_once_those_before_it_have_stopped_to_end() {
     }
     bench.run(16, undo);
     assert_eq!(bench.catalog.logs[&LogId::new(3)].birth, 1);
+}
+
+#[test]
+fn a_full_host_gives_copies_away() {
+    let mut bench = Bench::new(&[1; 6]);
+    bench.full.push(NodeId(1));
+    assert_eq!(bench.run(60, finish).len(), 4);
 }

@@ -13,6 +13,8 @@ mod health;
 mod service;
 mod standing;
 mod stop;
+#[cfg(test)]
+mod tests;
 pub(crate) mod thresholds;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -117,6 +117,18 @@ impl View<'_> {
         })
     }
 
+    /// Returns `true` if a log has its quorum only with copies that take no entries for lack of room.
+    /// Those do not lead, and tell clients that the disk is full.
+    fn lacks_only_room(&self, copy: CopyId, log: &Log) -> bool {
+        let (working, others): (Vec<_>, Vec<_>) = log
+            .hosts
+            .iter()
+            .copied()
+            .partition(|host| self.heard.counts(*host, copy));
+        working.len() < needed(log.policy.write_ack, log.hosts.len())
+            && others.into_iter().any(|host| self.is_full(host))
+    }
+
     fn missing_leader(&self, copy: CopyId, log: &Log) -> Option<Outage> {
         let policy = log.policy;
         let is_full = |host| self.is_full(host);
@@ -125,6 +137,7 @@ impl View<'_> {
                 format!("host {host} leads it, but too few copies store its entries")
             }
             Some(_) => return None,
+            None if self.lacks_only_room(copy, log) => return None,
             None if policy.protocol.is_consensus()
                 || (policy.write_ack == WriteAck::Quorum && self.catalog.is_managed) =>
             {

@@ -5,6 +5,7 @@ mod backups;
 mod failures;
 mod moves;
 mod names;
+mod stops;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

@@ -1,0 +1,286 @@
+//! Tests of the verdicts and plans that follow from given reports.
+
+use std::sync::Arc;
+
+use quorate_core::{Configuration, Epoch, Timestamp};
+
+use super::*;
+use crate::planner::Planner;
+use crate::report::{CopyReport, Details, Lead, Pace, Phase, Progress, Stall};
+use crate::{HostRecord, LogId, LogSpec, Order};
+
+const COPY: CopyId = CopyId::new(LogId::new(1), 0);
+
+/// Five hosts, and one log that wants three copies. Its first host leads it.
+struct Bench {
+    catalog: Catalog,
+    /// Reports of the hosts that run.
+    reports: BTreeMap<u64, Report>,
+    heard: Heard,
+    planner: Planner,
+    settings: Settings,
+    seconds: u64,
+}
+
+fn ids(hosts: &[u64]) -> Vec<NodeId> {
+    hosts.iter().copied().map(NodeId).collect()
+}
+
+fn live(leads: bool) -> CopyReport {
+    let progress = Progress {
+        pace: Pace::Live,
+        stores: true,
+        serves: true,
+        applies: true,
+        lead: leads.then(Lead::default),
+    };
+    CopyReport {
+        condition: Condition::Whole,
+        leads,
+        progress: Some(progress),
+        ..CopyReport::default()
+    }
+}
+
+impl Bench {
+    fn new(hosts: &[u64]) -> Self {
+        let report = |id: u64| {
+            let own = hosts.contains(&id).then(|| (COPY, live(id == hosts[0])));
+            Report {
+                id: NodeId(id),
+                serial: u64::MAX,
+                is_confirmed: true,
+                hears: (1..=5).map(NodeId).collect(),
+                kinds: ["k".to_owned()].into(),
+                copies: own
+                    .into_iter()
+                    .chain([(CopyId::CATALOG, live(id == 1))])
+                    .collect(),
+                details: Some(Details::default()),
+                ..Report::default()
+            }
+        };
+        let mut this = Self {
+            catalog: Catalog::default(),
+            reports: (1..=5).map(|id| (id, report(id))).collect(),
+            heard: Heard::new(Instant::ZERO),
+            planner: Planner::new(Instant::ZERO, Epoch::default()),
+            settings: Settings::new(NodeId(1), HostRecord::default(), BTreeMap::new()),
+            seconds: 0,
+        };
+        for id in 1..=5 {
+            this.order(Order::Add(NodeId(id), HostRecord::default()));
+        }
+        this.order(Order::create("a", "k", LogSpec::default().copies(3)));
+        this.order(Order::Found {
+            copy: COPY,
+            lost: None,
+            founders: ids(hosts),
+        });
+        this.order(Order::Born(COPY, 7));
+        this
+    }
+
+    fn order(&mut self, order: Order) {
+        self.catalog
+            .apply(Timestamp::ZERO, order)
+            .expect("a valid order");
+    }
+
+    fn report(&mut self, host: u64) -> &mut Report {
+        self.reports.get_mut(&host).expect("the host runs")
+    }
+
+    fn progress(&mut self, host: u64, copy: CopyId) -> &mut Progress {
+        let copy = self.report(host).copies.entry(copy).or_insert(live(false));
+        copy.progress.as_mut().expect("the host is current")
+    }
+
+    /// Plans for so many seconds, and undoes each move. Returns the hosts that the moves have named.
+    fn run(&mut self, seconds: u64) -> Vec<Vec<u64>> {
+        let mut moves = Vec::new();
+        for _ in 0..seconds {
+            self.seconds += 1;
+            let now = Instant::ZERO + Duration::from_secs(self.seconds);
+            for report in self.reports.values() {
+                self.heard
+                    .note(now, self.seconds, Arc::new(report.clone()), true);
+            }
+            self.heard.advance(now, self.catalog.serial);
+            let view = View::new(
+                &self.catalog,
+                ids(&[1, 2, 3]),
+                &self.heard,
+                &self.settings,
+                Instant::ZERO,
+            );
+            let mut orders = Vec::new();
+            self.planner.plan(
+                &view,
+                &Configuration::default(),
+                Timestamp::ZERO,
+                &mut orders,
+            );
+            for (number, change) in self.catalog.open_changes() {
+                moves.push(change.hosts.iter().map(|host| host.get()).collect());
+                orders.push(Order::Undo(number, String::new()));
+            }
+            for order in orders {
+                self.order(order);
+            }
+        }
+        moves
+    }
+
+    fn health(&mut self) -> Health {
+        self.run(1);
+        Health::of(&View::new(
+            &self.catalog,
+            ids(&[1, 2, 3]),
+            &self.heard,
+            &self.settings,
+            Instant::ZERO,
+        ))
+    }
+}
+
+#[test]
+fn a_copy_that_catches_up_is_not_live_and_is_given_any_time() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    assert!(bench.health().is_ok());
+    bench.progress(3, COPY).pace = Pace::CatchingUp;
+    assert!(bench.run(1_000).is_empty());
+    let health = bench.health();
+    assert!(health.logs[0].serves && !health.is_settled());
+    assert_eq!(health.logs[0].live_copies, 2);
+}
+
+#[test]
+fn stalls_add_up_unless_the_copy_is_live_for_a_while_between_them() {
+    for (live_seconds, is_replaced) in [(5, true), (11, false)] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        let mut moves = Vec::new();
+        for _ in 0..2 {
+            bench.progress(3, COPY).pace = Pace::Stalled(Stall::Hangs);
+            moves.extend(bench.run(200));
+            bench.progress(3, COPY).pace = Pace::Live;
+            moves.extend(bench.run(live_seconds));
+        }
+        assert_eq!(moves.contains(&vec![1, 2, 4]), is_replaced, "{moves:?}");
+    }
+}
+
+#[test]
+fn crashes_make_a_crash_loop_and_planned_stops_do_not() {
+    for (phase, is_loop) in [(Phase::Running, true), (Phase::Stopping, false)] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        bench.report(3).details = Some(Details {
+            phase,
+            ..Details::default()
+        });
+        for run in 1..=4 {
+            bench.report(3).run = run;
+            bench.run(2);
+        }
+        assert_eq!(
+            bench
+                .health()
+                .to_string()
+                .contains("host 3 is in a crash loop"),
+            is_loop
+        );
+        bench.run(10);
+        assert!(bench.health().is_ok());
+    }
+}
+
+#[test]
+fn nothing_moves_if_all_copies_stall_or_a_third_of_the_hosts() {
+    let all_copies = [(1, COPY), (2, COPY), (3, COPY)];
+    let two_hosts = [
+        (2, COPY),
+        (2, CopyId::CATALOG),
+        (3, COPY),
+        (3, CopyId::CATALOG),
+    ];
+    for stalled in [&all_copies[..], &two_hosts] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        for (host, copy) in stalled {
+            bench.progress(*host, *copy).pace = Pace::Stalled(Stall::Failure("no way".into()));
+        }
+        assert!(bench.run(400).is_empty());
+        assert!(bench.health().to_string().contains("is stalled: no way"));
+    }
+}
+
+#[test]
+fn a_repair_does_not_wait_for_an_order_that_keeps_failing() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.settings.replace_after = Duration::from_secs(5);
+    bench.order(Order::Move(COPY.log, ids(&[1, 2, 4])));
+    // The next attempt is a minute away.
+    assert_eq!(bench.run(80).len(), 7);
+    bench.reports.remove(&3);
+    assert_eq!(bench.run(6), [[1, 2, 5]]);
+}
+
+#[test]
+fn a_sole_voter_grows_only_once_it_can_have_three() {
+    let mut bench = Bench::new(&[1]);
+    for host in 3..=5 {
+        bench.report(host).is_full = true;
+    }
+    assert!(bench.run(10).is_empty());
+    bench.report(5).is_full = false;
+    assert_eq!(bench.run(2), [[1, 2, 5]]);
+}
+
+#[test]
+fn a_log_serves_by_the_voters_that_its_leader_names() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.reports.retain(|host, _| ![2, 3].contains(host));
+    assert!(!bench.health().logs[0].serves);
+    bench.progress(4, COPY);
+    for (voters, serves) in [
+        (vec![ids(&[1, 2, 4])], true),
+        (vec![ids(&[1, 2, 4]), ids(&[1, 2, 3])], false),
+    ] {
+        bench.progress(1, COPY).lead = Some(Lead {
+            voters,
+            ..Lead::default()
+        });
+        assert_eq!(bench.health().logs[0].serves, serves);
+    }
+}
+
+#[test]
+fn a_host_may_stop_only_if_enough_live_copies_stay_and_hear_each_other() {
+    type Trouble = fn(&mut Bench);
+    let troubles: [(Trouble, &str); 4] = [
+        (|bench| drop(bench.reports.remove(&4)), "host 4 is silent"),
+        (
+            |bench| bench.progress(4, COPY).pace = Pace::CatchingUp,
+            "host 4 catches up",
+        ),
+        (
+            |bench| bench.report(4).hears.retain(|host| host.get() != 3),
+            "do not hear each other",
+        ),
+        (
+            |bench| bench.report(4).details.get_or_insert_default().phase = Phase::Stopping,
+            "host 4 is stopping",
+        ),
+    ];
+    assert_eq!(
+        Bench::new(&[3, 4, 5]).health().ok_to_stop(NodeId(5)),
+        Ok(())
+    );
+    for (trouble, reason) in troubles {
+        let mut bench = Bench::new(&[3, 4, 5]);
+        trouble(&mut bench);
+        let health = bench.health();
+        let refusal = health.ok_to_stop(NodeId(5)).expect_err(reason);
+        assert!(refusal.contains(reason), "{refusal}");
+        assert_eq!(health.ok_to_stop(NodeId(4)), Ok(()));
+    }
+}

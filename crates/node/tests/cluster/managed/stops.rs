@@ -1,0 +1,81 @@
+//! Planned stops, and copies that run but apply nothing.
+
+use std::sync::{Condvar, Mutex};
+
+use quorate_node::CopyStanding;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_passes_its_leads_on_and_the_next_one_may_not_stop_before_it_is_back() {
+    let mut hosts = Hosts::start(3).await;
+    // At this level, nothing but the stop itself gives the log another primary.
+    let place = spec("primary-backup/push/one/local").hosts([1, 2, 3].map(NodeId));
+    let log = hosts[2].create::<Sum>("a", place).await.unwrap();
+    assert_eq!(add(&log, 5).await, 5);
+    hosts.until(1, Health::is_ok).await;
+    assert_eq!(hosts[1].ok_to_stop().await, Ok(()));
+
+    hosts.stop_host(1).await;
+    assert!(refusal(hosts[2].ok_to_stop().await).contains("host 1 is silent"));
+    assert_eq!(add(&log, 1).await, 6);
+
+    hosts.start_host(1).await;
+    hosts.until(2, Health::is_ok).await;
+    assert_eq!(hosts[2].ok_to_stop().await, Ok(()));
+    hosts.stop().await;
+}
+
+/// `true` once the command that hangs may return.
+static IS_RELEASED: (Mutex<bool>, Condvar) = (Mutex::new(false), Condvar::new());
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Hanging {
+    #[serde(skip)]
+    hangs: bool,
+}
+
+impl TypedStateMachine for Hanging {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, _: ApplyContext, (): ()) {
+        let waits = |is_released: &mut bool| self.hangs && !*is_released;
+        let (lock, changed) = &IS_RELEASED;
+        drop(changed.wait_timeout_while(lock.lock().unwrap(), PATIENCE, waits));
+    }
+}
+
+impl Queryable for Hanging {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): ()) {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_copy_that_hangs_is_named_until_it_goes_on() {
+    let mut hosts = Hosts::new(3);
+    for id in 1..=3 {
+        let config = hosts
+            .config(id)
+            .machine("hanging", move || Hanging { hangs: id == 3 });
+        hosts.start_with(config).await;
+    }
+    hosts
+        .until(1, |health| health.is_settled() && health.hosts.len() == 3)
+        .await;
+    let place = spec("primary-backup").hosts([1, 2, 3].map(NodeId));
+    let log = hosts[1].create::<Hanging>("a", place).await.unwrap();
+    log.execute(&()).await.unwrap();
+
+    let is_named = |health: &Health| health.to_string().contains("host 3 has applied no command");
+    let health = hosts.until(1, is_named).await;
+    assert_eq!(health.logs[0].copies[2].standing, CopyStanding::Stalled);
+    assert!(refusal(hosts[1].ok_to_stop().await).contains("host 3 has applied no command"));
+
+    *IS_RELEASED.0.lock().unwrap() = true;
+    IS_RELEASED.1.notify_all();
+    hosts.until(1, Health::is_ok).await;
+    hosts.stop().await;
+}
