@@ -27,7 +27,7 @@ pub(crate) fn compare(suite: &mut Suite) {
     // Losses and elections depend more on chance, so they get more seeds.
     for (name, condition, unit, seeds) in [
         ("full link", named("narrow5"), RATE, 10),
-        ("lost messages", named("far-lossy"), RATE, 15),
+        ("lost messages without TCP", named("far-lossy"), RATE, 15),
         ("far follower", named("far-follower"), RATE, 10),
         ("leader failure", one_client, OUTAGE, 20),
     ] {

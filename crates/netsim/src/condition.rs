@@ -153,7 +153,7 @@ fn far() -> [Condition; 5] {
             ..Condition::new("far-bulk", 3, ms(100))
         },
         Condition {
-            about: "3 members 50 ms apart, 2 % of the messages lost, 32 clients, 256 B",
+            about: "3 members 50 ms apart, a transport that loses 2 % of the messages (TCP does not), 32 clients, 256 B",
             loss: 50,
             clients: 32,
             ..Condition::new("far-lossy", 3, ms(50))

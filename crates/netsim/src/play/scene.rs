@@ -52,8 +52,8 @@ pub(super) const SCENES: [Scene; 4] = [
     },
     Scene {
         title: "Messages are lost",
-        sentence: "In Raft and primary-backup, a lost message holds up all entries behind it, \
-                   while Multi-Paxos sends only the gap again, and so writes more.",
+        sentence: "On a transport that drops messages, Multi-Paxos sends only the gap again, and \
+                   so writes more; over TCP, which Quorate uses, it has no such gain.",
         condition: "far-lossy",
         ack: WriteAck::Quorum,
         skipped: ms(4000),
