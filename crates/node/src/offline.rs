@@ -5,6 +5,7 @@
 mod logs;
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -64,7 +65,8 @@ pub struct StoppedMember<S> {
 /// directory. The member must not run; a copy of the directory of a running member may end in an incomplete record, which is left out.
 ///
 /// # Errors
-/// [`StartError`] if the directory cannot be read, or the log does not reach from a snapshot, or `base`, to `upto`.
+/// [`StartError`] if the directory cannot be read, if a command panics, or if the log does not
+/// reach from a snapshot, or `base`, to `upto`.
 pub fn read_stopped_member<L: ReplicatedLog, S: StateMachine>(
     dir: &Path,
     log: L::Config,
@@ -311,7 +313,16 @@ fn replay<S: StateMachine>(
             batch,
         })
     });
-    let replayed = base.replay(entries);
+    // Whoever rescues a log may do so because of this very command. The state is dropped after it.
+    let replayed = catch_unwind(AssertUnwindSafe(|| base.replay(entries))).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        StartError::Panicked(format!(
+            "the state machine has panicked at a command before position {next} ({}): read the \
+             log with a program that can apply it",
+            text.unwrap_or("no message")
+        ))
+    })?;
     let ((position, _), state) =
         replayed.map_err(|halted| JournalError::Config(halted.to_string()))?;
     Ok((position, state))

@@ -132,6 +132,7 @@ impl World {
             8..=11 => ClusterOrder::Move(id, hosts),
             12..=15 if !catalog.data_sets.contains_key(&1) => self.draw_data_set(host, &hosts),
             12 => ClusterOrder::Drop(1),
+            13 if self.rng.one_in(3) => ClusterOrder::DefaultCopies(shard.data_set),
             13 if self.rng.one_in(2) => ClusterOrder::Copies(shard.data_set, hosts.len() as u64),
             13 => ClusterOrder::Place(vec![Placing::Copies(id.into(), hosts.len() as u64)]),
             14 => ClusterOrder::Place(vec![Placing::Manage(self.rng.one_in(2))]),

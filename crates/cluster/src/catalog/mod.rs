@@ -1,10 +1,13 @@
 //! Catalog of a cluster: its hosts, its logs, and the changes of them.
 //!
 //! It is the only opinion on who has what. Its types are stored in snapshots and commands, so their
-//! fields and variants never change.
+//! fields and variants never change. `stored.rs` stores the fields that version 2 adds.
 
+mod copies;
 mod order;
+mod restore;
 mod spec;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +16,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorate_core::{
-    ApplyContext, Durability, Epoch, NodeId, Policy, Position, Timestamp, TypedStateMachine,
+    ApplyContext, Durability, Epoch, MalformedSnapshot, NodeId, Policy, Position, Timestamp,
+    TypedStateMachine, decode_command,
 };
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +91,7 @@ impl fmt::Display for CopyId {
 }
 
 /// Hosts, logs and changes. Clones share their records.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Catalog {
     /// Number that rises with each order, apart from reports of progress.
@@ -109,6 +113,9 @@ pub struct Catalog {
     /// `true` if it only describes the catalog of an older program, which still decides. Keepers
     /// open and delete their copies then, and move nothing.
     pub is_inherited: bool,
+    /// `true` from [`Order::Upgrade`] on. Until then, each order has exactly the effect that it has
+    /// in programs that know only version 1.
+    pub is_upgraded: bool,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -171,6 +178,7 @@ impl fmt::Display for HostState {
 /// Log in the catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Log {
     /// Name by which programs find it.
     pub name: String,
@@ -214,6 +222,13 @@ pub struct Log {
     pub heirs: Vec<NodeId>,
     /// Log time of its last move to even out the hosts.
     pub evened_at: Option<Timestamp>,
+    /// `true` if nobody has chosen its number of copies. [`Self::copies`] is then three, or less
+    /// while the cluster has fewer active hosts.
+    #[serde(skip)]
+    pub has_default_copies: bool,
+    /// Log whose name it takes once it is restored.
+    #[serde(skip)]
+    pub replaces: Option<LogId>,
 }
 
 /// One attempt to move a log, or to fill a new one. A log has at most one open change.
@@ -232,6 +247,9 @@ pub struct Change {
     pub why: String,
     /// Its state.
     pub state: ChangeState,
+    /// `true` if it only evens out the hosts, so that the log rests once it is done.
+    #[serde(skip)]
+    pub evens: bool,
 }
 
 /// State of a change.
@@ -292,6 +310,7 @@ impl Default for Catalog {
             is_managed: true,
             voters: 3,
             is_inherited: false,
+            is_upgraded: false,
         }
     }
 }
@@ -404,9 +423,25 @@ impl TypedStateMachine for Catalog {
     type Command = Vec<Order>;
     type Reply = Vec<Outcome>;
 
+    const VERSION: u16 = 2;
+
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
         let apply = |order| Self::apply(self, at.time, order);
         orders.into_iter().map(apply).collect()
+    }
+
+    fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
+        let catalog = decode_command(state).filter(|_| version == 1);
+        catalog.ok_or(MalformedSnapshot("not a catalog of version 1"))
+    }
+
+    fn version_in_force(&self) -> u16 {
+        1 + u16::from(self.is_upgraded)
+    }
+
+    // Keepers switch by an order, because that also reaches a catalog within another state machine.
+    fn on_switch(&mut self, _: ApplyContext, _: u16) {
+        self.is_upgraded = true;
     }
 }
 

@@ -60,7 +60,7 @@ pub enum Order {
     },
     /// The founders of a log have agreed on this history.
     Born(CopyId, u64),
-    /// Lets a log that began from a backup serve.
+    /// Lets a log that began from a backup serve, in place of the log that it replaces.
     Release(LogId),
     /// Chooses the host that should lead a log, unless an operator's choice holds.
     Prefer(LogId, NodeId),
@@ -102,9 +102,30 @@ pub enum Order {
     },
     /// An operator has given the hosts of a log these copies, which begin from a backup.
     Replace(CopyId),
+    /// Puts version 2 in force. Older programs stop at this order, and at the following variants.
+    Upgrade,
+    /// Creates a log that begins from a backup, and replaces another at its [`Order::Release`].
+    CreateReplacement {
+        /// The log to replace. The new log has its kind.
+        former: LogId,
+        /// Policy and place of the new log.
+        spec: LogSpec,
+        /// Host that has the backup.
+        restorer: NodeId,
+    },
+    /// Drops a log that begins from a backup, unless it was released.
+    CancelRestore(LogId),
 }
 
 impl Order {
+    /// Returns the first version of the catalog that knows this order.
+    pub const fn version(&self) -> u16 {
+        match self {
+            Self::Upgrade | Self::CreateReplacement { .. } | Self::CancelRestore(_) => 2,
+            _ => 1,
+        }
+    }
+
     /// Returns the order that creates an empty log.
     pub fn create(name: impl Into<String>, kind: impl Into<String>, spec: LogSpec) -> Self {
         Self::Create {
@@ -120,7 +141,7 @@ impl Order {
 /// a refusal.
 pub type Outcome = Result<u32, String>;
 
-type Checked<T = ()> = Result<T, String>;
+pub(super) type Checked<T = ()> = Result<T, String>;
 
 impl Catalog {
     /// Applies an order at this log time. A refused one changes nothing.
@@ -128,6 +149,9 @@ impl Catalog {
     /// # Errors
     /// The reason for a refusal.
     pub fn apply(&mut self, time: Timestamp, order: Order) -> Outcome {
+        if order.version() > 1 && !self.is_upgraded && order != Order::Upgrade {
+            return Err("the catalog is not upgraded yet".into());
+        }
         let counts = !matches!(order, Order::Progress(..));
         let number = match order {
             Order::Create {
@@ -136,6 +160,11 @@ impl Catalog {
                 spec,
                 restorer,
             } => self.create(name, kind, spec, restorer)?.0,
+            Order::CreateReplacement {
+                former,
+                spec,
+                restorer,
+            } => self.create_replacement(former, spec, restorer)?.0,
             Order::Change {
                 log,
                 after,
@@ -149,13 +178,19 @@ impl Catalog {
                     hosts,
                     leader,
                     why,
+                    evens: evens && self.is_upgraded,
                     ..Change::default()
                 };
-                self.open(change, after, evens.then_some(time))?
+                // In version 1, the rest begins with the move, also if that is undone.
+                let rests = evens && !self.is_upgraded;
+                self.open(change, after, rests.then_some(time))?
             }
-            order => self.edit(order).map(|()| 0)?,
+            order => self.edit(time, order).map(|()| 0)?,
         };
-        self.serial += u64::from(counts);
+        if counts {
+            self.serial += 1;
+            self.follow_default_copies();
+        }
         Ok(number)
     }
 
@@ -191,16 +226,18 @@ impl Catalog {
     }
 
     /// Applies an order that makes nothing with a number.
-    fn edit(&mut self, order: Order) -> Checked {
+    fn edit(&mut self, time: Timestamp, order: Order) -> Checked {
         match order {
-            Order::Create { .. } | Order::Change { .. } => unreachable!("they make a number"),
-            Order::Drop(id) => {
-                self.undo_change_of(id, "the log was dropped")?;
-                self.logs.remove(&id);
+            Order::Create { .. } | Order::CreateReplacement { .. } | Order::Change { .. } => {
+                unreachable!("they make a number")
             }
+            Order::Upgrade => self.is_upgraded = true,
+            Order::Drop(id) => self.drop_log(id)?,
+            Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {
                 let (copies, log) = (self.check_copies(copies)?, self.log(id)?);
                 (log.copies, log.wanted_hosts) = (copies, Vec::new());
+                log.has_default_copies = false;
             }
             Order::Move(id, hosts) => self.name_hosts(id, hosts)?,
             Order::Lead(id, host) => self.prefer(id, host, true)?,
@@ -226,13 +263,13 @@ impl Catalog {
                 let known = &mut self.founding(copy)?.history;
                 *known = known.filter(|it| *it != Log::UNRECORDED).or(Some(history));
             }
-            Order::Release(id) => self.log(id)?.is_restoring = false,
+            Order::Release(id) => self.release(id)?,
             Order::Progress(number, host, percent) => self.progress(number, host, percent)?,
             Order::Inherit(copy, host) => {
                 let log = self.founding(copy)?;
                 log.heirs = sorted(log.heirs.iter().copied().chain([host]));
             }
-            Order::Finish(number, at) => self.finish(number, at)?,
+            Order::Finish(number, at) => self.finish(number, at, time)?,
             Order::Undo(number, why) => self.undo(number, why)?,
             Order::Abandon(number, seen) => self.abandon(number, &seen)?,
             Order::Settle {
@@ -245,7 +282,7 @@ impl Catalog {
         Ok(())
     }
 
-    fn log(&mut self, id: LogId) -> Checked<&mut Log> {
+    pub(super) fn log(&mut self, id: LogId) -> Checked<&mut Log> {
         let log = self.logs.get_mut(&id).map(Arc::make_mut);
         log.ok_or_else(|| format!("there is no log {id}"))
     }
@@ -300,17 +337,31 @@ impl Catalog {
             .flatten()
             .try_for_each(|it| check_name(it))?;
         if let Some((id, log)) = self.find(&name) {
-            if restorer.is_some() || (&log.kind, log.policy) != (&kind, spec.policy) {
+            let is_reserved = restorer.is_some() || log.replaces.is_some();
+            if is_reserved || (&log.kind, log.policy) != (&kind, spec.policy) {
                 let Log { kind, policy, .. } = log;
                 return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
             }
             return Ok(id);
-        } else if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
+        }
+        self.add_log(name, kind, spec, restorer)
+    }
+
+    /// Adds a log under a name that is free.
+    pub(super) fn add_log(
+        &mut self,
+        name: String,
+        kind: String,
+        spec: LogSpec,
+        restorer: Option<NodeId>,
+    ) -> Checked<LogId> {
+        spec.leader_zone.as_deref().map_or(Ok(()), check_name)?;
+        if self.logs.len() >= Self::LOGS_MAX || self.last_log.0 == u32::MAX {
             return Err(format!("a cluster has at most {} logs", Self::LOGS_MAX));
         } else if restorer.is_some() && spec.policy.durability == Durability::Memory {
             return Err("a log in memory cannot begin from a backup".into());
         }
-        let usual = self.active().count().clamp(1, 3) as u64;
+        let usual = self.default_copies().into();
         let copies = self.check_copies(spec.copies.unwrap_or(usual))?;
         let founders = Vec::from_iter(restorer);
         for hosts in [&spec.hosts, &founders] {
@@ -323,6 +374,7 @@ impl Catalog {
             kind,
             policy: spec.policy,
             copies,
+            has_default_copies: self.is_upgraded && spec.copies.is_none(),
             hosts: founders.clone(),
             founders,
             wanted_hosts: spec.hosts,
@@ -404,9 +456,10 @@ impl Catalog {
     fn check_leaving(&self, id: NodeId, state: HostState) -> Checked {
         let left = self.active().filter(|it| *it != id).count();
         let held = || self.all_logs().filter(|(_, log)| self.is_on(log, id));
+        let needs_more = |log: &Log| !log.has_default_copies && usize::from(log.copies) > left;
         if left == 0 {
             return Err(format!("host {id} is the last active host"));
-        } else if let Some((_, log)) = held().find(|(_, log)| usize::from(log.copies) > left) {
+        } else if let Some((_, log)) = held().find(|(_, log)| needs_more(log)) {
             let Log { name, copies, .. } = log;
             return Err(format!(
                 "too few hosts would remain for the {copies} copies of {name:?}: add a host, or \
@@ -428,6 +481,7 @@ impl Catalog {
                 let left = self.active().filter(|it| *it != host).count();
                 let log = self.log(id)?;
                 log.copies = std::mem::take(&mut log.wanted_hosts).len().min(left) as u8;
+                log.has_default_copies = false;
             }
             if self.next_hosts(&log).contains(&host) && !log.hosts.contains(&host) {
                 self.undo_change_of(id, &format!("host {host} is drained"))?;
@@ -512,12 +566,14 @@ impl Catalog {
         Ok(())
     }
 
-    fn finish(&mut self, number: u32, at: Position) -> Checked {
+    fn finish(&mut self, number: u32, at: Position, time: Timestamp) -> Checked {
         let change = self.open_change(number)?;
         change.state = ChangeState::Done;
         let (id, hosts, leader) = (change.log, change.hosts.clone(), change.leader);
+        let evened_at = change.evens.then_some(time);
         self.release_source(number);
         let log = self.log(id)?;
+        log.evened_at = evened_at.or(log.evened_at);
         log.leader = leader.or(log.leader);
         let former = std::mem::replace(&mut log.hosts, hosts);
         log.end_change(number, &former);
@@ -549,7 +605,7 @@ impl Catalog {
         source.is_some()
     }
 
-    fn undo_change_of(&mut self, id: LogId, why: &str) -> Checked {
+    pub(super) fn undo_change_of(&mut self, id: LogId, why: &str) -> Checked {
         let change = self.log(id)?.change;
         change.map_or(Ok(()), |number| self.undo(number, why.to_owned()))
     }
@@ -592,6 +648,7 @@ impl Log {
             (self.leader, self.is_leader_named) = (Some(self.wanted_hosts[0]), true);
             (self.copies, self.is_pinned) = (wanted.len() as u8, true);
             self.wanted_hosts.clear();
+            self.has_default_copies = false;
         }
     }
 }

@@ -27,8 +27,8 @@ impl LogSpec {
         self.policy
     }
 
-    /// Sets the number of copies, 1 to 16. Default: three, or one for each active host if the
-    /// cluster has fewer then.
+    /// Sets the number of copies, 1 to 16. Default: three, as soon as the cluster has three active
+    /// hosts. Unlike a chosen number, the default needs no more than one host, and blocks no drain.
     pub fn copies(mut self, copies: usize) -> Self {
         (self.copies, self.hosts) = (Some(copies as u64), Vec::new());
         self

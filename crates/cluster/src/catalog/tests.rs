@@ -1,5 +1,7 @@
 //! Tests of the orders, and of the stored forms.
 
+mod upgraded;
+
 use super::*;
 
 const fn host(id: u64) -> NodeId {
@@ -207,8 +209,8 @@ fn orders_and_catalogs_have_these_bytes() {
     ];
     let golden: Vec<_> = include_str!("golden.txt").lines().collect();
     assert_eq!(golden, stored.each_ref().map(|it| hex(it)));
-    assert_eq!(quorate_core::decode_command(&stored[0]), Some(orders));
-    assert_eq!(quorate_core::decode_command(&stored[1]), Some(catalog));
+    assert_eq!(decode_command(&stored[0]), Some(orders));
+    assert_eq!(decode_command(&stored[1]), Some(catalog));
 }
 
 #[test]

@@ -210,7 +210,7 @@ impl Keeper {
             // An empty log must not take the place of the backup.
             if log.birth == 0 {
                 // The process that had it has ended.
-                return self.order(Order::Drop(id.log));
+                return self.order(self.catalog.order_to_cancel(id.log));
             }
             founds = false;
         }

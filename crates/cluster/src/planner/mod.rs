@@ -8,14 +8,18 @@
 //! | `choice.rs` | which hosts get a copy, a new log or a lead |
 //! | `needs.rs` | the next move of one log, or the reason for which it has to wait |
 //! | `balance.rs` | moves and leaders that even out the hosts |
+//! | `restores.rs` | when a restored log serves, or is given up |
+//! | `upgrade.rs` | when the catalog gets its next version |
 //! | `forecast.rs` | the same choices, for an order that has to name them at once |
 
 mod balance;
 mod choice;
 mod forecast;
 mod needs;
+mod restores;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,6 +30,7 @@ use quorate_core::{Configuration, Epoch, Instant, NodeId, Timestamp};
 pub use self::forecast::Forecast;
 pub(crate) use self::needs::Need;
 pub use self::needs::{Goal, UnmetGoal};
+use self::restores::StuckRestores;
 use crate::catalog::{Catalog, Change, ChangeState, CopyId, HostState, Log, LogId, Order};
 use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE, SILENCE};
 use crate::view::{Failures, Loads, View};
@@ -59,6 +64,7 @@ pub(crate) struct Planner {
     /// State of each open change, and since when it is seen.
     watched: BTreeMap<u32, (ChangeState, Instant)>,
     attempts: BTreeMap<LogId, Attempts>,
+    restores: StuckRestores,
     /// Logs that wait for their founders, or with `true` look lost, and since when.
     waiting: BTreeMap<(CopyId, bool), Instant>,
     /// Hosts that may get copies, and since when they are these.
@@ -87,6 +93,7 @@ impl Planner {
             planned: None,
             watched: BTreeMap::new(),
             attempts: BTreeMap::new(),
+            restores: StuckRestores::new(),
             waiting: BTreeMap::new(),
             usable: (Vec::new(), now),
             splits: None,
@@ -122,7 +129,10 @@ impl Planner {
         if view.is_braked() {
             self.braked_at = now;
         }
+        // It precedes the first hosts, so that a new cluster takes no order in version 1.
+        orders.extend(upgrade::is_due(view, members).then_some(Order::Upgrade));
         self.watch(view, orders);
+        self.restores.cancel_overdue(view, orders);
         keep_hosts(view, members, orders);
         let usable: Vec<_> = catalog.active().filter(|id| view.is_usable(*id)).collect();
         if usable != self.usable.0 {
@@ -260,7 +270,7 @@ impl Planner {
                         plan.change(view, id, hosts, unmet.why, false);
                     }
                 }
-                _ if log.is_restoring && log.hosts.len() > usize::from(log.copies) / 2 => {
+                _ if log.is_restoring && restores::may_release(view, id, log) => {
                     plan.orders.push(Order::Release(id));
                 }
                 Need::Wait(_) | Need::Nothing => {}

@@ -1,5 +1,7 @@
 //! Tests of the rules that need sizes, full hosts or long times, which simulated runs lack.
 
+mod restores;
+
 use std::sync::Arc;
 
 use super::*;

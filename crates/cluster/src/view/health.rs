@@ -139,7 +139,7 @@ let host = report.id;
             catalog: log((LogId::CATALOG, &view.own_log)),
             logs: logs.map(log).collect(),
             hosts: catalog.members().map(host).collect(),
-            notes: Vec::new(),
+            notes: Vec::from_iter(catalog.note_on_single_copies()),
             problems: waiting
                 .chain(refusals(view))
                 .chain(full)

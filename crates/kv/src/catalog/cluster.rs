@@ -1,5 +1,5 @@
-//! The catalog together with the hosts of its logs, and the orders that change both: version 5 of
-//! the stored commands.
+//! The catalog together with the hosts of its logs, and the orders that change both: versions 5
+//! and 6 of the stored commands.
 //!
 //! `quorate-cluster` decides where logs are, and when a change ends. [`Catalog`] repeats that for
 //! each shard, and adds slots and grants. A shard and its log have one number, and so has a change.
@@ -80,6 +80,17 @@ pub enum ClusterOrder {
     /// Gives all shards of a data set this number of copies, also those that are being filled.
     /// The planner chooses their hosts from then on.
     Copies(u16, u64),
+    /// Makes a data set with the default number of copies. Version 6, like the following variants.
+    CreateWithDefault {
+        /// Its number.
+        number: u16,
+        /// Its settings.
+        data_set: DataSet,
+        /// Its shards, in the order of their slots.
+        shards: Vec<Goal>,
+    },
+    /// Does the same as [`Self::Copies`], with the default in place of a chosen number.
+    DefaultCopies(u16),
 }
 
 impl ClusterOrder {
@@ -87,7 +98,11 @@ impl ClusterOrder {
     /// for this `placement`.
     pub fn of_keeper(host: NodeId, placement: &Placement, orders: Vec<Placing>) -> Vec<Self> {
         if !placement.is_inherited {
-            return vec![Self::Place(orders)];
+            // The log may reject the later version, which must not hold up the other orders.
+            let (later, usual) = orders.into_iter().partition(|order| order.version() > 1);
+            let lists: [Vec<_>; 2] = [later, usual];
+            let lists = lists.into_iter().filter(|list| !list.is_empty());
+            return lists.map(Self::Place).collect();
         }
         // Older programs know that a shard is founded once it has had a leader.
         let lead = |order| match order {
@@ -217,8 +232,24 @@ impl ClusterCatalog {
                 }
                 number.into()
             }
+            ClusterOrder::CreateWithDefault {
+                number,
+                data_set,
+                shards,
+            } => {
+                let copies = Some(self.placement.default_copies());
+                self.edit(ClusterOrder::Create {
+                    number,
+                    data_set,
+                    shards,
+                    copies,
+                })?;
+                self.set_copies(number, None)?;
+                number.into()
+            }
+            ClusterOrder::DefaultCopies(number) => self.set_copies(number, None)?,
             ClusterOrder::Drop(number) => self.drop_data_set(number)?,
-            ClusterOrder::Copies(number, copies) => self.set_copies(number, copies)?,
+            ClusterOrder::Copies(number, copies) => self.set_copies(number, Some(copies))?,
             ClusterOrder::Policy(number, policy, first) => {
                 self.set_policy(number, policy, &first)?
             }
@@ -273,7 +304,10 @@ impl ClusterCatalog {
     }
 
     fn place(&mut self, time: Timestamp, order: Placing) -> Outcome {
-        if matches!(order, Placing::Create { .. } | Placing::Drop(_)) {
+        if matches!(
+            order,
+            Placing::Create { .. } | Placing::CreateReplacement { .. } | Placing::Drop(_)
+        ) {
             return Err("logs come and go with their shards".into());
         }
         let number = Arc::make_mut(&mut self.placement).apply(time, order)?;
@@ -338,7 +372,8 @@ impl ClusterCatalog {
         Ok(number.into())
     }
 
-    fn set_copies(&mut self, number: u16, copies: u64) -> Outcome {
+    /// Sets the number of copies of a data set. `None` stands for the default.
+    fn set_copies(&mut self, number: u16, copies: Option<u64>) -> Outcome {
         if self.shards_of(number)?.contains(&ShardId::FIRST) {
             return Err("the first log is on all hosts: first order QUORATE SHARD 0 HOSTS".into());
         }
@@ -352,7 +387,15 @@ impl ClusterCatalog {
             .collect();
         for id in logs {
             Arc::make_mut(&mut self.named).remove(&id);
-            self.order(Placing::Copies(id.into(), copies))?;
+            if let Some(copies) = copies {
+                self.order(Placing::Copies(id.into(), copies))?;
+            } else {
+                // All members know version 6, or this order would not be in the log.
+                self.parts().1.is_upgraded = true;
+                let log = self.log_mut(id);
+                log.has_default_copies = true;
+                log.wanted_hosts.clear();
+            }
         }
         Ok(0)
     }
@@ -380,8 +423,31 @@ impl ClusterCatalog {
             None => (hosts.len() as u8, Vec::new()),
         };
         self.add_log(target, hosts, copies, self.named.contains(&id))?;
-        self.log_mut(target).wanted_hosts = wanted;
+        let has_default_copies = self.has_default_copies(id) && copies <= Placement::DEFAULT_COPIES;
+        let log = self.log_mut(target);
+        log.wanted_hosts = wanted;
+        log.has_default_copies = has_default_copies;
         self.parts().1.fill(target.into(), id.into())
+    }
+
+    /// Returns `true` if nobody has chosen the number of copies of a shard.
+    ///
+    /// The voters of the first log count as chosen, unless the cluster manages its usual three.
+    pub fn has_default_copies(&self, id: ShardId) -> bool {
+        let placement = &self.placement;
+        let is_usual = placement.is_managed && placement.voters == Placement::DEFAULT_COPIES;
+        match self.log(id) {
+            Some(log) => log.has_default_copies,
+            None => id == ShardId::FIRST && placement.is_upgraded && is_usual,
+        }
+    }
+
+    /// Says whether the newest shard has the default number of copies.
+    fn set_default_of_last(&mut self, has_default_copies: bool) {
+        // `log_mut` would raise the serial number, which older programs do not do here.
+        let logs = &mut Arc::make_mut(&mut self.placement).logs;
+        let log = logs.get_mut(&self.catalog.last_shard.into());
+        Arc::make_mut(log.expect("it was just added")).has_default_copies = has_default_copies;
     }
 
     pub(super) fn log_mut(&mut self, id: ShardId) -> &mut Log {
@@ -397,6 +463,7 @@ impl ClusterCatalog {
         let Some(after) = self.log(id).map(|it| it.placed) else {
             let number = self.copy(id, goal)?;
             Arc::make_mut(&mut self.named).insert(self.catalog.last_shard);
+            self.set_default_of_last(false);
             return Ok(number);
         };
         check_goal(&goal)?;
@@ -432,6 +499,7 @@ impl ClusterCatalog {
             .log(id)
             .ok_or("that is the first log: restore a new cluster")?;
         let copies = log.copies.min(self.placement.active().count() as u8);
+        let has_default_copies = log.has_default_copies;
         let goal = Goal::new(former.slots, former.policy, hosts);
         check_goal(&goal)?;
         self.remove_shard(id)?;
@@ -440,7 +508,9 @@ impl ClusterCatalog {
             index_base: former.index_base.saturating_add(INDEX_GAP),
             ..Shard::new(former.data_set, &goal)
         });
-        self.add_log(new, goal.hosts, copies, false)
+        let number = self.add_log(new, goal.hosts, copies, false)?;
+        self.set_default_of_last(has_default_copies);
+        Ok(number)
     }
 
     fn drain(&mut self, host: NodeId, is_drained: bool) -> Outcome {
@@ -449,7 +519,10 @@ impl ClusterCatalog {
             return Ok(0);
         } else if !is_drained {
             return self.order(Placing::Host(host, HostState::Active));
-        } else if self.shard(ShardId::FIRST).is_ok() && left < self.placement.voters.into() {
+        } else if self.shard(ShardId::FIRST).is_ok()
+            && !self.has_default_copies(ShardId::FIRST)
+            && left < self.placement.voters.into()
+        {
             return Err(
                 "too few hosts are left for the copies of shard 0: add one, or order \
                         QUORATE SHARD 0 HOSTS with fewer"
@@ -482,6 +555,7 @@ impl ClusterCatalog {
                 Arc::make_mut(log).is_pinned = stays;
             }
         }
+        placement.follow_default_copies();
         let drained = placement
             .members()
             .filter(|it| it.1.state != HostState::Active);

@@ -255,3 +255,44 @@ fn without_the_planner_only_a_host_without_shards_is_removed() {
         ids(1..=3)
     );
 }
+
+#[test]
+fn new_shards_inherit_the_default_number_of_copies_unless_their_hosts_are_named() {
+    let policy = Policy::default();
+    let data_set = DataSet {
+        is_cluster: true,
+        ..DataSet::default()
+    };
+    let goal = |start| Goal::new(Slots::new(start, Slots::COUNT), policy, ids([1]));
+    let add = |id| quorate_cluster::Order::Add(NodeId(id), quorate_cluster::HostRecord::default());
+    for (order, wanted) in [
+        (ClusterOrder::Copy(ShardId(1), goal(9)), 3),
+        (ClusterOrder::GiveUp(ShardId(1), ids([1])), 3),
+        (ClusterOrder::Copy(ShardId::FIRST, goal(0)), 3),
+        (ClusterOrder::Move(ShardId::FIRST, ids([1])), 1),
+    ] {
+        let mut known = None;
+        for order in [
+            ClusterOrder::TakeOver {
+                policy,
+                hosts: vec![(NodeId(1), String::new())],
+                voters: 1,
+                managed: Some(data_set),
+            },
+            ClusterOrder::CreateWithDefault {
+                number: 1,
+                data_set,
+                shards: vec![goal(0)],
+            },
+            order.clone(),
+            ClusterOrder::Place(vec![add(2), add(3)]),
+        ] {
+            ClusterCatalog::apply(&mut known, quorate_core::Timestamp::ZERO, order).unwrap();
+        }
+        assert_eq!(
+            known.unwrap().log(ShardId(2)).unwrap().copies,
+            wanted,
+            "{order:?}"
+        );
+    }
+}

@@ -193,7 +193,7 @@ impl KvStore {
             return reply;
         }
         if let Some(order) = ClusterOrder::decode(command) {
-            self.raise_version(Version(ClusterOrder::VERSION));
+            self.raise_version(Version(order.version()));
             return self.change_catalog(order);
         }
         if let Some(needed) = Command::needed_version(command) {

@@ -1,4 +1,4 @@
-//! Slots that a store serves, and the commands that change them and the catalog: versions 4 and 5 of
+//! Slots that a store serves, and the commands that change them and the catalog: versions 4 to 6 of
 //! the stored format.
 //!
 //! The store itself refuses keys that it does not serve, so an old map only costs a redirection.
@@ -153,18 +153,34 @@ impl<'a> ShardCommand<'a> {
 impl ClusterOrder {
     /// The version of the stored format that has hosts and goals.
     pub const VERSION: u16 = 5;
+    /// The version that has the default number of copies, and version 2 of the hosts and logs.
+    const UPGRADED: u16 = 6;
+
+    /// Returns the first version of the stored format that has this order as a `ClusterOrder`.
+    pub fn version(&self) -> u16 {
+        match self {
+            Self::CreateWithDefault { .. } | Self::DefaultCopies(_) => Self::UPGRADED,
+            Self::Place(orders) if orders.iter().any(|order| order.version() > 1) => Self::UPGRADED,
+            _ => Self::VERSION,
+        }
+    }
 
     /// Returns the bytes to propose. The reply is as that of [`ShardCommand::Catalog`].
     pub fn encode(&self) -> Bytes {
         match self {
             Self::Shards(order) => ShardCommand::Catalog(order.clone()).encode(),
-            _ => encode_marked(self, Self::VERSION),
+            _ => encode_marked(self, self.version()),
         }
     }
 
-    /// Decodes an order of version 5. Returns `None` if the bytes are not exactly one.
+    /// Decodes an order of version 5 or 6. Returns `None` if the bytes are not exactly one.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        decode_exactly(bytes, Self::VERSION)
+        [Self::VERSION, Self::UPGRADED]
+            .into_iter()
+            .find_map(|version| {
+                // Older programs take a later order under an earlier version for no command.
+                decode_exactly::<Self>(bytes, version).filter(|order| order.version() == version)
+            })
     }
 }
 

@@ -63,6 +63,8 @@ pub(super) struct DataSet {
     pub(super) shards: u16,
     /// Hosts of each shard. `None` if all of it is in the first log, which is on all hosts.
     pub(super) copies: Option<usize>,
+    /// `true` if nobody has chosen that number.
+    pub(super) has_default_copies: bool,
     pub(super) is_cluster: bool,
     pub(super) port_offset: u16,
 }
@@ -153,6 +155,7 @@ impl Cluster {
         Some(DataSet {
             policy: shards.clone().max_by_key(|it| it.id)?.policy.clone(),
             copies: placed.map(|it| it.hosts.len()).max(),
+            has_default_copies: get(row, "default_copies") == "yes",
             shards: shards.count().try_into().ok()?,
             is_cluster: get(row, "cluster") == "yes",
             port_offset: get(row, "port_offset").parse().ok()?,

@@ -118,6 +118,7 @@ impl DataSet {
                 "first-log" => None,
                 _ => Some(count("copies", Catalog::COPIES_MAX)?),
             },
+            has_default_copies: get(line, "default_copies") == "yes",
             is_cluster: parse_yes_no(get(line, "cluster"))?,
             port_offset: get(line, "port_offset").parse().ok()?,
         };
@@ -131,7 +132,11 @@ impl fmt::Display for DataSet {
         let copies = (self.copies).map_or_else(|| "first-log".to_owned(), |it| it.to_string());
         let cluster = yes_no(self.is_cluster);
         write!(f, "policy={policy} shards={shards} copies={copies} ")?;
-        write!(f, "cluster={cluster} port_offset={offset}")
+        write!(f, "cluster={cluster} port_offset={offset}")?;
+        if self.has_default_copies {
+            f.write_str(" default_copies=yes")?;
+        }
+        Ok(())
     }
 }
 

@@ -169,8 +169,12 @@ fn keys(mut client: Client, shard: &Shard) -> io::Result<u64> {
 /// done, whether an order got lost, or what the cluster does by itself meanwhile.
 fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), String> {
     let hosts = cluster.hosts().len();
+    let usual = usize::from(quorate_cluster::Catalog::DEFAULT_COPIES);
+    // A number that is cut down to one or two hosts would stay so after the cluster has grown.
+    let is_default = saved.has_default_copies || (hosts < usual && saved.copies >= Some(usual));
+    let chosen = saved.copies.filter(|_| !is_default);
     let wanted = DataSet {
-        copies: saved.copies.map(|copies| copies.min(hosts)),
+        copies: chosen.map(|copies| copies.min(hosts)),
         ..saved.clone()
     };
     let (mut step, mut begun) = (None, Instant::now());
@@ -209,13 +213,27 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
             say!("database {database} stays on its hosts until you order {order}: {error}");
         }
     }
-    if has_split && wanted.copies.is_some_and(|copies| copies < hosts) {
+    let has_own_logs = cluster
+        .shards_of(database)
+        .all(|shard| shard.id != ShardId::FIRST);
+    let lacks_default = |made: DataSet| !made.has_default_copies;
+    if is_default && has_own_logs && cluster.data_set(database).is_some_and(lacks_default) {
+        let order = format!("QUORATE DATABASE {database} COPIES DEFAULT");
+        if let Err(error) = cluster.ask(&order.split(' ').collect::<Vec<_>>()) {
+            say!("database {database} keeps its number of copies until you order {order}: {error}");
+        }
+    }
+    let goal = wanted.copies.or(is_default.then_some(usual));
+    if has_split && goal.is_some_and(|copies| copies < hosts) {
         // A split stays on its hosts. If this is refused, the data set is only less spread.
         let _ = cluster.ask(&["QUORATE", "REBALANCE"]);
     }
     let made = cluster.data_set(database).ok_or("it is gone")?;
     say!("database={database} {made}");
-    let copies = wanted.copies != saved.copies;
+    if is_default && hosts < usual {
+        say!("database {database} gets {usual} copies once the cluster has {usual} hosts");
+    }
+    let copies = !saved.has_default_copies && goal != saved.copies;
     if copies || (made.is_cluster, made.port_offset) != (saved.is_cluster, saved.port_offset) {
         say!("this cluster cannot give database {database} all its former settings: {saved}");
     }

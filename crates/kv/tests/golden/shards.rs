@@ -164,3 +164,41 @@ fn orders_and_snapshots_of_a_cluster_have_the_bytes_of_version_5() {
     }
     expect_file!["v5/cluster.txt"].assert_eq(&lines);
 }
+
+#[test]
+fn orders_and_snapshots_with_default_copies_have_the_bytes_of_version_6() {
+    let mut store = KvStore::new();
+    let at = ApplyContext {
+        position: Position(1),
+        time: Timestamp(300),
+    };
+    store.apply(at, &cluster_orders()[0].encode());
+    let goal = Goal::new(Slots::ALL, Policy::default(), vec![NodeId(1), NodeId(2)]);
+    let mut lines = String::new();
+    for order in [
+        ClusterOrder::Place(vec![Placing::Upgrade]),
+        ClusterOrder::CreateWithDefault {
+            number: 1,
+            data_set: DataSet::default(),
+            shards: vec![goal],
+        },
+        ClusterOrder::DefaultCopies(1),
+    ] {
+        let bytes = order.encode();
+        assert_eq!(ClusterOrder::decode(&bytes), Some(order.clone()));
+        let as_version_5 = [&bytes[..4], &[5], &bytes[5..]].concat();
+        assert_eq!(ClusterOrder::decode(&as_version_5), None);
+        assert!(KvStore::new().reject_above(&bytes, 5).is_some());
+        let reply = store.apply(at, &bytes);
+        assert!(matches!(reply, Reply::Integer(_)), "{order:?}: {reply:?}");
+        lines += &line(&order, &bytes);
+    }
+    let stream = store
+        .snapshot()
+        .next_chunk(usize::MAX)
+        .expect("it has a header");
+    lines += &line(&format_args!("snapshot"), &stream);
+    let restored = KvStore::restore(&mut [stream].into_iter()).expect("it is whole");
+    assert_eq!(restored.cluster_catalog(), store.cluster_catalog());
+    expect_file!["v6/cluster.txt"].assert_eq(&lines);
+}

@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::fs;
 
 use crate::cluster::Cluster;
-use crate::data_sets::{fill, remove_shard};
-use crate::process::{in_time, refused, until};
+use crate::data_sets::{fill, path, remove_shard};
+use crate::process::{in_time, refused, succeed, until};
 use crate::shards::{Row, rows};
 
 const OK: &str = "+OK\r\n";
@@ -99,6 +99,7 @@ fn hosts_that_start_get_shards_a_dead_one_is_replaced_and_one_order_removes_it()
 
     hosts.order("QUORATE REMOVE 1");
     until(|| rows(hosts.host(2), "MEMBERS").len() == 3);
+    hosts.order("QUORATE DATABASE 0 COPIES 3");
     let said = hosts.ask(2, "QUORATE DRAIN 4");
     assert!(said.contains("too few hosts"), "{said}");
     hosts.run_seeded(1, &more);
@@ -185,6 +186,43 @@ fn a_host_with_shards_is_not_removed_right_after_a_restart() {
             said.contains("has shards")
         });
     }
+}
+
+#[test]
+fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
+    let run = |hosts: &mut Cluster, id| {
+        let seeds = hosts.peers(&[1]);
+        hosts.run(id, &["--seeds", &seeds, "--cluster-name", "test"]);
+    };
+    let mut old = Cluster::new();
+    let mut hosts = Cluster::new();
+    run(&mut old, 1);
+    run(&mut hosts, 1);
+    old.order("QUORATE DATABASE 1 CREATE raft");
+    old.order("QUORATE DATABASE 2 CREATE raft COPIES 1");
+    fill(old.host(1), 1);
+    let backup = path(old.dir.path(), "backup");
+    succeed(&["backup", "--all", &old.host(1).client, &backup]);
+    old.kill(1);
+    hosts.host(1).until("QUORATE AUTOPILOT\n", "$2\r\non\r\n");
+    succeed(&["restore", "--all", &hosts.host(1).client, &backup]);
+
+    let copies = |shards: &[Row]| -> Vec<_> {
+        let own = shards.iter().filter(|shard| shard["database"] != "0");
+        own.map(|shard| shard["hosts"].split(',').count()).collect()
+    };
+    run(&mut hosts, 2);
+    run(&mut hosts, 3);
+    hosts.settles(1, |shards| copies(shards) == [3, 1]);
+    hosts.order("QUORATE DATABASE 2 COPIES DEFAULT");
+    hosts.settles(1, |shards| copies(shards) == [3, 3]);
+    hosts.order("QUORATE DRAIN 3");
+    hosts.settles(1, |shards| {
+        copies(shards) == [2, 2] && held_by(&shards[1..], 3) == 0
+    });
+    hosts.order("QUORATE DRAIN 3 OFF");
+    hosts.settles(1, |shards| held_by(shards, 3) == 3);
+    hosts.host(3).until("SELECT 1\nDBSIZE\n", "+OK\r\n:101\r\n");
 }
 
 #[test]

@@ -214,7 +214,8 @@ fn a_cluster_is_restored_onto_fewer_hosts_and_onto_as_many() {
 
     let one = alone(old.dir.path(), "one");
     let said = succeed(&["restore", "--all", &one.client, &saved]);
-    assert!(said.contains("cannot give database 1 all its former settings"));
+    assert!(said.contains("cannot give database 0 all its former settings"));
+    assert!(said.contains("database 1 gets 3 copies once the cluster has 3 hosts"));
     assert_eq!(field(&said, "copies"), "1");
     one.until("DBSIZE\nSELECT 1\nDBSIZE\n", ":101\r\n+OK\r\n:101\r\n");
 }

@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use quorate_cluster::{Catalog, CopyId, LogId, LogSpec, Order};
+use quorate_cluster::{Catalog, CopyId, Log, LogId, LogSpec, Order};
 use quorate_core::{
     NodeId, Position, Protocol, ReadLevel, Restored, SnapshotSource, StateMachine,
     TypedStateMachine,
@@ -18,6 +19,7 @@ use super::files::{BackupFile, load_catalog};
 use super::program::Program;
 use super::typed::Typed;
 use super::{Cluster, ClusterError};
+use crate::log::backup::whole_snapshot;
 use crate::remote::client::decode_state;
 use crate::remote::route::CLUSTER;
 use crate::runtime::system::random;
@@ -43,7 +45,8 @@ impl Cluster {
     /// 128 MiB has to be backed up on a host that has a copy.
     ///
     /// # Errors
-    /// [`ClusterError`]. A former file at `path` is replaced only by a complete one.
+    /// [`ClusterError`]. A former file at `path` is replaced only by a complete one, also if this
+    /// call is cancelled, or another one writes to the same path.
     pub async fn backup(
         &self,
         name: &str,
@@ -58,9 +61,12 @@ impl Cluster {
             position: copy.position,
             state: copy.reply,
         };
+        // The thread outlives a cancelled call, and must not replace the file of a later call.
+        let call = Arc::new(());
+        let caller = Arc::downgrade(&call);
         off_thread(move || {
             backup
-                .write(&path)
+                .write(&path, || caller.strong_count() > 0)
                 .map_err(|source| ClusterError::Backup { path, source })
         })
         .await?;
@@ -77,7 +83,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::NotFound`] if the stored catalog lacks the name, [`ClusterError::Refused`] if
-    /// the host has no copy, or another [`ClusterError`] if a file cannot be used.
+    /// the host has no copy, or another [`ClusterError`] if a file cannot be used or a command
+    /// panics. No backup is written then.
     pub fn backup_stopped<S: TypedStateMachine>(
         dir: &Path,
         name: &str,
@@ -101,18 +108,26 @@ impl Cluster {
         let logs = StoppedLogs::open(dir)?.filter(|_| log.history.is_some());
         let member = logs.map_or(Ok(None), read)?;
         let is_of_log = |it: &StoppedMember<S>| it.history.id().map(HistoryId::get) == log.history;
-        let member = member
+        let mut member = member
             .filter(is_of_log)
             .ok_or_else(|| refused("no copy of this log: use another host"))?;
+        if member.position < member.last.0 {
+            let missing = member.position.next();
+            let gap = format!("entry {missing} is missing, so the later entries are left out");
+            member.damage.get_or_insert(gap);
+        }
+        if let Some(damage) = &member.damage {
+            tracing::warn!(log = ?name, "the backup may be incomplete: {damage}");
+        }
         let (mut snapshot, path) = (StateMachine::snapshot(member.state.machine()), path.into());
         snapshot.prepare().map_err(ClientError::from)?;
         let backup = BackupFile {
             kind: log.kind.clone(),
             position: member.position,
-            state: snapshot.next_chunk(usize::MAX).unwrap_or_default(),
+            state: whole_snapshot(snapshot),
         };
         backup
-            .write(&path)
+            .write(&path, || true)
             .map_err(|source| ClusterError::Backup { path, source })?;
         Ok(member)
     }
@@ -121,33 +136,87 @@ impl Cluster {
     /// cluster or policy. It has a new history, and no sessions.
     ///
     /// Returns once the log has all its copies and serves, however long that takes. If this host
-    /// ends before it has its own copy, the log is dropped.
+    /// ends before it has its own copy, or is silent for
+    /// [`replace_after`](crate::ClusterConfig::replace_after) before the log serves, the log is
+    /// dropped, and the name is free again.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if the name is taken, the policy is `memory`, or this host is
-    /// drained. Otherwise as [`Self::create`], or [`ClusterError::Backup`].
+    /// [`ClusterError::Refused`] if the name is taken, the policy is `memory`, this host is
+    /// drained, or the log was dropped. Otherwise as [`Self::create`], or [`ClusterError::Backup`].
     pub async fn restore<S: Queryable>(
         &self,
         name: &str,
         spec: LogSpec,
         path: impl Into<PathBuf>,
     ) -> Result<Client<S>, ClusterError> {
-        let (this, own, path) = (self.clone(), name.to_owned(), path.into());
+        self.restore_as(name, None, spec, path.into()).await
+    }
+
+    /// [Restores](Self::restore) a backup in place of the log that has this name now, if one has.
+    /// **All that was written to that log since the backup is lost.**
+    ///
+    /// The former log needs no quorum. If it has one, it serves until the new copies are live. One
+    /// entry of the catalog then drops it and gives the new log its name, so no [`Self::create`]
+    /// finds the name free. Clients of the former log fail with [`ClientError::Gone`] from then on.
+    ///
+    /// Until then, the new log is called `NAME (restoring)`. Drop that to cancel the restore, which
+    /// goes on if only this call is cancelled. A restore that fails leaves the former log as it is.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
+    /// being replaced already, or if some host may run an older program. Otherwise as
+    /// [`Self::restore`] and [`Self::drop`].
+    pub async fn restore_replacing<S: Queryable>(
+        &self,
+        name: &str,
+        spec: LogSpec,
+        path: impl Into<PathBuf>,
+    ) -> Result<Client<S>, ClusterError> {
+        let Some((former, log)) = self.look_up(name, self.deadline()).await? else {
+            return self.restore(name, spec, path).await;
+        };
+        self.check_kind::<S>(&log)?;
+        self.until_upgraded().await?;
+        let name = Log::name_of_replacement(name);
+        let client = self
+            .restore_as(&name, Some(former), spec, path.into())
+            .await?;
+        self.until_drops_are_known().await?;
+        Ok(client)
+    }
+
+    /// Restores a log that has this name until it replaces the `former` one.
+    async fn restore_as<S: Queryable>(
+        &self,
+        name: &str,
+        former: Option<LogId>,
+        spec: LogSpec,
+        path: PathBuf,
+    ) -> Result<Client<S>, ClusterError> {
+        let this = self.clone();
+        let own = name.to_owned();
         // In a task of its own, so that a caller that gives up leaves nothing half done.
         let imported = tokio::spawn(async move {
             let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
-            let imported = this.import::<S>(own, spec, path, &dir).await;
+            let imported = this.import::<S>(own, former, spec, path, &dir).await;
             let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
             imported
         });
         let id = imported.await.map_err(|_| ClusterError::Stopped)??;
-        self.once_it_serves(name, id, None).await
+        match self.once_it_serves(name, id, None).await {
+            Err(ClusterError::NotFound(_)) => Err(ClusterError::Refused(format!(
+                "log {name:?} was dropped during its restore, by an order or because its hosts \
+                 have failed: look at the health, and restore it again"
+            ))),
+            outcome => outcome,
+        }
     }
 
     /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
     async fn import<S: Queryable>(
         &self,
         name: String,
+        former: Option<LogId>,
         spec: LogSpec,
         path: PathBuf,
         dir: &Path,
@@ -171,11 +240,18 @@ impl Cluster {
                 "log {name:?} is being restored"
             )));
         }
-        let create = Order::Create {
-            name: name.clone(),
-            kind,
-            spec,
-            restorer: Some(own),
+        let create = match former {
+            Some(former) => Order::CreateReplacement {
+                former,
+                spec,
+                restorer: own,
+            },
+            None => Order::Create {
+                name: name.clone(),
+                kind,
+                spec,
+                restorer: Some(own),
+            },
         };
         let imported = async {
             let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);

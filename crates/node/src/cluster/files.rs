@@ -32,25 +32,37 @@ impl Format {
     /// # Errors
     /// Those of the file system.
     pub fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
+        self.write_if(path, head, body, || true)
+    }
+
+    /// Does the same, but keeps the old file unless the new one `is_wanted` once it is complete.
+    fn write_if(
+        &self,
+        path: &Path,
+        head: &impl Serialize,
+        body: &[u8],
+        is_wanted: impl FnOnce() -> bool,
+    ) -> io::Result<()> {
         let head = postcard::to_extend(&(self.0, VERSION, head), Vec::new());
         let head = head.map_err(io::Error::other)?;
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), body);
         let mut temp = path.as_os_str().to_owned();
         temp.push(".tmp");
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&temp)?;
-        for part in [&head, body, &checksum.to_le_bytes()] {
-            file.write_all(part)?;
-        }
-        file.sync_all()?;
-        drop(file);
-        fs::rename(temp, path)?;
+        // It stays open until it is renamed or removed, which keeps other writers out.
+        let mut file = open_alone(temp.as_ref())?;
+        let replace = || {
+            file.set_len(0)?;
+            for part in [&head, body, &checksum.to_le_bytes()] {
+                file.write_all(part)?;
+            }
+            file.sync_all()?;
+            if !is_wanted() {
+                return Err(io::Error::other("it was cancelled"));
+            }
+            fs::rename(&temp, path)
+        };
+        // What was written would only take space, on a disk that may be full.
+        replace().inspect_err(|_| drop(fs::remove_file(&temp)))?;
         let dir = path.parent().filter(|it| *it != Path::new(""));
         if cfg!(unix) {
             File::open(dir.unwrap_or(Path::new(".")))?.sync_all()?;
@@ -77,6 +89,46 @@ impl Format {
         let (head, body) = decoded.ok_or_else(|| invalid("a later version has written it"))?;
         Ok((head, bytes.slice_ref(body)))
     }
+}
+
+/// Opens or creates a file for writing. Waits until no other thread or process has it open so.
+#[cfg(unix)]
+fn open_alone(path: &Path) -> io::Result<File> {
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+
+    use rustix::fs::{FlockOperation, flock};
+
+    let mut options = File::options();
+    options.write(true).create(true).mode(0o600);
+    loop {
+        let file = options.open(path)?;
+        match flock(&file, FlockOperation::LockExclusive) {
+            Ok(()) => {}
+            Err(rustix::io::Errno::INTR) => continue,
+            Err(error) => {
+                tracing::warn!(?path, %error, "cannot lock the file: do not write it twice at once");
+                return Ok(file);
+            }
+        }
+        // The writer before may have renamed it, and then it is the last good file.
+        match fs::metadata(path) {
+            Ok(named) if named.ino() == file.metadata()?.ino() => return Ok(file),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+}
+
+/// Opens or creates a file for writing. Fails while another thread or process has it open so.
+#[cfg(windows)]
+fn open_alone(path: &Path) -> io::Result<File> {
+    use std::os::windows::fs::OpenOptionsExt;
+
+    /// `FILE_SHARE_READ | FILE_SHARE_DELETE`. The second allows the rename.
+    const ALL_BUT_WRITES: u32 = 1 | 4;
+    let mut options = File::options();
+    options.write(true).create(true).share_mode(ALL_BUT_WRITES);
+    options.open(path)
 }
 
 /// Stores the catalog of the cluster with this history.
@@ -110,8 +162,9 @@ pub(super) struct BackupFile {
 }
 
 impl BackupFile {
-    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        BACKUP.write(path, &(&self.kind, self.position), &self.state)
+    /// Replaces the file at `path`, if the backup still `is_wanted` once it is on the disk.
+    pub(super) fn write(&self, path: &Path, is_wanted: impl FnOnce() -> bool) -> io::Result<()> {
+        BACKUP.write_if(path, &(&self.kind, self.position), &self.state, is_wanted)
     }
 
     pub(super) fn read(path: &Path) -> io::Result<Self> {
@@ -154,6 +207,46 @@ mod tests {
         Ok(())
     }
 
+    fn backup_of(bytes: usize) -> BackupFile {
+        BackupFile {
+            kind: "k".into(),
+            position: Position(1),
+            state: vec![bytes as u8; bytes].into(),
+        }
+    }
+
+    #[test]
+    fn cancelled_backup_leaves_only_the_former_file() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("backup");
+        // A process that was killed has left a longer file.
+        fs::write(dir.path().join("backup.tmp"), [0; 99])?;
+        backup_of(1).write(&path, || true)?;
+        assert!(backup_of(2).write(&path, || false).is_err());
+        assert_eq!(BackupFile::read(&path)?, backup_of(1));
+        assert_eq!(fs::read_dir(dir.path())?.count(), 1);
+        Ok(())
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn backups_to_one_path_at_once_all_succeed_and_keep_it_whole() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = &dir.path().join("backup");
+        std::thread::scope(|scope| {
+            for writer in 1..=4 {
+                scope.spawn(move || {
+                    for _ in 0..10 {
+                        backup_of(writer * 9999)
+                            .write(path, || true)
+                            .expect("it waits for its turn");
+                        BackupFile::read(path).expect("it is whole");
+                    }
+                });
+            }
+        });
+    }
+
     #[test]
     fn a_backup_has_these_bytes_and_a_later_version_is_refused() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
@@ -163,7 +256,7 @@ mod tests {
             position: Position(7),
             state: "xy".into(),
         };
-        backup.write(&path)?;
+        backup.write(&path, || true)?;
         assert_eq!(fs::read(&path)?, sealed(b"QRTLOGBK\x01\x02ab\x07xy"));
         assert_eq!(BackupFile::read(&path)?, backup);
         fs::write(&path, sealed(b"QRTLOGBK\x02\x02ab\x07xy"))?;

@@ -35,13 +35,23 @@ impl Cluster {
         spec: LogSpec,
     ) -> Result<Client<S>, ClusterError> {
         let (kind, until) = (self.kind_of::<S>()?, self.deadline());
-        let fits = |log: &Log| log.kind == kind && log.policy == spec.policy();
-        // A log that exists is also found while the catalog has no quorum.
-        let id = match self.look_up(name, until).await? {
-            Some((id, log)) if fits(&log) => id,
-            _ => LogId::new(self.order(vec![Order::create(name, kind, spec)]).await?),
-        };
-        self.once_it_serves(name, id, Some(self.deadline())).await
+        let fits =
+            |log: &Log| log.kind == kind && log.policy == spec.policy() && log.replaces.is_none();
+        loop {
+            // A log that exists is also found while the catalog has no quorum.
+            let id = match self.look_up(name, until).await? {
+                Some((id, log)) if fits(&log) => id,
+                _ => LogId::new(
+                    self.order(vec![Order::create(name, &kind, spec.clone())])
+                        .await?,
+                ),
+            };
+            match self.once_it_serves(name, id, Some(self.deadline())).await {
+                Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))
+                    if self.is_replaced(name, id, until).await? => {}
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Returns a client of the log that has this name now.
@@ -54,16 +64,37 @@ impl Cluster {
     /// [`ClusterError::NotFound`], [`ClusterError::Refused`] if the log has another state machine,
     /// or [`ClusterError::TimedOut`].
     pub async fn log<S: Queryable>(&self, name: &str) -> Result<Client<S>, ClusterError> {
-        let (id, log) = self.find(name).await?;
-        if self.0.kinds.get(&log.kind) != Some(&TypeId::of::<S>()) {
-            let (kind, asked) = (&log.kind, type_name::<S>());
+        let until = self.deadline();
+        loop {
+            let (id, log) = self.find(name).await?;
+            self.check_kind::<S>(&log)?;
+            match self.members(name, id, Some(self.deadline())).await {
+                Err(ClusterError::NotFound(_)) if self.is_replaced(name, id, until).await? => {}
+                members => return members.map(Client::of),
+            }
+        }
+    }
+
+    /// Returns `true` if a later log than `id` has this name now.
+    async fn is_replaced(
+        &self,
+        name: &str,
+        id: LogId,
+        until: Instant,
+    ) -> Result<bool, ClusterError> {
+        let found = self.look_up(name, until).await?;
+        Ok(found.is_some_and(|(present, _)| present > id))
+    }
+
+    pub(super) fn check_kind<S: 'static>(&self, log: &Log) -> Result<(), ClusterError> {
+        let Log { name, kind, .. } = log;
+        if self.0.kinds.get(kind) != Some(&TypeId::of::<S>()) {
+            let asked = type_name::<S>();
             return Err(ClusterError::Refused(format!(
                 "log {name:?} is a {kind:?}, not a {asked}"
             )));
         }
-        Ok(Client::of(
-            self.members(name, id, Some(self.deadline())).await?,
-        ))
+        Ok(())
     }
 
     /// Drops a log. Its hosts delete their copies, and the name is free at once.
@@ -76,6 +107,11 @@ impl Cluster {
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
         self.order(vec![Order::Drop(self.find(name).await?.0)])
             .await?;
+        self.until_drops_are_known().await
+    }
+
+    /// Waits until no host that is heard serves a log that the catalog has dropped.
+    pub(super) async fn until_drops_are_known(&self) -> Result<(), ClusterError> {
         let (serial, until) = (self.catalog().serial, self.deadline());
         let is_known = || self.ask(move |driver| driver.keeper().is_known_everywhere(serial));
         while !is_known().await? {
@@ -89,7 +125,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets the wanted number of copies of a log, 1 to 16.
+    /// Sets the wanted number of copies of a log, 1 to 16, in place of the default.
     ///
     /// # Errors
     /// As [`Self::drop`].
@@ -228,7 +264,18 @@ impl Cluster {
         }
     }
 
-    async fn look_up(
+    /// Waits a moment for version 2 of the catalog, which follows the update of the last host.
+    pub(super) async fn until_upgraded(&self) -> Result<(), ClusterError> {
+        let upgraded = self.wait_for(None, None, |view| view.catalog.is_upgraded.then_some(()));
+        let upgraded = timeout_at(Instant::now() + SHOWN_WITHIN, upgraded).await;
+        upgraded.unwrap_or_else(|_| {
+            let why = "some host may run an older program, which does not know this order: update \
+                       and start all hosts, or drop the log before you restore it";
+            Err(ClusterError::Refused(why.to_owned()))
+        })
+    }
+
+    pub(super) async fn look_up(
         &self,
         name: &str,
         until: Instant,

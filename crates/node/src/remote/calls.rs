@@ -20,6 +20,7 @@ use super::messages::{
     Answer, Call, Request, WITH_TIMES, write_commands, write_history, write_times,
 };
 use super::nesting::is_too_deep;
+use crate::log::backup::whole_snapshot;
 use crate::log::retries::Endpoint;
 use crate::runtime::BoxFuture;
 use crate::{Applied, Node};
@@ -116,8 +117,7 @@ impl<S: Queryable> Calls<S> {
         let encoded = spawn_blocking(move || {
             let _copying = copying;
             snapshot.prepare().map_err(|_| RequestError::UNDECODABLE)?;
-            let whole = snapshot.next_chunk(usize::MAX).unwrap_or_default();
-            Ok((position.get(), whole))
+            Ok((position.get(), whole_snapshot(snapshot)))
         });
         encoded.await.unwrap_or(Err(RequestError::Stopped))
     }

@@ -32,6 +32,8 @@ pub enum ClusterFault {
     SlowApply(usize),
     /// The state machines of a host hang in their next commands.
     HangingApply(usize),
+    /// A host restores the log that this seed draws, often in place of another. It may die meanwhile.
+    Restore(u64),
 }
 
 /// Event in a cluster that has met its goals. It has to meet them again afterwards.
@@ -228,6 +230,10 @@ impl ExtendedPlan {
         for fault in faults {
             let at = self.draw_time(rng, 1);
             self.add(at, fault);
+        }
+        for _ in 0..rng.below(4).saturating_sub(1) {
+            let at = self.draw_time(rng, 1);
+            self.add(at, ClusterFault::Restore(rng.next()));
         }
     }
 }

@@ -29,10 +29,10 @@ use crate::store::Slots;
 /// operators need the lists most when the catalog has no quorum.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 /// Number of copies of a new data set, unless the catalog has more voters or the cluster fewer hosts.
-const COPIES: usize = 3;
+const COPIES: usize = quorate_cluster::Catalog::DEFAULT_COPIES as usize;
 
 const DATABASE: &str = "DATABASE <n> <CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> …] [CLUSTER] \
-    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count> | DROP>";
+    [PORT-OFFSET <n>] | CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | DROP>";
 
 /// Catalog and hosts, on which an order is planned.
 struct Basis {
@@ -92,7 +92,7 @@ async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
     let _ = router.await_map(ReadLevel::Local, deadline).await;
     let map = router.map();
     let rows = match verb {
-        b"databases" => listing::databases(&map.catalog),
+        b"databases" => listing::databases(&map.catalog, router.keeping.catalog().as_ref()),
         b"shards" => {
             let mut hosts: Vec<_> = map.hosts.keys().copied().collect();
             if hosts.is_empty() {
@@ -187,7 +187,7 @@ impl Basis {
             return self.open_moves(orders, true).await;
         };
         let order = self.choose_hosts(orders, order).await?;
-        let number = orders.propose(&order).await?;
+        let number = self.propose(orders, &order).await?;
         match order {
             ClusterOrder::Copy(..) | ClusterOrder::Move(..) => {
                 return Ok(numbers(number - 1, number));
@@ -202,13 +202,43 @@ impl Basis {
                 // The drain is a goal, whatever becomes of these moves.
                 return self.open_moves(orders, false).await.or(Ok(numbers(0, 0)));
             }
-            ClusterOrder::Create { number, .. } => {
+            ClusterOrder::Create { number, .. }
+            | ClusterOrder::CreateWithDefault { number, .. } => {
                 await_leaders(orders.router, number, orders.deadline()).await;
             }
             ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..) => await_all_hosts(orders).await?,
             _ => {}
         }
         Ok(Answer::OK)
+    }
+
+    /// Proposes an order. While a member may not know the default number of copies, a new data set
+    /// gets the number that the default has now.
+    async fn propose<M: Member>(
+        &self,
+        orders: &Orders<'_, M>,
+        order: &ClusterOrder,
+    ) -> Result<u32, Answer> {
+        let ClusterOrder::CreateWithDefault {
+            number,
+            data_set,
+            shards,
+        } = order.clone()
+        else {
+            return orders.propose(order).await;
+        };
+        if let Some(number) = orders.propose_if_known(order).await? {
+            tracing::warn!(?order, "ordered by a client");
+            return Ok(number);
+        }
+        let copies = Some(self.known.placement.default_copies());
+        let fixed = ClusterOrder::Create {
+            number,
+            data_set,
+            shards,
+            copies,
+        };
+        orders.propose(&fixed).await
     }
 
     /// Makes the catalog or takes it over, if that is due. Returns the order in a version that all
@@ -244,6 +274,10 @@ impl Basis {
                 copies: Some(copies),
                 ..
             } => (shards.iter_mut().map(|it| &mut it.hosts).collect(), *copies),
+            ClusterOrder::CreateWithDefault { shards, .. } => {
+                let lists = shards.iter_mut().map(|goal| &mut goal.hosts);
+                (lists.collect(), self.known.placement.default_copies())
+            }
             ClusterOrder::GiveUp(id, hosts) => {
                 let health = orders.with_keeper(&self.up, |keeper, _| keeper.health());
                 self.check_lost(*id, &health.await?)?;
@@ -431,6 +465,9 @@ impl Basis {
             (b"policy", [policy]) => {
                 ClusterOrder::Policy(data_set, value("policy", policy)?, self.members.voters())
             }
+            (b"copies", [word]) if word.eq_ignore_ascii_case(b"default") => {
+                ClusterOrder::DefaultCopies(data_set)
+            }
             (b"copies", [count]) => {
                 ClusterOrder::Copies(data_set, value("number of copies", count)?)
             }
@@ -497,10 +534,18 @@ impl Basis {
             hosts.rotate_left(turn);
             Goal::new(Slots::new(bound(at), bound(at + 1)), policy, hosts)
         };
+        let shards = (0..count).map(goal).collect();
+        if given.is_none() && copies <= COPIES {
+            return Ok(ClusterOrder::CreateWithDefault {
+                number,
+                data_set,
+                shards,
+            });
+        }
         Ok(ClusterOrder::Create {
             number,
             data_set,
-            shards: (0..count).map(goal).collect(),
+            shards,
             copies: named.is_none().then_some(copies as u8),
         })
     }

@@ -5,18 +5,21 @@ use std::collections::BTreeSet;
 use quorate_core::NodeId;
 
 use super::status::{Fields, joined, or, yes_no};
-use crate::catalog::{Catalog, Change, ShardId, State};
+use crate::catalog::{Catalog, Change, ClusterCatalog, ShardId, State};
 
-pub(super) fn databases(catalog: &Catalog) -> Vec<Fields> {
+pub(super) fn databases(catalog: &Catalog, known: Option<&ClusterCatalog>) -> Vec<Fields> {
     let fields = |(number, data_set): (&u16, &crate::catalog::DataSet)| {
         let shards = || catalog.serving().filter(|(_, it)| it.data_set == *number);
         let policies: BTreeSet<_> = shards().map(|(_, it)| it.policy.to_string()).collect();
+        let is_default =
+            known.is_some_and(|known| shards().all(|(id, _)| known.has_default_copies(id)));
         vec![
             ("database", number.to_string()),
             ("policy", joined(policies)),
             ("shards", shards().count().to_string()),
             ("cluster", yes_no(data_set.is_cluster)),
             ("port_offset", data_set.port_offset.to_string()),
+            ("default_copies", yes_no(is_default)),
         ]
     };
     catalog.data_sets.iter().map(fields).collect()

@@ -19,8 +19,12 @@ const VERSIONS_WAIT: Duration = Duration::from_millis(500);
 const KEEPERS_WAIT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-const TOO_OLD: &str = "not every member is known to know version 5 of the stored commands, which this needs: \
-    update all members and start those that are down. Nothing was applied";
+fn too_old(version: u16) -> Answer {
+    Answer::err(format_args!(
+        "not every member is known to know version {version} of the stored commands, which this \
+         needs: update all members and start those that are down. Nothing was applied"
+    ))
+}
 
 /// Orders of one request.
 pub(super) struct Orders<'a, M> {
@@ -67,7 +71,7 @@ impl<'a, M: Member> Orders<'a, M> {
         tracing::warn!(?order, "ordered by a client");
         self.propose_if_known(order)
             .await?
-            .ok_or_else(|| Answer::err(TOO_OLD))
+            .ok_or_else(|| too_old(order.version()))
     }
 
     /// Does the same, but returns `None` if a member may not know the version of the order.

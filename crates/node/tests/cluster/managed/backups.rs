@@ -1,6 +1,6 @@
-//! Logs without the quorum of their catalog.
+//! Backups and restores, also without the quorum of the catalog.
 
-use quorate_node::ClusterClient;
+use quorate_node::{ClientError, ClusterClient};
 
 use super::*;
 
@@ -91,8 +91,121 @@ async fn the_directory_of_the_last_host_gives_backups_without_any_quorum() {
             6
         );
     }
+    let good = std::fs::read(&file).unwrap();
+    let said = refusal(Cluster::backup_stopped(
+        &hosts.dir(3),
+        "raft",
+        || Panics,
+        &file,
+    ));
+    assert!(
+        said.contains("has panicked") && said.contains("no 5"),
+        "{said}"
+    );
+    assert_eq!(std::fs::read(&file).unwrap(), good);
     assert!(refusal(backup(2, "alone")).contains("no copy of this log"));
     assert!(refusal(backup(3, "other")).contains("has no log"));
     assert!(refusal(backup(4, "alone")).contains("no readable catalog"));
     new.stop().await;
+}
+
+/// Machine with the commands of [`Sum`], which panics at each.
+#[derive(Clone, Serialize, Deserialize)]
+struct Panics;
+
+impl TypedStateMachine for Panics {
+    type Command = u64;
+    type Reply = u64;
+
+    fn apply(&mut self, _: ApplyContext, amount: u64) -> u64 {
+        panic!("no {amount}")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_replaces_a_log_while_a_program_creates_it_and_after_it_has_lost_its_quorum() {
+    let mut hosts = Hosts::start(3).await;
+    let file = hosts.dir.path().join("backup");
+    let former = hosts[1].create("a", spec("raft")).await.unwrap();
+    add(&former, 5).await;
+    hosts[1]
+        .backup("a", ReadLevel::Linearizable, &file)
+        .await
+        .unwrap();
+    add(&former, 1).await;
+    let program = async {
+        loop {
+            let log = hosts[2].create::<Sum>("a", spec("raft")).await.unwrap();
+            match log
+                .read(ReadLevel::Linearizable, &())
+                .await
+                .map(|read| read.reply)
+            {
+                Ok(5) => break,
+                Ok(6) | Err(ClientError::Gone) => {}
+                other => panic!("{other:?}"),
+            }
+        }
+    };
+    let restore = async {
+        let log = hosts[3].restore_replacing::<Sum>("a", spec("raft"), &file);
+        log.await.unwrap();
+        assert!(matches!(former.execute(&1).await, Err(ClientError::Gone)));
+    };
+    let both = Box::pin(async { tokio::join!(program, restore) });
+    tokio::time::timeout(PATIENCE, both).await.unwrap();
+    assert_eq!(hosts[3].catalog().logs.len(), 1);
+
+    // A free name needs no replacement.
+    let alone = spec("raft").hosts([NodeId(3)]);
+    add(
+        &hosts[3].restore_replacing("b", alone, &file).await.unwrap(),
+        1,
+    )
+    .await;
+    hosts.kill_host(3).await;
+    let rescue = Box::pin(hosts[1].restore_replacing::<Sum>("b", spec("paxos"), &file));
+    tokio::time::timeout(PATIENCE, rescue)
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(sum(&hosts[2], "b").await, 5);
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_copies_grow_to_three_after_a_restore_and_block_no_drain() {
+    let mut hosts = Hosts::start(1).await;
+    let file = hosts.dir.path().join("backup");
+    add(&hosts[1].create("made", spec("raft")).await.unwrap(), 5).await;
+    hosts[1]
+        .backup("made", ReadLevel::Linearizable, &file)
+        .await
+        .unwrap();
+    hosts[1]
+        .restore::<Sum>("restored", spec("raft"), &file)
+        .await
+        .unwrap();
+    hosts[1]
+        .create::<Sum>("chosen", spec("raft").copies(1))
+        .await
+        .unwrap();
+    let has = |health: &Health, copies: [usize; 3]| {
+        health.is_settled() && health.logs.iter().map(|log| log.hosts.len()).eq(copies)
+    };
+    for (id, copies) in [(2, [1, 1, 1]), (3, [3, 3, 1])] {
+        let seeds = [(NodeId(1), &hosts.addresses[0])];
+        let config = ClusterConfig::new(NodeId(id), hosts.dir(id), seeds);
+        hosts.start_with(config.machine("sum", Sum::default)).await;
+        let is_grown = |health: &Health| health.hosts.len() as u64 == id && has(health, copies);
+        let notes = hosts.until(1, is_grown).await.notes.concat();
+        assert!(
+            notes.contains("log \"chosen\" has only one copy"),
+            "{notes}"
+        );
+    }
+    hosts[2].drain(NodeId(1)).await.unwrap();
+    hosts.until(2, |health| has(health, [2, 2, 1])).await;
+    assert_eq!(sum(&hosts[3], "restored").await, 5);
+    hosts.stop().await;
 }

@@ -19,7 +19,11 @@ const FRESH: Duration = Duration::from_secs(4);
 
 const GROWTH: &str = "growth does not rest at two voters (G3)";
 
-fn ensure(holds: bool, invariant: &'static str, what: impl FnOnce() -> String) -> Verdict {
+pub(super) fn ensure(
+    holds: bool,
+    invariant: &'static str,
+    what: impl FnOnce() -> String,
+) -> Verdict {
     if holds {
         return Ok(());
     }
@@ -231,7 +235,8 @@ impl World<'_> {
     /// Returns `true` if a copy would use the configuration at `at` after a restart.
     pub(super) fn keeps_members(&self, log: usize, facts: &Facts, at: Position) -> bool {
         // If positions are decided one by one, only a later entry stores that this one is chosen.
-        let later = u64::from(!self.logs[log].rules.chained);
+        // The configuration of the founders is no entry, and is in force from the start.
+        let later = u64::from(!self.logs[log].rules.chained && at > Position::ZERO);
         facts.configured >= at && facts.durable >= at.plus(later)
     }
 
@@ -267,6 +272,7 @@ impl World<'_> {
         if truth.serial == former.serial {
             return Ok(());
         }
+        self.check_restores(former, &truth)?;
         for (id, host) in &truth.hosts {
             let lacks_name = self.cluster().lacks_name(index(*id));
             let place = &mut self.cluster_mut().places[index(*id)];
@@ -302,9 +308,38 @@ impl World<'_> {
             if let Some(before) = former.logs.get(&id).filter(|it| ***it != *log) {
                 self.check_founding_again(id, before, log)?;
                 self.check_change(&truth, id, before, log)?;
+                if log.evened_at != before.evened_at {
+                    self.check_evening(&truth, before, log)?;
+                }
             }
         }
         Ok(())
+    }
+
+    fn check_restores(&mut self, former: &Catalog, truth: &Catalog) -> Verdict {
+        self.cluster_mut().restores.note_catalog(truth);
+        let cluster = self.cluster();
+        let was_live = |host, copy| self.was_live(host, cluster.indexes[&copy]);
+        for event in cluster.restores.check_names(former, truth, was_live)? {
+            self.trace.mark(event);
+        }
+        Ok(())
+    }
+
+    /// Checks a log that has begun to rest: a move is done, and its last rest was long enough.
+    fn check_evening(&mut self, truth: &Catalog, before: &Log, log: &Log) -> Verdict {
+        self.trace.mark("a move evened out the hosts");
+        let mut faults = self.plan.faults.iter();
+        let jumps = faults.any(|planned| matches!(planned.fault, Fault::Jump { .. }));
+        // Clocks differ by seconds.
+        let has_rested = before.evened_at.map(|at| at.plus_millis(590_000)) <= log.evened_at;
+        let has_moved = log.hosts != before.hosts || !truth.is_upgraded;
+        let what = || format!("{before:?} has become {log:?}");
+        ensure(
+            has_moved && (jumps || has_rested),
+            "a log rests after it has evened out hosts (G8)",
+            what,
+        )
     }
 
     fn check_founding_again(&mut self, id: LogId, before: &Log, log: &Log) -> Verdict {
@@ -353,7 +388,7 @@ impl World<'_> {
         let Some((_, change)) = truth.change_of(log).filter(|_| log.change != before.change) else {
             return Ok(());
         };
-        let (cluster, evened) = (self.cluster(), before.evened_at.zip(log.evened_at));
+        let cluster = self.cluster();
         let mut new = change.hosts.iter().filter(|it| !log.hosts.contains(it));
         let holds = new.all(|it| self.is_recent(cluster.places[index(*it)].ran));
         ensure(holds, "only live hosts get copies (G5)", what)?;
@@ -372,23 +407,10 @@ impl World<'_> {
         ensure(!grows || change.hosts.len() == 3, GROWTH, what)?;
         let holds = self.is_recent(facts.had_quorum);
         ensure(holds, "a log without a quorum is not touched (G3)", what)?;
-        if let Some((first, second)) = evened.filter(|(first, second)| first != second) {
-            let jumps = self
-                .plan
-                .faults
-                .iter()
-                .any(|it| matches!(it.fault, Fault::Jump { .. }));
-            // Clocks differ by seconds.
-            let holds = jumps || first.plus_millis(590_000) <= second;
+        if before.evened_at.is_some() && (change.evens || log.evened_at != before.evened_at) {
+            // The end of its rest has caused this move, and not the scene.
             self.cluster_mut().script.end();
-            return ensure(
-                holds,
-                "a log rests after it has evened out hosts (G8)",
-                what,
-            );
-        }
-        if log.evened_at != before.evened_at {
-            self.trace.mark("a move evened out the hosts");
+            return Ok(());
         }
         let script = &mut self.cluster_mut().script;
         script.moves += change

@@ -273,6 +273,9 @@ impl World<'_> {
         mut orders: Vec<Order>,
     ) -> Verdict {
         self.line(At::only(host), |_| format!("proposes {orders:?}"));
+        if matches!(awaited, Awaited::Nothing) {
+            self.cluster_mut().restores.note_orders(&orders);
+        }
         // The checkers need commands that differ. This order is refused.
         orders.push(Order::Drop(LogId::new(u32::MAX - self.cluster().requests)));
         let command = encode_command(&orders);

@@ -4,6 +4,7 @@ use quorate_cluster::{CopyId, HostState, Log, LogId};
 use quorate_core::{Configuration, NodeId, RoleKind};
 
 use super::probe::view_says;
+use super::restores::Restores;
 use crate::world::{At, World, id, index};
 
 /// Words of the view for a log that cannot elect or commit.
@@ -176,6 +177,7 @@ impl World<'_> {
         if self.is_stuck() {
             return Ok(());
         }
+        Restores::check_goal(truth, |member| cluster.places[member].is_dead)?;
         for (id, log) in truth
             .all_logs()
             .filter(|(id, log)| !self.needs_operator(*id, log))

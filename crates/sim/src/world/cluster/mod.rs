@@ -6,6 +6,7 @@
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
 //! | `operator.rs` | orders, and faults that only a cluster has |
 //! | `reuse.rs` | removed hosts that start again under their ids |
+//! | `restores.rs` | restores, with their faults and invariants |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
 //! | `machines.rs`, `stalls.rs`, `stops.rs` | slow and hanging state machines, crash loops, planned stops |
 //! | `probe.rs` | the comparison of the view with real writes |
@@ -18,6 +19,7 @@ mod goals;
 mod machines;
 mod operator;
 mod probe;
+mod restores;
 mod reuse;
 mod scenes;
 mod stalls;
@@ -34,6 +36,7 @@ use quorate_core::{Configuration, Durability, NodeId, Policy, Position, Rng, Wri
 pub(super) use self::copies::Copy;
 pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
 use self::probe::Probe;
+use self::restores::Restores;
 use self::scenes::Script;
 use super::engine::LogType;
 use super::host::Slot;
@@ -66,6 +69,7 @@ pub(crate) struct Managed<'a> {
     requests: u32,
     /// Hosts with copies of disks.
     images: Vec<usize>,
+    restores: Restores,
     /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
     script: Script,
@@ -146,6 +150,7 @@ impl<'a> Managed<'a> {
             orders: Vec::new(),
             requests: 0,
             images: Vec::new(),
+            restores: Restores::default(),
             slow: Duration::ZERO,
             script: Script::default(),
             probe: Probe::default(),

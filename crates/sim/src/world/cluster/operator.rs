@@ -9,12 +9,13 @@ use quorate_core::{
 
 use super::driver::{Awaited, KIND};
 use super::machines::MachineFault;
+use super::restores::Restores;
 use crate::checker::Verdict;
 use crate::world::directory::Task;
 use crate::world::{At, Event, World, id, index};
 use crate::{ClusterFault, HOSTS_MAX, Moment};
 
-fn one_of<T: Clone>(rng: &mut Rng, all: &[T]) -> Option<T> {
+pub(super) fn one_of<T: Clone>(rng: &mut Rng, all: &[T]) -> Option<T> {
     all.get(rng.below(all.len().max(1) as u64) as usize)
         .cloned()
 }
@@ -37,6 +38,7 @@ impl World<'_> {
         match fault {
             ClusterFault::Create(seed) => self.cluster_mut().orders.push((seed, true)),
             ClusterFault::Order(seed) => self.cluster_mut().orders.push((seed, false)),
+            ClusterFault::Restore(seed) => self.cluster_mut().restores.planned.push(seed),
             ClusterFault::Join(member) => self.switch_on(member),
             ClusterFault::Die(member) if is_founded => self.let_die(member),
             ClusterFault::Lose(member) if is_founded => self.lose_disk(member, lasts),
@@ -124,6 +126,7 @@ impl World<'_> {
     /// or can reach no seed.
     pub(in crate::world) fn look_at_cluster(&mut self) -> Verdict {
         self.note_quorums();
+        Restores::advance(self)?;
         let members: Vec<_> = self
             .cluster()
             .truth
@@ -165,7 +168,7 @@ impl World<'_> {
     }
 
     /// Returns a host that takes orders.
-    fn any_confirmed(&mut self) -> Option<usize> {
+    pub(super) fn any_confirmed(&mut self) -> Option<usize> {
         let takes_orders = |host: &usize| {
             let (at, driver) = (At::only(*host), self.hosts[*host].driver.as_ref());
             let knows_hosts =
@@ -179,7 +182,7 @@ impl World<'_> {
     }
 
     /// Draws a log. Names repeat, so that some orders find theirs in use.
-    fn draw_log(&self, rng: &mut Rng) -> Order {
+    pub(super) fn draw_log(&self, rng: &mut Rng) -> Order {
         let (cluster, mut policy) = (self.cluster(), Policy::default());
         policy.protocol = Protocol::ALL[rng.below(3) as usize];
         if rng.one_in(4) {

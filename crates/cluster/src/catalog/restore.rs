@@ -1,0 +1,89 @@
+//! Logs that begin from a backup, and may take the place of another log.
+//!
+//! A replacement is a log of its own, under another name, until [`Order::Release`] drops the former
+//! log and renames the new one. So the name is never free, and a restore that fails changes nothing.
+
+use quorate_core::NodeId;
+
+use super::order::Checked;
+use super::{Catalog, Log, LogId, LogSpec, Order};
+
+impl Log {
+    /// Returns the name of a log while it is restored to replace the log `name`.
+    pub fn name_of_replacement(name: &str) -> String {
+        format!("{name} (restoring)")
+    }
+
+    /// Returns the host that has the backup of a new log, until that log serves.
+    ///
+    /// A log that is founded again from backups has none. It has served, and must not be dropped.
+    #[doc(hidden)]
+    pub fn restorer(&self) -> Option<NodeId> {
+        let is_new = self.is_restoring && self.birth == 0;
+        self.founders.first().copied().filter(|_| is_new)
+    }
+}
+
+impl Catalog {
+    /// Returns the order with which the restorer drops a log whose backup it no longer has.
+    pub(crate) const fn order_to_cancel(&self, id: LogId) -> Order {
+        if self.is_upgraded {
+            Order::CancelRestore(id)
+        } else {
+            Order::Drop(id)
+        }
+    }
+
+    pub(super) fn create_replacement(
+        &mut self,
+        former: LogId,
+        spec: LogSpec,
+        restorer: NodeId,
+    ) -> Checked<LogId> {
+        let log = self.logs.get(&former);
+        let log = log.ok_or("the log was dropped or replaced meanwhile")?;
+        let name = Log::name_of_replacement(&log.name);
+        if log.replaces.is_some() {
+            return Err(format!("log {:?} is about to replace another", log.name));
+        } else if let Some((_, other)) = self.find(&name) {
+            return Err(match other.replaces {
+                Some(_) => format!("a restore is under way: wait for it, or drop {name:?}"),
+                None => format!("the restore needs the name {name:?}, which another log has"),
+            });
+        }
+        let id = self.add_log(name, log.kind.clone(), spec, Some(restorer))?;
+        self.log(id)?.replaces = Some(former);
+        Ok(id)
+    }
+
+    pub(super) fn release(&mut self, id: LogId) -> Checked {
+        if let Some(former) = self.log(id)?.replaces {
+            let name = self.log(former)?.name.clone();
+            let log = self.log(id)?;
+            log.name = name;
+            log.replaces = None;
+            self.drop_log(former)?;
+        }
+        self.log(id)?.is_restoring = false;
+        Ok(())
+    }
+
+    pub(super) fn cancel_restore(&mut self, id: LogId) -> Checked {
+        // This order may be late, and a log that was released may have taken writes.
+        if self.log(id)?.restorer().is_none() {
+            return Err(format!("log {id} is not being restored"));
+        }
+        self.drop_log(id)
+    }
+
+    /// Drops a log with its replacement, which must not take the name from a later log.
+    pub(super) fn drop_log(&mut self, id: LogId) -> Checked {
+        self.undo_change_of(id, "the log was dropped")?;
+        self.logs.remove(&id);
+        let replacement = self.all_logs().find(|(_, log)| log.replaces == Some(id));
+        match replacement {
+            Some((replacement, _)) => self.drop_log(replacement),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Stored form of the catalog.
+//!
+//! In postcard, version 1 ends with the byte of `is_inherited`, 0 or 1. Version 2 has a 2 there,
+//! followed by what it adds. So the bytes tell their version wherever they stand, and a catalog
+//! that is not upgraded has exactly the bytes, and the digest, that older programs give it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_core::NodeId;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Catalog, Change, HostEntry, Log, LogId};
+
+/// Fields of the catalog. postcard writes nothing for `()`, which stands for an absent field.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Catalog")]
+struct Stored<'a, Inherited, Added> {
+    serial: u64,
+    hosts: Cow<'a, BTreeMap<NodeId, Arc<HostEntry>>>,
+    logs: Cow<'a, BTreeMap<LogId, Arc<Log>>>,
+    changes: Cow<'a, BTreeMap<u32, Arc<Change>>>,
+    last_log: LogId,
+    last_change: u32,
+    is_managed: bool,
+    voters: u8,
+    is_inherited: Inherited,
+    version: Added,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Version {
+    First,
+    Inherited,
+    Second(Additions),
+}
+
+/// Fields that version 2 adds to logs and changes.
+#[derive(Default, Serialize, Deserialize)]
+struct Additions {
+    /// Logs with [`Log::has_default_copies`].
+    default_copies: Vec<LogId>,
+    /// Logs with their [`Log::replaces`].
+    replacements: Vec<(LogId, LogId)>,
+    /// Changes with [`Change::evens`].
+    evening: Vec<u32>,
+}
+
+impl Additions {
+    fn of(catalog: &Catalog) -> Self {
+        let mut this = Self::default();
+        for (id, log) in catalog.all_logs() {
+            this.default_copies
+                .extend(log.has_default_copies.then_some(id));
+            this.replacements
+                .extend(log.replaces.map(|former| (id, former)));
+        }
+        for (number, change) in &catalog.changes {
+            this.evening.extend(change.evens.then_some(number));
+        }
+        this
+    }
+
+    /// Returns `None` if the catalog lacks one of the logs or changes.
+    fn add_to(self, catalog: &mut Catalog) -> Option<()> {
+        for id in self.default_copies {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).has_default_copies = true;
+        }
+        for (id, former) in self.replacements {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).replaces = Some(former);
+        }
+        for number in self.evening {
+            Arc::make_mut(catalog.changes.get_mut(&number)?).evens = true;
+        }
+        Some(())
+    }
+}
+
+impl<'a, Inherited> Stored<'a, Inherited, Version> {
+    fn of(catalog: &'a Catalog, is_inherited: Inherited) -> Self {
+        Self {
+            serial: catalog.serial,
+            hosts: Cow::Borrowed(&catalog.hosts),
+            logs: Cow::Borrowed(&catalog.logs),
+            changes: Cow::Borrowed(&catalog.changes),
+            last_log: catalog.last_log,
+            last_change: catalog.last_change,
+            is_managed: catalog.is_managed,
+            voters: catalog.voters,
+            is_inherited,
+            version: if catalog.is_inherited {
+                Version::Inherited
+            } else if catalog.is_upgraded {
+                Version::Second(Additions::of(catalog))
+            } else {
+                Version::First
+            },
+        }
+    }
+}
+
+impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
+    fn into_catalog(self, is_inherited: bool) -> Option<Catalog> {
+        let version = self.version.into();
+        let mut catalog = Catalog {
+            serial: self.serial,
+            hosts: self.hosts.into_owned(),
+            logs: self.logs.into_owned(),
+            changes: self.changes.into_owned(),
+            last_log: self.last_log,
+            last_change: self.last_change,
+            is_managed: self.is_managed,
+            voters: self.voters,
+            is_inherited: is_inherited || matches!(version, Some(Version::Inherited)),
+            is_upgraded: matches!(version, Some(Version::Second(_))),
+        };
+        if let Some(Version::Second(additions)) = version {
+            additions.add_to(&mut catalog)?;
+        }
+        Some(catalog)
+    }
+}
+
+impl Serialize for Catalog {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Programs that show the catalog as JSON find each public field under its name.
+        if serializer.is_human_readable() {
+            return Stored::of(self, self.is_inherited).serialize(serializer);
+        }
+        Stored::of(self, ()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Catalog {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let catalog = if deserializer.is_human_readable() {
+            let stored = Stored::<bool, Option<Version>>::deserialize(deserializer)?;
+            let is_inherited = stored.is_inherited;
+            stored.into_catalog(is_inherited)
+        } else {
+            Stored::<(), Version>::deserialize(deserializer)?.into_catalog(false)
+        };
+        catalog.ok_or_else(|| D::Error::custom("the catalog names a log or a change that it lacks"))
+    }
+}

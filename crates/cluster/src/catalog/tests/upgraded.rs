@@ -1,0 +1,230 @@
+//! Tests of what version 2 adds.
+
+use quorate_core::{SnapshotSource, StateMachine, encode_command};
+
+use super::*;
+
+const NEW: LogId = LogId(2);
+
+impl Catalog {
+    #[track_caller]
+    fn accept(&mut self, orders: impl IntoIterator<Item = Order>) {
+        for order in orders {
+            self.order(order).expect("a valid order");
+        }
+    }
+
+    #[track_caller]
+    fn copies_after(&mut self, order: Order) -> u8 {
+        self.accept([order]);
+        self.logs[&LOG].copies
+    }
+}
+
+fn add(id: u64) -> Order {
+    Order::Add(host(id), HostRecord::at("a"))
+}
+
+const fn drain(id: u64) -> Order {
+    Order::Host(host(id), HostState::Draining)
+}
+
+/// Returns a catalog with so many hosts, and a log with default settings on all of them.
+fn with_default_log(hosts: u64, is_upgraded: bool) -> Catalog {
+    let mut catalog = Catalog::default();
+    catalog.accept(is_upgraded.then_some(Order::Upgrade));
+    catalog.accept((1..=hosts).map(add));
+    let found = Order::Found {
+        copy: COPY,
+        lost: None,
+        founders: (1..=hosts).map(host).collect(),
+    };
+    catalog.accept([
+        Order::create("n", "k", LogSpec::default()),
+        found,
+        Order::Born(COPY, 7),
+    ]);
+    catalog
+}
+
+fn replacement(former: LogId) -> Order {
+    Order::CreateReplacement {
+        former,
+        spec: LogSpec::default(),
+        restorer: host(3),
+    }
+}
+
+fn with_replacement() -> Catalog {
+    let mut catalog = with_a_log();
+    assert!(catalog.order(replacement(LOG)).is_err(), "not upgraded");
+    catalog.accept([Order::Upgrade, replacement(LOG)]);
+    catalog
+}
+
+fn evening(after: u32) -> Order {
+    Order::Change {
+        log: LOG,
+        after,
+        hosts: vec![host(1), host(3)],
+        why: "w".to_owned(),
+        evens: true,
+        leader: None,
+    }
+}
+
+#[test]
+fn default_goes_from_one_copy_to_three_and_never_to_two() {
+    let mut catalog = with_default_log(1, true);
+    assert_eq!(catalog.copies_after(add(2)), 1);
+    assert_eq!(catalog.note_on_single_copies(), None);
+    assert_eq!(catalog.copies_after(add(3)), 3);
+    assert_eq!(catalog.copies_after(drain(3)), 1, "it has not grown yet");
+    assert_eq!(catalog.copies_after(add(4)), 3);
+    assert_eq!(catalog.copies_after(add(5)), 3);
+}
+
+#[test]
+fn default_log_that_is_made_with_two_copies_keeps_them() {
+    let mut catalog = with_default_log(2, true);
+    assert_eq!(catalog.logs[&LOG].copies, 2);
+    assert_eq!(catalog.copies_after(add(3)), 3);
+    assert_eq!(catalog.copies_after(drain(3)), 2);
+}
+
+#[test]
+fn only_a_chosen_number_of_copies_blocks_a_drain() {
+    let mut catalog = with_default_log(3, true);
+    for choice in [
+        Order::Copies(LOG, 3),
+        Order::Move(LOG, [1, 2, 3].map(host).into()),
+    ] {
+        let mut chosen = catalog.clone();
+        chosen.accept([choice]);
+        assert!(chosen.order(drain(3)).is_err());
+    }
+    assert_eq!(catalog.copies_after(drain(3)), 2);
+    assert_eq!(catalog.copies_after(drain(2)), 1);
+    assert!(catalog.order(drain(1)).is_err());
+}
+
+#[test]
+fn log_of_version_1_keeps_its_single_copy_and_gets_a_note() {
+    let mut catalog = with_default_log(1, false);
+    assert_eq!(catalog.note_on_single_copies(), None);
+    catalog.accept([add(2), add(3)]);
+    assert_eq!(catalog.copies_after(Order::Upgrade), 1);
+    let note = catalog
+        .note_on_single_copies()
+        .expect("there are hosts for more");
+    assert!(note.starts_with("log \"n\" has only one copy"), "{note}");
+    catalog.accept([Order::Copies(LOG, 3)]);
+    assert_eq!(catalog.note_on_single_copies(), None);
+    assert!(with_default_log(3, false).order(drain(3)).is_err());
+}
+
+#[test]
+fn only_a_finished_move_makes_a_log_rest() {
+    let mut older = with_a_log();
+    older.accept([evening(0)]);
+    assert_eq!(older.logs[&LOG].evened_at, Some(Timestamp::ZERO));
+
+    let mut catalog = with_a_log();
+    catalog.accept([
+        Order::Upgrade,
+        evening(0),
+        Order::Undo(1, "u".into()),
+        evening(1),
+    ]);
+    assert_eq!(catalog.logs[&LOG].evened_at, None);
+    assert_eq!(
+        catalog.apply(Timestamp(9), Order::Finish(2, Position(5))),
+        Ok(0)
+    );
+    catalog.accept([change(2, [1, 4]), Order::Finish(3, Position(6))]);
+    assert_eq!(catalog.logs[&LOG].evened_at, Some(Timestamp(9)));
+}
+
+#[test]
+fn replacement_takes_the_name_in_one_order() {
+    let mut catalog = with_replacement();
+    let create = |name| Order::create(name, "k", LogSpec::default());
+    assert_eq!(catalog.order(create("n")), Ok(1));
+    for refused in [create("n (restoring)"), replacement(LOG), replacement(NEW)] {
+        assert!(catalog.order(refused).is_err());
+    }
+    catalog.accept([change(0, [1, 3]), Order::Release(NEW), Order::Release(NEW)]);
+    assert_eq!(catalog.order(create("n")), Ok(2));
+    assert_eq!(catalog.logs.len(), 1);
+    assert_eq!(catalog.open_changes().count(), 0);
+}
+
+#[test]
+fn replacement_never_hits_a_later_log_of_the_same_name() {
+    let mut catalog = with_replacement();
+    catalog.accept([
+        Order::Drop(LOG),
+        Order::create("n", "k", LogSpec::default()),
+    ]);
+    assert!(catalog.order(Order::Release(NEW)).is_err());
+    assert!(catalog.order(replacement(LOG)).is_err());
+    assert!(catalog.logs.keys().eq([&LogId(3)]));
+}
+
+#[test]
+fn restore_is_cancelled_only_if_its_log_has_never_served() {
+    let mut catalog = with_replacement();
+    catalog.accept([Order::CancelRestore(NEW)]);
+    assert_eq!(catalog.logs, with_a_log().logs);
+    catalog.accept([Order::Replace(CopyId::new(LOG, 1))]);
+    assert!(catalog.order(Order::CancelRestore(LOG)).is_err());
+
+    let mut catalog = with_replacement();
+    catalog.accept([Order::Release(NEW)]);
+    assert!(catalog.order(Order::CancelRestore(NEW)).is_err());
+}
+
+/// All later versions must read these.
+#[test]
+fn version_2_has_these_bytes() {
+    let orders = vec![Order::Upgrade, replacement(LOG), Order::CancelRestore(NEW)];
+    let golden = b"\x03\x17\x18\x01\x23raft/push/quorum/linearizable/fsync\0\0\0\x03\x19\x02";
+    assert_eq!(encode_command(&orders), golden[..]);
+
+    let mut catalog = with_replacement();
+    catalog.accept([evening(0)]);
+    let older = encode_command(&Catalog {
+        is_upgraded: false,
+        ..catalog.clone()
+    });
+    let golden = [
+        &older[..older.len() - 1],
+        b"\x02\x01\x02\x01\x02\x01\x01\x01",
+    ]
+    .concat();
+    assert_eq!(encode_command(&catalog), golden);
+}
+
+#[test]
+fn snapshot_names_the_version_in_force_and_keeps_all_fields() {
+    let mut upgraded = with_replacement();
+    upgraded.accept([evening(0)]);
+    let inherited = Catalog {
+        is_inherited: true,
+        ..with_a_log()
+    };
+    for (catalog, version) in [(with_a_log(), 1), (inherited, 1), (upgraded, 2)] {
+        let bytes = catalog
+            .snapshot()
+            .next_chunk(usize::MAX)
+            .expect("it is not empty");
+        assert_eq!(
+            bytes,
+            [&[version, 0], &encode_command(&catalog)[..]].concat()
+        );
+        assert_eq!(
+            Catalog::restore(&mut [bytes].into_iter()).ok(),
+            Some(catalog)
+        );
+    }
+}
