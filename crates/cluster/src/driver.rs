@@ -11,7 +11,7 @@ use quorate_core::{
 };
 
 use crate::catalog::{Catalog, CopyId};
-use crate::view::thresholds::STALL;
+use crate::view::thresholds::{LINK_CUT, STALL};
 
 /// Logs of a host at one moment. They include the results of all tasks that are reported as done.
 #[derive(Clone, Debug, Default)]
@@ -154,6 +154,12 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// Returns `true` unless the link between the leader and this member counts as cut.
+    #[doc(hidden)]
+    pub fn answers(&self) -> bool {
+        self.silent_for < LINK_CUT
+    }
+
     /// Returns the progress with these parts.
     pub const fn new(id: NodeId, matched: Position, silent_for: Duration) -> Self {
         Self {

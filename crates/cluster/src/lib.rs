@@ -24,6 +24,7 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod backoff;
 mod catalog;
 mod downtime;
 mod driver;
@@ -43,3 +44,11 @@ pub use keeper::Keeper;
 pub use planner::{Forecast, Goal, UnmetGoal};
 pub use settings::Settings;
 pub use view::{CopyHealth, Health, HostHealth, LogHealth, Standing};
+
+#[doc(hidden)]
+pub use backoff::pause_after;
+#[doc(hidden)]
+pub use view::{
+    Availability, CopyReadiness, FirstLog, FirstLogTracker, LocalLog, MemberReport, ProbedCopy,
+    Recovery, Service, ServiceTracker,
+};

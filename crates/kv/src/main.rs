@@ -22,7 +22,8 @@ use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
 use quorate_kv::server::{
-    AnnouncedAddress, ClusterOptions, Server, ServerMetrics, Users, raise_descriptor_limit,
+    AnnouncedAddress, CLOSE_GRACE, ClusterOptions, Server, ServerMetrics, Users,
+    raise_descriptor_limit,
 };
 use quorate_kv::store::keep_spare_memory;
 use quorate_node::{ClusterEnd, Host, LogFailure, Node, StartError, StopReason};
@@ -204,12 +205,13 @@ async fn run(
             settings,
             (&node, shards.cloned()),
             (disk, surroundings),
-            counters,
+            counters.clone(),
             closing,
         )
         .await
     };
     let (mut serving, mut is_removed) = (serving.await, false);
+    let mut is_asked = false;
     if let Ok(serving) = &mut serving {
         tokio::select! {
             Ok(()) = serving => is_removed = true,
@@ -217,7 +219,16 @@ async fn run(
             // Only a new start can tell what the journal of the shards holds then, and clients would
             // stay with a host that goes on without its shards.
             _ = host.failed() => {}
-            signal = signals.next() => tracing::info!(signal, "stopping"),
+            signal = signals.next() => {
+                tracing::info!(signal, "stopping");
+                is_asked = true;
+            }
+        }
+    }
+    if is_asked {
+        tokio::select! {
+            () = leave(&counters, &close) => {}
+            signal = signals.next() => tracing::info!(signal, "stopping at once"),
         }
     }
     let failure = host.failure();
@@ -240,6 +251,16 @@ async fn run(
     }
     let unknown = || End::new(stopped.exit_code(), &stopped);
     Err(node.failure().map_or_else(unknown, End::from))
+}
+
+/// Passes on the leads and ends the connections while the logs still run, so that the requests
+/// under way get their outcomes.
+async fn leave(server: &ServerMetrics, close: &watch::Sender<bool>) {
+    server.leave().await;
+    close.send_replace(true);
+    // The rest of the time is for telling the clients of a log without a quorum that it has stopped.
+    let limit = CLOSE_GRACE.saturating_sub(ANSWER_GRACE);
+    let _ = tokio::time::timeout(limit, close.closed()).await;
 }
 
 /// Signals that ask the process to stop.

@@ -85,11 +85,12 @@ impl Endpoint {
                         }
                     }
                 };
-                tokio::spawn(quorate_node::serve_metrics_of_logs(
+                tokio::spawn(quorate_node::serve_metrics_of_host(
                     node.clone(),
                     listener,
                     more,
                     logs,
+                    Some(crate::shard_metrics::verdicts(server)),
                 ));
                 Ok(())
             }

@@ -9,7 +9,7 @@ use quorate_core::StateMachine;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Catalog, Change, ShardId, State};
 use quorate_kv::server::ServerMetrics;
-use quorate_node::{Host, Node};
+use quorate_node::{Host, Node, Verdicts};
 use tokio::time::{Instant, timeout_at};
 
 /// Time limit for all stores to tell their sizes.
@@ -22,6 +22,19 @@ pub(crate) async fn text(first: &Node<KvStore>, host: &Host, server: &ServerMetr
     };
     let logs = renamed(&host.metrics().await) + &of_stores(&catalog, first, server).await;
     logs + &of_changes(&catalog) + &server.cluster_text().await
+}
+
+/// Returns the answers of the view to the probes.
+pub(crate) fn verdicts(server: &ServerMetrics) -> Verdicts {
+    let for_readiness = server.clone();
+    let server = server.clone();
+    Verdicts {
+        applies: Box::new(move || for_readiness.applies()),
+        ok_to_stop: Box::new(move || {
+            let server = server.clone();
+            Box::pin(async move { server.ok_to_stop().await })
+        }),
+    }
 }
 
 /// Returns the shards in which this host votes, with their members if they run.

@@ -99,7 +99,7 @@ mod builder;
 #[cfg(feature = "policy")]
 #[doc(hidden)]
 pub mod embedded {
-    pub use crate::cluster::{Asker, Driver, Format, OpenCopy, Program, open_copy};
+    pub use crate::cluster::{Asker, Driver, Format, OpenCopy, Program, open_copy, state_of};
 }
 #[cfg(feature = "policy")]
 mod cluster;
@@ -110,6 +110,8 @@ mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod offline;
+#[cfg(any(feature = "metrics", feature = "policy"))]
+mod readiness;
 mod remote;
 mod repair;
 mod runtime;
@@ -132,7 +134,9 @@ pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
 pub use log::status::{HealthStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
-pub use metrics::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
+pub use metrics::{
+    Verdicts, serve_metrics, serve_metrics_of_host, serve_metrics_of_logs, serve_metrics_with,
+};
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };

@@ -1,7 +1,5 @@
 //! Metrics in the text format of Prometheus, and health checks, over HTTP.
 
-mod readiness;
-
 use std::convert::Infallible;
 use std::fmt::{Display, Write};
 use std::pin::Pin;
@@ -20,10 +18,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use self::readiness::{Logs, Readiness};
 use crate::log::node::Node;
 use crate::log::stages::{Histogram, StageTimes};
 use crate::log::status::NodeStatus;
+use crate::readiness::{Probed, Readiness};
 
 /// Time limit for the event loop to answer a health check.
 const ALIVE_MAX: Duration = Duration::from_secs(2);
@@ -36,6 +34,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Function of the program that is called for each request.
 type Source<T> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = T> + Send>> + Send + Sync>;
 
+/// Names of logs, with their members if they run.
+type Logs<S> = Vec<(String, Option<Node<S>>)>;
+
+/// Verdicts of the view of a cluster on this host. Each fails with the reason.
+#[doc(hidden)]
+pub struct Verdicts {
+    /// Further condition of `/readyz`.
+    pub applies: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
+    /// Answer of `/ok-to-stop`.
+    pub ok_to_stop: Source<Result<(), String>>,
+}
+
 /// Sources of the answers.
 struct Sources<S: StateMachine> {
     node: Node<S>,
@@ -43,6 +53,7 @@ struct Sources<S: StateMachine> {
     more: Source<String>,
     logs: Source<Option<Logs<S>>>,
     readiness: Readiness,
+    verdicts: Option<Verdicts>,
 }
 
 /// Serves `/metrics`, `/livez` and `/readyz` on `listener` until the member ends.
@@ -84,7 +95,24 @@ pub async fn serve_metrics_of_logs<S, F, G>(
     F: Future<Output = String> + Send + 'static,
     G: Future<Output = Option<Vec<(String, Option<Node<S>>)>>> + Send + 'static,
 {
+    serve_metrics_of_host(node, listener, more, logs, None).await;
+}
+
+/// Serves as [`serve_metrics_of_logs`] does, and with `verdicts` also `/ok-to-stop`.
+#[doc(hidden)]
+pub async fn serve_metrics_of_host<S, F, G>(
+    node: Node<S>,
+    listener: TcpListener,
+    more: impl Fn() -> F + Send + Sync + 'static,
+    logs: impl Fn() -> G + Send + Sync + 'static,
+    verdicts: Option<Verdicts>,
+) where
+    S: StateMachine,
+    F: Future<Output = String> + Send + 'static,
+    G: Future<Output = Option<Logs<S>>> + Send + 'static,
+{
     let sources = Arc::new(Sources {
+        verdicts,
         node,
         more: Box::new(move || Box::pin(more())),
         logs: Box::new(move || Box::pin(logs())),
@@ -119,7 +147,14 @@ impl<S: StateMachine> Sources<S> {
             logs.ok_or("this member cannot tell yet which logs it has")
         };
         let logs = list().await?;
-        self.readiness.check(&self.node, &logs).await?;
+        let mut probed = vec![("this member", Some(&self.node as &dyn Probed))];
+        for (name, node) in &logs {
+            probed.push((name, node.as_ref().map(|node| node as &dyn Probed)));
+        }
+        self.readiness.check(&probed).await?;
+        if let Some(verdicts) = &self.verdicts {
+            (verdicts.applies)()?;
+        }
         // The first list may be from a state that had not caught up.
         let is_checked = |name: &String| logs.iter().any(|(other, _)| other == name);
         match list().await?.iter().find(|(name, _)| !is_checked(name)) {
@@ -153,14 +188,18 @@ async fn answer<S: StateMachine>(
             Ok(Ok(())) => (StatusCode::OK, "ok\n".to_owned()),
             _ => unavailable("the event loop does not answer"),
         },
-        "/readyz" => match sources.check_readiness().await {
-            Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
-            Err(why) => unavailable(&why),
+        "/readyz" => verdict(sources.check_readiness().await),
+        path => match &sources.verdicts {
+            Some(verdicts) if path == "/ok-to-stop" => verdict((verdicts.ok_to_stop)().await),
+            Some(_) => (
+                StatusCode::NOT_FOUND,
+                "/metrics, /livez, /readyz or /ok-to-stop\n".to_owned(),
+            ),
+            None => (
+                StatusCode::NOT_FOUND,
+                "/metrics, /livez or /readyz\n".to_owned(),
+            ),
         },
-        _ => (
-            StatusCode::NOT_FOUND,
-            "/metrics, /livez or /readyz\n".to_owned(),
-        ),
     };
     let mut response = Response::new(Full::from(text));
     *response.status_mut() = status;
@@ -169,6 +208,13 @@ async fn answer<S: StateMachine>(
         .headers_mut()
         .insert(hyper::header::CONTENT_TYPE, plain);
     Ok(response)
+}
+
+fn verdict(outcome: Result<(), String>) -> (StatusCode, String) {
+    match outcome {
+        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
+        Err(why) => unavailable(&why),
+    }
 }
 
 fn unavailable(why: &str) -> (StatusCode, String) {

@@ -21,7 +21,7 @@ use crate::world::{Sim, ms};
 /// Size from which on a store drops its oldest watches, in bytes.
 const WATCHES_BYTES: usize = 16 << 20;
 
-/// Shard to which a map sends a client, and one of its hosts.
+/// Shard to which a map sends a client, and the host to which the views send it.
 #[derive(Clone)]
 pub(crate) struct Route {
     host: Process,
@@ -60,7 +60,12 @@ impl Route {
         let mut shards = map.catalog.serving().filter(|it| it.1.data_set == database);
         let (shard, entry) = shards.find(|it| it.1.slots.covers(&KEYS[key]))?;
         let (mut world, sim) = (sim.world(), sim.clone());
-        let id = world.pick(&entry.hosts).unwrap_or_else(|| world.any_host());
+        let named = world.pick(&entry.hosts).filter(|_| !world.rng.one_in(4));
+        let mut id = named.unwrap_or_else(|| world.any_host());
+        // A connection keeps its view for a round, so some requests go by one that is out of date.
+        if !world.rng.one_in(4) {
+            id = world.follow_view(id, shard)?;
+        }
         Some(Self {
             host: Process { sim, id },
             database,

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Action, CopyId, HostRecord, Keeper, Local, Opening, Settings, Task};
+use quorate_cluster::{
+    Action, CopyId, HostRecord, Keeper, Local, Opening, Service, ServiceTracker, Settings, Task,
+};
 use quorate_core::{Clock, Configuration, Instant, NodeId, ReadLevel};
 use quorate_kv::catalog::{ClusterCatalog, ClusterOrder, ShardId};
-use quorate_kv::reconciler::{Goals, Logs, lead, pursue};
+use quorate_kv::reconciler::{Goals, Logs, lead, local_logs, pursue};
 
 use crate::checker::decisions::Step;
 use crate::host::Process;
@@ -31,6 +33,8 @@ pub(crate) struct Driver {
     /// Catalog and copies that serve, as of the last turn.
     pub(crate) published: Option<ClusterCatalog>,
     pub(crate) routes: BTreeMap<ShardId, CopyId>,
+    pub(crate) service: Service,
+    tracker: ServiceTracker,
 }
 
 impl Driver {
@@ -238,6 +242,8 @@ impl World {
             taken: saved.map(|it| it.1),
             published: None,
             routes: BTreeMap::new(),
+            service: Service::default(),
+            tracker: ServiceTracker::new(host),
         }));
         self.plan.goals
     }
@@ -284,6 +290,13 @@ impl World {
                 |id: &CopyId| driver.keeper.serves(*id) && known.placement.log_of(*id).is_some();
             let routes = open.into_iter().filter(serves);
             let routes: BTreeMap<_, _> = routes.map(|id| (id.log.into(), id)).collect();
+            let knows_leader = |shard| {
+                let first = (shard == ShardId::FIRST).then_some(&FIRST);
+                let copy = &driver.local.copies[routes.get(&shard).or(first)?];
+                Some(copy.log.as_ref()?.status.leader.is_some())
+            };
+            let logs = local_logs(&known.catalog, host, knows_leader);
+            driver.service = driver.tracker.update(now, &driver.keeper.view(), logs);
             let is_same = |it: &ClusterCatalog| Arc::ptr_eq(&it.catalog, &known.catalog);
             let is_same = routes == driver.routes && driver.published.as_ref().is_some_and(is_same);
             (driver.published, driver.routes) = (Some(known), routes);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{CopyId, Keeper, LogState as CopyState, Peer};
+use quorate_cluster::{Availability, CopyId, Keeper, LogState as CopyState, Peer};
 use quorate_core::{
     Change, Epoch, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind, Status,
 };
@@ -49,6 +49,34 @@ impl World {
         for task in std::mem::take(&mut host.waiting) {
             self.wake(Duration::ZERO, task);
         }
+    }
+
+    /// Returns the copy of a shard, if that takes requests on a host.
+    pub(crate) fn route(&mut self, host: NodeId, shard: ShardId) -> Option<CopyId> {
+        let driver = self.hosts[&host].driver.as_ref();
+        let route = driver.and_then(|driver| driver.routes.get(&shard).copied());
+        let route = route.or((shard == ShardId::FIRST).then_some(FIRST));
+        route.filter(|id| self.replica(*id, host).is_some())
+    }
+
+    /// Follows the redirections of the views, from `host` on. Returns `None` if a host refuses the
+    /// request, or if the redirections go round.
+    pub(crate) fn follow_view(&mut self, mut host: NodeId, shard: ShardId) -> Option<NodeId> {
+        for _ in 0..self.hosts.len() {
+            let Some(driver) = &self.hosts[&host].driver else {
+                return Some(host);
+            };
+            let service = &driver.service;
+            match service.availability(shard.into()) {
+                Availability::At(next) => host = *next,
+                // Like the server, it tries a copy that knows a leader.
+                Availability::Here | Availability::Down(_) => {
+                    return (!service.leaderless.contains(&shard.into())).then_some(host);
+                }
+            }
+            self.mark(Rare::Redirected, self.is_stormy());
+        }
+        None
     }
 
     /// Starts the copy of a log on a host, and returns it as the owner of tasks.
@@ -154,11 +182,8 @@ impl Process {
 
     /// Returns the copy of a shard, if that takes requests on this host.
     pub(crate) fn route(&self, shard: ShardId) -> Result<CopyId, RequestError> {
-        let mut world = self.sim.world();
-        let driver = world.hosts[&self.id].driver.as_ref();
-        let route = driver.and_then(|it| it.routes.get(&shard).copied());
-        let route = route.or((shard == ShardId::FIRST).then_some(FIRST));
-        (route.filter(|id| world.replica(*id, self.id).is_some())).ok_or(RequestError::Stopped)
+        let route = self.sim.world().route(self.id, shard);
+        route.ok_or(RequestError::Stopped)
     }
 
     pub(crate) async fn read_catalog(

@@ -20,6 +20,8 @@ rare! {
     NewPolicy "a shard got another policy"
     Moved "a shard moved to other hosts"
     LeftFirst "database 0 left the first log"
+    Redirected "the view redirected a client during faults"
+    Down "the view rightly said that a shard is down"
     Drain "a drain opened changes"
     Rebalance "a rebalance opened changes"
     OwnSplit "a cluster split a shard by itself"

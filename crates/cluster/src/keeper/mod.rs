@@ -32,6 +32,7 @@ use quorate_core::{Clock, Configuration, Instant, NodeId, Timestamp};
 
 use self::copies::Kept;
 use self::joining::Joining;
+pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
 use self::reports::Sent;
 use crate::catalog::{Catalog, CopyId, Order};

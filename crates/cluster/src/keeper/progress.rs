@@ -43,7 +43,7 @@ impl<T: PartialEq> Unchanged<T> {
 
 /// Progress of one copy since it was opened.
 #[derive(Debug, Default)]
-pub(super) struct Tracker {
+pub(crate) struct Tracker {
     /// Commit index that it applies towards, and the time at which that was noted.
     target: Option<(Position, Instant)>,
     /// Time at which the last target that it has reached was noted.
@@ -60,6 +60,17 @@ pub(super) struct Tracker {
 }
 
 impl Tracker {
+    /// Returns `true` if a copy that has `reached` this log index is live, by the commit index in
+    /// `state` alone. That is all that a host without a keeper knows.
+    pub(crate) fn keeps_up(&mut self, now: Instant, state: &LogState, reached: Position) -> bool {
+        let status = state.status;
+        let mut copy = LogState::new(status, state.configuration.clone());
+        copy.applied = reached;
+        let leader = status.leader.map(|_| Leader::Committed(status.committed));
+        self.follow(now, &copy, leader.unwrap_or(Leader::Missing));
+        self.is_live
+    }
+
     /// Returns the commit index of a leader, unless that may still be too low: after a start, a
     /// leader learns it by committing the entries that it has.
     fn commit_index(&mut self, state: &LogState) -> Option<Position> {

@@ -278,6 +278,7 @@ impl LogHealth {
     /// Returns the words by which a sentence names it.
     pub(super) fn title(&self) -> String {
         match self.id {
+            LogId::CATALOG if self.name == super::first_log::NAME => self.name.clone(),
             LogId::CATALOG => "the catalog".to_owned(),
             _ => format!("log {:?}", self.name),
         }

@@ -8,8 +8,14 @@
 //! | `standing.rs` | whether a copy is live, catching up, stalled or silent |
 //! | `service.rs` | whether a log takes writes |
 //! | `stop.rs` | whether a host may stop |
+//! | `readiness.rs` | whether a host is back |
+//! | `availability.rs` | where the requests for a log go |
+//! | `first_log.rs` | the health of a server whose cluster has no catalog |
 
+mod availability;
+mod first_log;
 mod health;
+mod readiness;
 mod service;
 mod standing;
 mod stop;
@@ -22,7 +28,10 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId};
 
+pub use self::availability::{Availability, LocalLog, Service, ServiceTracker};
+pub use self::first_log::{FirstLog, FirstLogTracker, MemberReport};
 pub use self::health::{Health, HostHealth, LogHealth};
+pub use self::readiness::{CopyReadiness, ProbedCopy, Recovery};
 pub use self::standing::{CopyHealth, Standing};
 use self::thresholds::SILENCE;
 use crate::catalog::{Catalog, CopyId, HostState, Log};

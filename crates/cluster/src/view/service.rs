@@ -109,7 +109,15 @@ impl View<'_> {
             }
             let mut why = format!("it needs {needed} live copies, and has {present}");
             let with_data = voters.len() - voters.iter().filter(is_empty).count();
-            let needs_rescue = lead.is_none() && !log.is_in_memory() && with_data < needed;
+            // A primary goes on leading without a quorum, but cannot readmit anybody. At the other
+            // levels, primary-backup goes on from a single copy.
+            let is_stuck = if log.policy.protocol.is_consensus() {
+                lead.is_none()
+            } else {
+                let is_alone = lead.is_none() || !is_moving;
+                with_data == 0 || (is_alone && log.policy.write_ack == WriteAck::Quorum)
+            };
+            let needs_rescue = is_stuck && !log.is_in_memory() && with_data < needed;
             if needs_rescue {
                 why += ". Too many copies have lost data to catch up: if that stays so, rescue the log";
             }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// Time without a direct report after which the link to a host counts as cut.
 pub(crate) const LINK_CUT: Duration = Duration::from_millis(1500);
+/// Time for which the requests of clients wait for an election, or for another trouble to pass.
+pub(crate) const ELECTION: Duration = Duration::from_secs(2);
 /// Time without any report, also through other hosts, after which a host is silent.
 pub(crate) const SILENCE: Duration = Duration::from_secs(3);
 /// Time without progress, or without a leader, after which a copy says so. A live copy has applied
@@ -22,3 +24,6 @@ pub(crate) const MOVE_UNREACHABLE: Duration = Duration::from_secs(5);
 pub(crate) const MOVE_STALLED: Duration = Duration::from_secs(60);
 /// Time in which a host that stops passes its leads on. It ends afterwards in any case.
 pub(crate) const STOPPING: Duration = Duration::from_secs(5);
+/// Time after which a whole copy of a log without a quorum no longer keeps its host from being
+/// ready. A restart of another host may be what mends that log.
+pub(crate) const WITHOUT_QUORUM: Duration = Duration::from_secs(60);

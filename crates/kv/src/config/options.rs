@@ -28,7 +28,7 @@ use super::settings::absurd;
     name = "quorate-kv",
     version,
     rename_all = "kebab-case",
-    after_help = "Other commands: quorate-kv cluster, status, backup, restore, load, recover, password. Each explains itself with --help."
+    after_help = "Other commands: quorate-kv cluster, status, ok-to-stop, backup, restore, load, recover, password. Each explains itself with --help."
 )]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {

@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use quorate_cluster::pause_after;
 use quorate_core::{Durability, Epoch, NodeId, Policy, Position, ReadLevel, Timestamp};
 
-use super::{
-    Logs, PATIENCE, TICK, Why, answering, check_room, command, failed, order, persist, steady,
-};
+use super::{Logs, PATIENCE, Why, answering, check_room, command, failed, order, persist, steady};
 use crate::catalog::{Catalog, Change, Order, ShardId};
 use crate::store::{KvStore, ShardCommand, Slots, Transfer};
 
@@ -354,9 +353,4 @@ impl<H: Logs> Copy<'_, H> {
             host.sleep(pause_after(host.now().since(begun))).await;
         }
     }
-}
-
-/// Returns the time until the next look at something that has not happened for `waited`.
-fn pause_after(waited: Duration) -> Duration {
-    (waited / 4).clamp(Duration::from_millis(1), TICK)
 }

@@ -10,6 +10,7 @@
 mod copy;
 mod goals;
 mod leader;
+mod service;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -21,27 +22,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Keeper;
 pub use quorate_cluster::Peer;
+use quorate_cluster::{Keeper, pause_after};
 use quorate_core::{
     Change, Configuration, Epoch, Instant, NodeId, Position, ReadLevel, RequestError,
 };
 
 pub use self::goals::{Goals, Need, failures, leave_first_log, moves, pursue};
 pub use self::leader::lead;
+pub use self::service::local_logs;
 pub use self::split::Split;
 use crate::catalog::{ClusterCatalog, Order, ShardId};
 use crate::store::{KvStore, Reply, ShardCommand};
 
 /// Longest time between two looks at the catalog.
 const TICK: Duration = Duration::from_millis(250);
-/// Time before a request that has failed is repeated.
-const RETRY: Duration = Duration::from_millis(20);
-
 /// Time without progress after which a change is undone.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Time without a message after which a member counts as down.
-const SILENCE: Duration = Duration::from_secs(1);
 
 /// State of a log on one host.
 #[derive(Clone, Debug)]
@@ -139,7 +136,7 @@ fn steady(host: &impl Logs, id: ShardId, epoch: Epoch) -> Result<LogState, Why> 
 /// Returns the members that are up, with this one.
 async fn answering(host: &impl Logs, id: ShardId) -> Vec<NodeId> {
     let peers = host.peers(id).await.into_iter();
-    let up = peers.filter(|peer| peer.silent_for < SILENCE);
+    let up = peers.filter(Peer::answers);
     up.map(|peer| peer.id).chain([host.id()]).collect()
 }
 
@@ -176,8 +173,10 @@ where
 {
     let begun = host.now();
     loop {
-        match attempt().await {
-            Err(_) if host.now().since(begun) < PATIENCE => host.sleep(RETRY).await,
+        let outcome = attempt().await;
+        let waited = host.now().since(begun);
+        match outcome {
+            Err(_) if waited < PATIENCE => host.sleep(pause_after(waited)).await,
             outcome => return outcome,
         }
     }

@@ -111,7 +111,7 @@ impl Logs for Host {
 
     async fn peers(&self, _: ShardId) -> Vec<Peer> {
         vec![match self.fault {
-            Some(Fault::SilentVoter) => Peer::new(HOSTS[1], Position::ZERO, SILENCE),
+            Some(Fault::SilentVoter) => Peer::new(HOSTS[1], Position::ZERO, PATIENCE),
             _ => Peer::new(HOSTS[1], self.last.get(), Duration::ZERO),
         }]
     }

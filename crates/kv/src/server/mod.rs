@@ -71,6 +71,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_cluster::MemberReport;
 use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
 use quorate_node::{Host, LogConfig, Node};
@@ -260,13 +261,14 @@ impl Server {
 
     async fn serve_node(mut self, node: Node<KvStore>, closing: watch::Receiver<bool>) {
         let address = self.local_addr().ok();
+        // With a contact and no report, it would pass for an older program.
+        node.set_report(MemberReport::default().encode()).await;
         let announced = self.announced.take().zip(address);
         let announced = announced.map(|(it, address)| it.or_port(address.port()));
         if let Some(address) = address {
             admin::overview::tell_client_address(&node, address, announced.as_ref(), false).await;
         }
         let first = Backing::new(node.clone(), self.config.policy, self.disk.clone());
-        let following = first.leaderless.clone().follow(node.leadership());
         let has_host = self.shards.is_some();
         let mut router = Router::new(first.id(), first, &self.config, has_host);
         router.announced = announced;
@@ -280,7 +282,7 @@ impl Server {
             shards.spawn(host.run(std::mem::take(&mut self.cluster), arrivals));
         }
         tokio::select! {
-            () = following => {}
+            never = cluster::first_log::keep_view(&router) => match never {},
             Some(Ok(())) = shards.join_next() => {}
             never = observe_each_start(&node, router.first.state.clone()) => match never {},
             never = admin::health::log_fetches(&node) => match never {},
@@ -323,20 +325,20 @@ impl Server {
             never = state.stay_attached(member) => match never {},
             never = state.events.deliver(|| router.map().is_leaderless(0)) => match never {},
             never = admin::sentinel::announce_primaries(&router) => match never {},
-            never = admin::isolation::watch_primaries(&router) => match never {},
             never = evaluator.serve(member.clone()) => match never {},
-            () = take_all((&self.listener, arrived, self.tls), &router, &shared, closing) => {}
+            () = take_all((self.listener, arrived, self.tls), &router, &shared, closing) => {}
         }
     }
 }
 
 /// Accepts connections until the server closes, and waits for the remaining ones.
 async fn take_all<M: Member>(
-    (listener, mut arrived, tls): (&TcpListener, mpsc::Receiver<Arrival>, Option<ServerTls>),
+    (listener, mut arrived, tls): (TcpListener, mpsc::Receiver<Arrival>, Option<ServerTls>),
     router: &Arc<Router<M>>,
     shared: &Arc<Shared>,
     mut closing: watch::Receiver<bool>,
 ) {
+    let mut listener = Some(listener);
     let mut connections = JoinSet::new();
     let (mut last_id, mut maps) = (0, router.maps.subscribe());
     maps.mark_changed();
@@ -348,6 +350,8 @@ async fn take_all<M: Member>(
             () = async { drop(closing.wait_for(|closing| *closing).await) } => break,
             Some(_) = connections.join_next() => continue,
             Ok(()) = maps.changed() => {
+                // A client whose connection is refused knows that nothing was done.
+                listener.take_if(|_| router.refuses_clients());
                 let now = maps.borrow_and_update().ports();
                 if std::mem::replace(&mut ports, now) != now {
                     connections_max = descriptors::clients_max(wanted, ports);
@@ -356,7 +360,7 @@ async fn take_all<M: Member>(
                 continue;
             }
             Some(arrival) = arrived.recv() => arrival,
-            accepted = listener.accept() => match accepted {
+            Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
                 Ok((stream, address)) => (stream, address, Entrance::default()),
                 Err(error) => {
                     on_accept_error(&error).await;

@@ -19,7 +19,6 @@ pub(super) const ANSWER_MAX: Duration = Duration::from_secs(30);
 const GREETING_MAX: Duration = Duration::from_secs(5);
 /// Time without progress after which a command gives up. A change that is stuck is undone sooner.
 const STALL_MAX: Duration = Duration::from_secs(10);
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Time without progress after which all hosts are asked for a newer catalog.
 const SURVEY_AFTER: Duration = Duration::from_secs(1);
 
@@ -333,7 +332,7 @@ impl Cluster {
         if self.progressed.elapsed() >= STALL_MAX {
             return false;
         }
-        sleep(RETRY_AFTER);
+        sleep(quorate_cluster::pause_after(self.progressed.elapsed()));
         // The source may be down, or cut off from the others.
         if self.refresh().is_err() || self.progressed.max(self.surveyed).elapsed() > SURVEY_AFTER {
             self.survey();

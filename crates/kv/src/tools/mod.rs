@@ -15,6 +15,7 @@ mod file;
 mod hosts;
 mod load;
 mod manifest;
+mod ok_to_stop;
 mod recover;
 mod recover_shards;
 mod restore;
@@ -49,6 +50,7 @@ pub(crate) fn run() -> Option<Result<(), End>> {
         "restore" if words().any(|word| word == "--all") => restore_cluster::run(words()),
         "restore" => restore::run(words()),
         "load" => load::run(words()),
+        "ok-to-stop" => ok_to_stop::run(words()),
         "password" => password(words()),
         "recover" => recover::run(words()),
         "status" => status::run(words()),

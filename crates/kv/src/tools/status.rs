@@ -17,8 +17,6 @@ use crate::End;
 
 /// Time limit for a connection, and for each answer.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// Number of entries from which on a member counts as behind. A load alone causes less.
-const LAG_MAX: u64 = 100_000;
 /// Health of a silent host whose copies the cluster has replaced.
 const GONE: &str = "replaced";
 const HEAD: Row<&str> = [
@@ -35,7 +33,7 @@ type Row<T = String> = [T; 7];
 
 /// Print role, version, lag and health of all members, and the next step for each one that is unwell.
 ///
-/// A cluster with a catalog also gets tables of its shards, their changes, and the goals that are not met.
+/// A cluster with a catalog also gets tables of its shards, the keys of its data sets, its changes, and the goals that are not met.
 ///
 /// The member at the address tells where the others are. It needs no leader for that. Exit codes: 0 all are well, 1 one is not, 69 none
 /// answers.
@@ -216,7 +214,7 @@ fn rows(reports: &Reports) -> Vec<Row> {
                 &address[..],
                 get(status, "role"),
                 version(status),
-                health(status, lag),
+                health(status),
             ),
             _ if is_gone => (
                 "-",
@@ -250,17 +248,13 @@ fn version(status: &Fields) -> &str {
     }
 }
 
-/// Returns health and next step of a member that has answered.
-pub(super) fn health(status: &Fields, lag: Option<u64>) -> (&str, String) {
+/// Returns health and next step that a member has answered.
+pub(super) fn health(status: &Fields) -> (&str, String) {
     let (health, next_step) = match get(status, "health") {
         // Older versions do not judge themselves.
         "" if get(status, "room") == "no" => ("disk full", "add space"),
         "" if get(status, "state_differs").starts_with("since") => ("state differs", "see its log"),
         "" if get(status, "leader") == "none" => ("no leader", "see its log"),
-        "" | "ok" if lag.is_some_and(|lag| lag >= LAG_MAX) => (
-            "behind",
-            "if the lag does not fall, check its disk and its links",
-        ),
         "" | "ok" => ("ok", ""),
         health => (health, get(status, "next_step")),
     };

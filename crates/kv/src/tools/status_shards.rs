@@ -1,9 +1,9 @@
-//! Tables of shards, changes and goals in `quorate-kv status`.
+//! Tables of shards, data sets, changes and goals in `quorate-kv status`.
+//!
+//! They print what the hosts say. The command itself knows only which hosts it reaches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-
-use quorate_core::{Durability, Policy, WriteAck};
 
 use super::client::{Client, Fields, fields, get, rows};
 use super::status::{health, table};
@@ -27,6 +27,7 @@ const CHANGES: [&str; 8] = [
 
 const BELOW: &str = "see its goals below";
 const CUT_OFF: &str = "check its link to the leader";
+const DATA_SETS: [&str; 3] = ["DB", "SHARDS", "KEYS"];
 const GOALS: [&str; 4] = ["ABOUT", "GOAL", "LEVEL", "WHY"];
 
 /// Answers of one host about shards.
@@ -75,14 +76,14 @@ impl ShardReport {
         all.find(|it| get(it, "about") == about && get(it, "goal") == goal)
     }
 
-    /// Returns `true` if this goal of a shard is not met. The first log has those of the catalog.
-    fn misses(&self, shard: &str, goal: &str) -> bool {
+    /// Returns the finding if this goal of a shard is not met. The first log has those of the catalog.
+    fn unmet(&self, shard: &str, goal: &str) -> Option<&Fields> {
         let about = if shard == "0" {
             "catalog".to_owned()
         } else {
             format!("shard {shard}")
         };
-        self.finding(&about, goal).is_some()
+        self.finding(&about, goal)
     }
 
     /// Returns `true` if the cluster has replaced a silent host.
@@ -124,7 +125,11 @@ impl ShardReport {
         let changes = self.changes.iter().enumerate();
         let changes = changes.filter(|(at, it)| *at >= recent || get(it, "state") != "done");
         let changes: Vec<_> = changes.map(|(_, change)| change_row(change)).collect();
-        let mut text = format!("\n{}", table(SHARDS, &shards));
+        let mut text = format!(
+            "\n{}\n{}",
+            table(SHARDS, &shards),
+            table(DATA_SETS, &data_set_rows(&shards))
+        );
         if !changes.is_empty() {
             text = format!("{text}\n{}", table(CHANGES, &changes));
         }
@@ -160,7 +165,8 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     let id = get(shard, "shard");
     let answer = |host: &str| all.get(host).copied()??.own.get(id);
     let running = || hosts(shard).filter_map(|host| answer(host)?.as_ref().ok());
-    let (is_out, is_missed) = (best.misses(id, "service"), best.misses(id, "copies"));
+    let outage = best.unmet(id, "service");
+    let is_missed = best.unmet(id, "copies").is_some();
     let is_gone = |host: &&str| best.is_gone(host);
     let leads = |status: &Fields| get(status, "role") == "leader";
     let best = running().max_by_key(|it| (leads(it), number(it, "commit")));
@@ -182,16 +188,12 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
             format!("stopped on {host}"),
             why.split_once(": ").map_or(&why[..], |it| it.1).to_owned(),
         )),
-        Some(Ok(status)) => {
-            let last = leader.and_then(|it| number(it, "log_last"));
-            let lag = last.zip(number(status, "log_durable"));
-            match health(status, lag.map(|(last, own)| last.saturating_sub(own))) {
-                ("ok", _) => None,
-                ("no leader", step) if leader.is_none() => Some(("no leader".to_owned(), step)),
-                ("no leader", _) => Some((format!("no leader on {host}"), CUT_OFF.to_owned())),
-                (health, step) => Some((format!("{health} on {host}"), step)),
-            }
-        }
+        Some(Ok(status)) => match health(status) {
+            ("ok", _) => None,
+            ("no leader", step) if leader.is_none() => Some(("no leader".to_owned(), step)),
+            ("no leader", _) => Some((format!("no leader on {host}"), CUT_OFF.to_owned())),
+            (health, step) => Some((format!("{health} on {host}"), step)),
+        },
     };
     // A cause comes before its effect. The table of members shows the hosts that are down.
     let problems = hosts(shard)
@@ -201,12 +203,21 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         let is_stopped = matches!(answer(host), Some(Err(_)));
         (!is_stopped, health != "no leader", !all.contains_key(*host))
     });
-    let (health, next_step) = lost(shard, leader.is_some(), running())
-        .or(worst
-            .map(|it| it.0)
-            .filter(|it| !is_out || !it.0.ends_with(" down")))
-        .or_else(|| is_out.then(|| outage(shard, all)))
-        .unwrap_or_else(|| ("ok".to_owned(), String::new()));
+    let verdict = outage.map(|finding| match get(finding, "health") {
+        // Frozen slots and older programs have no words for this table.
+        "" => ("does not serve".to_owned(), BELOW.to_owned()),
+        health => (health.to_owned(), get(finding, "next_step").to_owned()),
+    });
+    let (health, next_step) = match (verdict, worst) {
+        // A host that answers knows more of the cause, but cannot tell that waiting is in vain.
+        (Some((health, _)), Some((cause, host)))
+            if health != "no quorum" && all.contains_key(host) =>
+        {
+            cause
+        }
+        (Some(verdict), _) | (None, Some((verdict, _))) => verdict,
+        (None, None) => ("ok".to_owned(), String::new()),
+    };
     [
         id,
         get(shard, "database"),
@@ -221,48 +232,18 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     .map(str::to_owned)
 }
 
-/// Returns health and next step of a shard that takes no writes.
-fn outage(shard: &Fields, all: &ShardReports) -> (String, String) {
-    let down: Vec<_> = hosts(shard).filter(|it| !all.contains_key(*it)).collect();
-    let (start, id) = (
-        format!("start hosts {}", down.join(",")),
-        get(shard, "shard"),
-    );
-    let step = match down.len() {
-        0 => BELOW.to_owned(),
-        count if count < hosts(shard).count() => start,
-        _ => format!("{start}, or lose its keys with QUORATE SHARD {id} GIVE-UP"),
+/// Adds up the rows of the shards. A data set has no count unless each of its shards has one.
+fn data_set_rows(shards: &[[String; 9]]) -> Vec<[String; 3]> {
+    // The catalog lists the shards of a data set together.
+    let data_sets = shards.chunk_by(|[_, one, ..], [_, other, ..]| one == other);
+    let row = |shards: &[[String; 9]]| {
+        let [_, database, ..] = &shards[0];
+        let add = |sum: u64, [.., keys, _, _]: &[String; 9]| sum.checked_add(keys.parse().ok()?);
+        let keys = shards.iter().try_fold(0, add);
+        let keys = keys.map_or_else(|| "-".to_owned(), |keys| keys.to_string());
+        [database.clone(), shards.len().to_string(), keys]
     };
-    ("does not serve".to_owned(), step)
-}
-
-/// Returns health and next step of a shard if too few hosts have its data.
-fn lost<'a>(
-    shard: &Fields,
-    has_leader: bool,
-    running: impl Iterator<Item = &'a Fields>,
-) -> Option<(String, String)> {
-    // A leader fills learners. A primary goes on leading without a quorum, but cannot readmit anybody.
-    let lacks_data = |it: &&Fields| match get(it, "role") {
-        "learner" => !has_leader,
-        _ => get(it, "returning") == "yes",
-    };
-    let empty: Vec<_> = running.filter(lacks_data).map(|it| get(it, "id")).collect();
-    let (id, policy) = (
-        get(shard, "shard"),
-        get(shard, "policy").parse::<Policy>().ok()?,
-    );
-    // The others go on from a single copy, by themselves or after a promotion.
-    let counts_majority = policy.protocol.is_consensus() || policy.write_ack == WriteAck::Quorum;
-    let needs_quorum = counts_majority && policy.durability != Durability::Memory;
-    // A shard that has never had a leader is still being founded.
-    let is_founded = id != "0" && get(shard, "leader") != "none";
-    let step = format!(
-        "hosts {} lack its data. If that stays so, save the rest with quorate-kv recover, then use restore --replace-shard {id}",
-        empty.join(",")
-    );
-    (needs_quorum && is_founded && 2 * empty.len() >= hosts(shard).count())
-        .then(|| ("no quorum".to_owned(), step))
+    data_sets.map(row).collect()
 }
 
 fn change_row(change: &Fields) -> [String; 8] {
@@ -290,25 +271,11 @@ fn change_row(change: &Fields) -> [String; 8] {
 }
 
 #[test]
-fn a_shard_is_lost_if_the_majority_that_its_policy_needs_lacks_the_data() {
-    let fields = |pairs: &[(&str, &str)]| -> Fields {
-        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        pairs.iter().map(owned).collect()
-    };
-    let is_lost = |policy, has_leader, role, count| {
-        let shard = [("shard", "1"), ("hosts", "1,2,3"), ("policy", policy)];
-        let empty = vec![fields(&[("role", role), ("returning", "yes")]); count];
-        lost(&fields(&shard), has_leader, empty.iter()).is_some()
-    };
-    assert!(is_lost("raft", false, "learner", 2) && !is_lost("raft", true, "learner", 2));
-    for has_leader in [false, true] {
-        assert!(is_lost("primary-backup", has_leader, "follower", 2));
-        assert!(!is_lost("primary-backup", has_leader, "follower", 1));
-        assert!(!is_lost(
-            "primary-backup/push/all",
-            has_leader,
-            "follower",
-            2
-        ));
-    }
+fn a_data_set_has_a_count_only_if_all_its_shards_have() {
+    let shards = [("0", "5"), ("0", "7"), ("1", "3"), ("1", "-")];
+    let row = |(database, keys)| ["", database, "", "", "", "", keys, "", ""].map(str::to_owned);
+    assert_eq!(
+        data_set_rows(&shards.map(row)),
+        [["0", "2", "12"], ["1", "2", "-"]]
+    );
 }

@@ -24,6 +24,7 @@ mod process;
 mod routing;
 mod shards;
 mod status;
+mod stopping;
 mod tls;
 mod upgrade;
 mod users;

@@ -7,11 +7,12 @@ use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{SessionId, StateMachine};
 use quorate_host::HistoryId;
 
+use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
 
 /// A [`Node`] without its type.
-pub(super) trait AnyNode: Send + Sync {
+pub(super) trait AnyNode: Probed {
     /// Returns its state, without the peers.
     fn state(&self) -> LogState;
     fn has_ended(&self) -> bool;
@@ -89,6 +90,11 @@ impl<S: StateMachine> AnyNode for Node<S> {
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.stop())
     }
+}
+
+/// Returns the state of a copy as the view takes it, without the peers.
+pub fn state_of<S: StateMachine>(node: &Node<S>) -> LogState {
+    AnyNode::state(node)
 }
 
 /// Copy that is open.

@@ -11,6 +11,7 @@ mod error;
 mod files;
 mod orders;
 mod program;
+mod ready;
 mod typed;
 mod view;
 
@@ -27,13 +28,14 @@ use tokio::sync::watch;
 use tracing::Instrument;
 
 pub use self::config::ClusterConfig;
-pub use self::copy::{OpenCopy, open_copy};
+pub use self::copy::{OpenCopy, open_copy, state_of};
 pub use self::driver::{Asker, Driver};
 pub use self::error::{ClusterEnd, ClusterError};
 pub use self::files::Format;
 pub use self::program::Program;
 use self::typed::Typed;
 use self::view::{Front, View};
+use crate::readiness::Readiness;
 use crate::remote::calls::Service;
 use crate::remote::port;
 use crate::remote::route::Hosts;
@@ -72,6 +74,7 @@ struct Handle {
     front: Arc<Front>,
     hosts: Arc<Hosts>,
     transport: Transport,
+    readiness: Readiness,
     driver: Asker<Typed>,
     /// A change or its drop ends the host.
     stop: watch::Sender<()>,
@@ -134,6 +137,7 @@ impl Cluster {
             front,
             hosts: Hosts::new(config.client, Some(&service)),
             transport: driver.transport(),
+            readiness: Readiness::default(),
             driver: driver.asker(),
             stop,
             ended,

@@ -13,6 +13,7 @@ use crate::log::node::Node;
 /// Tags of the fields behind the credentials, in their order. Version 0.1.2 reads only the first.
 const CONTACT: u8 = 1;
 const ALIAS: u8 = 2;
+const REPORT: u8 = 3;
 
 /// Contact of this member, and the last one of each peer.
 #[derive(Default)]
@@ -29,6 +30,7 @@ struct Known {
 struct Contact {
     text: String,
     alias: String,
+    report: Vec<u8>,
 }
 
 impl Contacts {
@@ -44,10 +46,15 @@ impl Contacts {
     /// Returns encoded credentials with the own contact behind them.
     pub(crate) fn append_to(&self, mut credentials: Vec<u8>) -> Bytes {
         let own = &self.lock().own;
-        for (tag, text) in [(CONTACT, &own.text), (ALIAS, &own.alias)] {
-            if let Ok(length @ 1..) = u8::try_from(text.len()) {
+        let fields = [
+            (CONTACT, own.text.as_bytes()),
+            (ALIAS, own.alias.as_bytes()),
+            (REPORT, &own.report),
+        ];
+        for (tag, bytes) in fields {
+            if let Ok(length @ 1..) = u8::try_from(bytes.len()) {
                 credentials.extend([tag, length]);
-                credentials.extend(text.as_bytes());
+                credentials.extend(bytes);
             }
         }
         credentials.into()
@@ -57,13 +64,19 @@ impl Contacts {
     pub(crate) fn hear(&self, id: NodeId, mut fields: &[u8]) {
         let mut take = |wanted| {
             let ([tag, length], rest) = fields.split_first_chunk()?;
-            let (text, rest) = rest.split_at_checked(usize::from(*length))?;
-            let text = str::from_utf8(text).ok().filter(|_| *tag == wanted)?;
+            let field = rest.split_at_checked(usize::from(*length));
+            let (bytes, rest) = field.filter(|_| *tag == wanted)?;
             fields = rest;
-            Some(text.to_owned())
+            Some(bytes.to_vec())
         };
-        let [text, alias] = [CONTACT, ALIAS].map(|tag| take(tag).unwrap_or_default());
-        self.lock().peers.insert(id, Contact { text, alias });
+        let [text, alias, report] =
+            [CONTACT, ALIAS, REPORT].map(|tag| take(tag).unwrap_or_default());
+        let contact = Contact {
+            text: String::from_utf8(text).unwrap_or_default(),
+            alias: String::from_utf8(alias).unwrap_or_default(),
+            report,
+        };
+        self.lock().peers.insert(id, contact);
     }
 }
 
@@ -79,9 +92,29 @@ impl<S: StateMachine> Node<S> {
     /// Tells a contact together with a second text of up to 255 bytes, such as a host name beside
     /// an address. Members of version 0.1.2 get only the contact.
     pub async fn set_contact_with_alias(&self, contact: String, alias: String) {
-        let (run, text) = (self.handle.run(), contact);
-        run.verifier.contacts.lock().own = Contact { text, alias };
+        let run = self.handle.run();
+        {
+            let own = &mut run.verifier.contacts.lock().own;
+            own.text = contact;
+            own.alias = alias;
+        }
         run.verifier.renew(&run.connections).await;
+    }
+
+    /// Tells all members up to 255 bytes about the state of this one, unless it has told the same.
+    #[doc(hidden)]
+    pub async fn set_report(&self, report: Vec<u8>) {
+        let run = self.handle.run();
+        if run.verifier.contacts.lock().own.report != report {
+            run.verifier.contacts.lock().own.report = report;
+            run.verifier.renew(&run.connections).await;
+        }
+    }
+
+    /// Returns the last report of a member. Older programs tell none.
+    #[doc(hidden)]
+    pub fn report(&self, id: NodeId) -> Option<Vec<u8>> {
+        Some(self.known_contact(id)?.report).filter(|report| !report.is_empty())
     }
 
     /// Returns the contact that a member had when this one last met it. Members of version 0.1.1 and
@@ -122,8 +155,20 @@ mod tests {
             (b"\x01\x04a:1", "", ""),
         ] {
             contacts.hear(NodeId(2), fields);
-            let (text, alias) = (text.into(), alias.into());
-            assert_eq!(contacts.lock().peers[&NodeId(2)], Contact { text, alias });
+            let heard = &contacts.lock().peers[&NodeId(2)];
+            assert_eq!([&heard.text, &heard.alias], [text, alias]);
         }
+    }
+
+    #[test]
+    fn a_report_follows_the_contact() {
+        let contacts = Contacts::default();
+        contacts.lock().own.text = "a".into();
+        contacts.lock().own.report = vec![0, 255];
+        let fields = contacts.append_to(Vec::new());
+        assert_eq!(fields, b"\x01\x01a\x03\x02\0\xff"[..]);
+        contacts.hear(NodeId(2), &fields);
+        let known = contacts.lock();
+        assert_eq!(known.peers[&NodeId(2)], known.own);
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod decisions;
 pub(crate) mod keys;
 mod orders;
 mod recovery;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -296,7 +297,7 @@ impl World {
         }
     }
 
-    /// Checks the histories of the clients, and ends the run.
+    /// Checks the histories of the clients, and then the views.
     pub(crate) fn finish(&mut self) {
         // The last state of each key shows every loss.
         for (shard, _) in self.catalog().catalog.serving() {
@@ -321,6 +322,6 @@ impl World {
                 format_args!("{key:?} at {stuck:?}"),
             );
         }
-        self.checker.is_finished = true;
+        self.spawn(None, view::check_views(self.sim()));
     }
 }

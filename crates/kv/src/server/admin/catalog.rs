@@ -102,7 +102,6 @@ async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
             listing::shards(&map.catalog, &hosts)
         }
         b"health" => ClusterHealth::of(router)
-            .await
             .into_iter()
             .flat_map(ClusterHealth::rows)
             .collect(),

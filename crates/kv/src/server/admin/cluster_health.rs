@@ -1,11 +1,12 @@
 //! Health of a cluster with a catalog: that of its logs, and what only the server knows.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Goal, Health, HostState, LogHealth, LogId};
+use quorate_cluster::{Goal, Health, HostState, LogHealth, LogId, Standing};
 
-use super::status::Fields;
+use super::status::{Fields, joined};
 use crate::catalog::{ClusterCatalog, ShardId};
 use crate::reconciler::{Goals, Need, failures};
 use crate::server::shard::Shard;
@@ -22,6 +23,8 @@ struct Finding {
     /// `false` if the cluster is well all the same.
     is_problem: bool,
     why: String,
+    /// Further fields, which `quorate-kv status` prints in the row of a shard.
+    summary: Fields,
 }
 
 /// Health of a cluster, as this host sees it.
@@ -39,25 +42,25 @@ impl Finding {
             goal,
             is_problem,
             why,
+            summary: Fields::new(),
         }
     }
 }
 
 impl ClusterHealth {
-    /// Asks the keeper. Returns `None` if this host has none.
-    pub(crate) async fn of<M: Shard>(router: &Router<M>) -> Option<Self> {
+    /// Reads the keeper's view. Returns `None` if this host has no keeper.
+    pub(crate) fn of<M: Shard>(router: &Router<M>) -> Option<Self> {
         let (keeping, own) = (&router.keeping, router.maps.borrow().own);
-        let (logs, known) = keeping
-            .ask(|keeper, known| (keeper.health(), known.cloned()))
-            .await?;
+        keeping.questions.get()?;
+        let known = keeping.catalog();
+        let logs = lock(&router.view.of_keeper).clone().unwrap_or_default();
+        let logs = Arc::unwrap_or_clone(logs);
         let mut this = Self {
             logs,
             more: Vec::new(),
         };
         match known.zip(keeping.goals.get()) {
             Some((known, _)) if known.placement.is_inherited => {
-                // Older programs send no reports.
-                this.logs = Health::default();
                 let why = "nothing moves until all members are updated: drain those that are dead";
                 this.more
                     .push(Finding::new("catalog", "version", false, why));
@@ -143,46 +146,95 @@ impl ClusterHealth {
             catalog,
             logs,
             problems,
+            notes,
             ..
         } = self.logs;
         let problems = problems
             .into_iter()
             .map(|why| Finding::new("cluster", "hosts", true, why));
         let logs = [catalog].into_iter().chain(logs).flat_map(of_log);
-        problems.chain(logs).chain(self.more).map(|it| {
-            let level = if it.is_problem { "problem" } else { "note" };
-            vec![
-                ("about", it.about),
-                ("goal", it.goal),
-                ("level", level.to_owned()),
-                ("why", it.why),
-            ]
-        })
+        let notes = notes
+            .into_iter()
+            .map(|why| Finding::new("cluster", "advice", false, why));
+        problems
+            .chain(logs)
+            .chain(self.more)
+            .chain(notes)
+            .map(|it| {
+                let level = if it.is_problem { "problem" } else { "note" };
+                let mut row = vec![
+                    ("about", it.about),
+                    ("goal", it.goal),
+                    ("level", level.to_owned()),
+                    ("why", it.why),
+                ];
+                row.extend(it.summary);
+                row
+            })
     }
 
-    /// Returns the metrics of the cluster in the text format of Prometheus. There are none while the
-    /// catalog is that of an older program.
-    pub(crate) fn metrics(mut self) -> String {
-        if self.logs.hosts.is_empty() {
-            return String::new();
+    /// Returns the view with the server's own findings. `None` while the catalog is that of an older
+    /// program.
+    pub(crate) fn merged(self) -> Option<Health> {
+        let mut health = self.logs;
+        for finding in self.more {
+            let list = if finding.is_problem {
+                &mut health.problems
+            } else {
+                &mut health.notes
+            };
+            list.push(format!("{}: {}", finding.about, finding.why));
         }
-        let problems = self.more.into_iter().filter(|it| it.is_problem);
-        self.logs.problems.extend(problems.map(|it| it.why));
-        self.logs.metrics()
+        (health.catalog.wanted_copies > 0).then_some(health)
     }
 }
 
-fn of_log(log: LogHealth) -> impl Iterator<Item = Finding> {
+/// Returns the view's verdict on a log that takes no writes, with the next step in the server's terms.
+fn summary(log: &LogHealth) -> Fields {
+    let id = ShardId::from(log.id);
+    let is_shard = log.id != LogId::CATALOG;
+    let copies = log.hosts.iter().filter_map(|host| log.copy_on(*host));
+    let silent = copies.filter(|copy| copy.standing == Standing::Silent);
+    let silent: Vec<_> = silent.map(|copy| copy.host).collect();
+    let start = format!("start hosts {}", joined(&silent));
+    let is_lost = log.has_lost_quorum && is_shard;
+    let next_step = if is_lost {
+        format!(
+            "too many hosts lack its data. If that stays so, save the rest with quorate-kv \
+             recover, then use restore --replace-shard {id}"
+        )
+    } else if silent.is_empty() {
+        "see its goals below".to_owned()
+    } else if silent.len() == log.hosts.len() && is_shard {
+        format!("{start}, or lose its keys with QUORATE SHARD {id} GIVE-UP")
+    } else {
+        start
+    };
+    let health = if is_lost {
+        "no quorum"
+    } else {
+        "does not serve"
+    };
+    vec![("health", health.to_owned()), ("next_step", next_step)]
+}
+
+fn of_log(mut log: LogHealth) -> impl Iterator<Item = Finding> {
     let about = match log.id {
         LogId::CATALOG => "catalog".to_owned(),
         id => format!("shard {}", ShardId::from(id)),
     };
-    log.unmet.into_iter().map(move |unmet| {
-        let is_problem = match unmet.goal {
-            Goal::Leader | Goal::Balance => false,
-            Goal::Hosts | Goal::Zones => !log.is_changing,
-            _ => true,
-        };
-        Finding::new(&about, unmet.goal, is_problem, unmet.why)
-    })
+    std::mem::take(&mut log.unmet)
+        .into_iter()
+        .map(move |unmet| {
+            let is_problem = match unmet.goal {
+                Goal::Leader | Goal::Balance => false,
+                Goal::Hosts | Goal::Zones => !log.is_changing,
+                _ => true,
+            };
+            let mut finding = Finding::new(&about, unmet.goal, is_problem, unmet.why);
+            if unmet.goal == Goal::Service {
+                finding.summary = summary(&log);
+            }
+            finding
+        })
 }

@@ -1,8 +1,12 @@
 //! Health of a member in a few words, and the next step for its operator.
+//!
+//! The view says whether a copy is live. This file only puts that into words, together with the
+//! conditions that the log itself reports, and nothing is decided by it.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use quorate_cluster::{CopyHealth, Standing};
 use quorate_core::{Protocol, RoleKind, SnapshotFetch, WriteAck};
 use quorate_node::Node;
 use tokio::time::sleep;
@@ -20,14 +24,14 @@ const TOO_SLOW: &str = "the leader drops its log before a snapshot has arrived: 
 const VOTER_FULL: &str = "delete keys, or raise --max-memory on the members whose memory is full";
 
 /// Most urgent problem of a member.
-pub(crate) struct Health {
+pub(crate) struct Diagnosis {
     /// `ok` if there is none.
     pub(crate) name: &'static str,
     pub(crate) next_step: String,
 }
 
-impl Health {
-    pub(crate) fn of(status: &Status) -> Self {
+impl Diagnosis {
+    pub(crate) fn of(status: &Status, copy: Option<&CopyHealth>) -> Self {
         let Status {
             comparison, space, ..
         } = status;
@@ -80,11 +84,22 @@ impl Health {
             )
         } else if space.is_voter_memory_full {
             ("deletes only", VOTER_FULL)
+        } else if let Some(copy) = copy.filter(|copy| copy.standing != Standing::Live) {
+            (word_for(copy.standing), &copy.why[..])
         } else {
             ("ok", "none")
         };
-        let next_step = for_shard(next_step, status.shard);
+        let next_step = for_shard(next_step, status.shard).replace(char::is_control, " ");
         Self { name, next_step }
+    }
+}
+
+/// Returns the health of a copy that is not live.
+const fn word_for(standing: Standing) -> &'static str {
+    match standing {
+        Standing::CatchingUp => "behind",
+        Standing::Silent => "silent",
+        _ => "stalled",
     }
 }
 

@@ -80,7 +80,7 @@ pub(crate) async fn info<M: Member>(
         keys = keyspace(&map).await;
     }
     let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
-    for (name, value) in status.fields() {
+    for (name, value) in status.fields(&router.view.health()) {
         write!(own, "{name}:{value}\r\n").expect("a string takes all");
     }
     // The section of this server comes first. Clients that read names without sections use the last one, which must be

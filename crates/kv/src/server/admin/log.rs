@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::member::Member;
 use super::orders::Orders;
-use super::{fault, hosts, map, members, order, usage};
+use super::{fault, hosts, map, members, order, stopping, usage};
 use crate::catalog::ShardId;
 use crate::server::commands::answer::{Answer, failure};
 use crate::server::commands::arguments::{integer, is_one_of};
@@ -75,8 +75,9 @@ impl<'a, M: Member> LogCommand<'a, M> {
             (b"status", []) => {
                 let mut status = member.status().await;
                 status.shard = self.route.id;
-                map(status.fields())
+                map(status.fields(&router.view.health()))
             }
+            (b"ok-to-stop", []) => stopping::answer(router).await,
             (b"members", []) => Answer::Array(member.status().await.members().map(map).collect()),
             (b"policy", []) => map(member.status().await.policy_fields()),
             (b"policy", _) => {

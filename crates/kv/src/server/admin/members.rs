@@ -174,7 +174,7 @@ pub(crate) fn refused(error: &OrderError) -> Answer {
 
 /// Returns the answer to `QUORATE HELP`.
 pub(crate) fn help() -> Answer {
-    const LINES: [&str; 43] = [
+    const LINES: [&str; 45] = [
         "QUORATE <subcommand> [<argument> ...]. Subcommands are:",
         "STATUS",
         "    What this member knows of itself and of its peers.",
@@ -212,6 +212,8 @@ pub(crate) fn help() -> Answer {
         "    Evens out shards and leaders, moves all shards off a host, or undoes a change that is under way.",
         "DATABASES | SHARDS | CHANGES | HEALTH",
         "    Shows the data sets, the shards, the last changes with their progress, or the goals that are not met.",
+        "OK-TO-STOP",
+        "    Says whether this host can be stopped now without stopping a log, and if not, why.",
         "FOUND",
         "    Founds a new cluster with a majority, although --repair waits for all founders.",
         "PROMOTE [ROUND number] [FORCE]",

@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use quorate_cluster::Health;
 use quorate_node::Node;
 
 use super::cluster_health::ClusterHealth;
 use super::status::StoreStatus;
+use super::stopping;
 use crate::KvStore;
 use crate::catalog::{Catalog, ShardId};
 use crate::server::commands::table::COMMANDS;
@@ -16,6 +18,8 @@ use crate::server::memory::resident;
 use crate::server::shard::node::Backing;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
+
+const NOT_RUNNING: &str = "this host takes no clients now";
 
 /// First words of errors that are counted separately. A script can make up any other.
 const ERRORS: [&str; 16] = [
@@ -89,15 +93,53 @@ impl ServerMetrics {
         )
     }
 
+    /// Returns the health of the cluster, as this host sees it. `None` unless the server runs.
+    ///
+    /// Without a catalog, [`Health::catalog`] describes the first log.
+    pub fn health(&self) -> Option<Arc<Health>> {
+        let router = self.router()?;
+        let merged = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
+        Some(merged.map_or_else(|| router.view.health(), Arc::new))
+    }
+
+    /// Says whether this host can be stopped now without stopping a log. The answer reserves
+    /// nothing, and holds for one stop.
+    ///
+    /// # Errors
+    /// The reason for which it cannot.
+    pub async fn ok_to_stop(&self) -> Result<(), String> {
+        let router = self.router().ok_or(NOT_RUNNING)?;
+        stopping::ok_to_stop(&router).await
+    }
+
+    /// Fails with the reason if the view says that this host is not ready.
+    #[doc(hidden)]
+    pub fn applies(&self) -> Result<(), String> {
+        let router = self.router().ok_or(NOT_RUNNING)?;
+        if router.is_stopping.load(Ordering::Relaxed) {
+            return Err("this host is stopping".to_owned());
+        }
+        router.view.health().applies(router.map().own)
+    }
+
+    /// Prepares the end of this host: passes on its leads, and then refuses requests with answers
+    /// that clients repeat elsewhere. It takes a few seconds at most, and cannot be undone.
+    #[doc(hidden)]
+    pub async fn leave(&self) {
+        if let Some(router) = self.router() {
+            stopping::leave(&router, || self.0.clients.load(Ordering::Relaxed) > 0).await;
+        }
+    }
+
     /// Returns the health of a cluster with a catalog, in the text format of Prometheus.
+    #[allow(clippy::unused_async, reason = "its callers await it")]
     pub async fn cluster_text(&self) -> String {
         let Some(router) = self.router() else {
             return String::new();
         };
-        let mut text = ClusterHealth::of(&router)
-            .await
-            .map(ClusterHealth::metrics)
-            .unwrap_or_default();
+        let health = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
+        let health = health.filter(|health| !health.hosts.is_empty());
+        let mut text = health.map(|health| health.metrics()).unwrap_or_default();
         let frozen = router.keeping.frozen(Duration::ZERO);
         let frozen = frozen.iter().map(|it| usize::from(it.1.len())).sum();
         let ports = lock(&router.keeping.taken_ports).len();

@@ -7,7 +7,6 @@ mod fault;
 pub(crate) mod health;
 mod hosts;
 pub(crate) mod info;
-pub(crate) mod isolation;
 mod listing;
 pub(crate) mod log;
 pub(crate) mod member;
@@ -19,6 +18,7 @@ pub(crate) mod overview;
 pub(crate) mod redis_cluster;
 pub(crate) mod sentinel;
 pub(crate) mod status;
+mod stopping;
 pub(crate) mod users;
 
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::Keeper;
+use quorate_cluster::{Keeper, pause_after};
 use quorate_core::{NodeId, ReadLevel, RequestError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -17,7 +17,6 @@ use crate::store::{KvStore, Reply};
 const VERSIONS_WAIT: Duration = Duration::from_millis(500);
 /// Time for which an order waits for keepers, which start with the catalog, and for changes of members.
 const KEEPERS_WAIT: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 fn too_old(version: u16) -> Answer {
     Answer::err(format_args!(
@@ -37,15 +36,16 @@ pub(super) struct Orders<'a, M> {
 pub(super) async fn wait_for<T, F: Future<Output = Option<T>>>(
     mut look: impl FnMut() -> F,
 ) -> Option<T> {
+    let begun = Instant::now();
     let found = async {
         loop {
             if let Some(found) = look().await {
                 return found;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(pause_after(begun.elapsed())).await;
         }
     };
-    timeout_at(Instant::now() + KEEPERS_WAIT, found).await.ok()
+    timeout_at(begun + KEEPERS_WAIT, found).await.ok()
 }
 
 impl<'a, M: Member> Orders<'a, M> {
@@ -87,7 +87,9 @@ impl<'a, M: Member> Orders<'a, M> {
             match outcome.map_err(failure)?.reply {
                 Reply::Integer(number) => return Ok(u32::try_from(number).ok()),
                 Reply::Bulk(why) => return Err(Answer::err(String::from_utf8_lossy(&why))),
-                _ if begun.elapsed() < VERSIONS_WAIT.min(self.span / 2) => sleep(LOOK_EVERY).await,
+                _ if begun.elapsed() < VERSIONS_WAIT.min(self.span / 2) => {
+                    sleep(pause_after(begun.elapsed())).await;
+                }
                 _ => return Ok(None),
             }
         }

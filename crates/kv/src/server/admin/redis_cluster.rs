@@ -96,7 +96,7 @@ impl<M: Shard> Nodes<'_, M> {
     /// Returns `true` if a host is heard, or if it is known to serve although its link is down.
     fn is_alive(&self, id: NodeId) -> bool {
         let map = self.topology.map;
-        map.is_up(id) || self.topology.led_by(id).any(|it| map.is_served(it.id))
+        map.hears(id) || self.topology.led_by(id).any(|it| map.is_served(it.id))
     }
 
     fn refusal(&self) -> Answer {
@@ -194,10 +194,14 @@ impl<M: Shard> Nodes<'_, M> {
         let ok = served.map(|it| it.slots.len()).sum::<u16>();
         let state = if ok == Slots::COUNT { "ok" } else { "fail" };
         let size = self.roles.values().filter(|it| **it == Role::Primary);
+        let outage = ranges.iter().find_map(|range| map.outage(range.id));
+        // Clients split a line at each colon.
+        let line = |why: String| format!("cluster_fail_reason:{}\r\n", why.replace(':', ";"));
+        let reason = outage.map(line).unwrap_or_default();
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{ok}\r\n\
              cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\n\
-             cluster_current_epoch:{}\r\ncluster_my_epoch:{}\r\n",
+             cluster_current_epoch:{}\r\ncluster_my_epoch:{}\r\n{reason}",
             assigned - ok,
             self.roles.len(),
             size.count(),

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::pause_after;
 use quorate_core::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -19,8 +20,6 @@ use crate::server::shard::router::Router;
 const NAME: &str = "mymaster";
 /// Time for which a member waits for the address of a leader that has only just started.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// Time after which primaries are compared again. A shard can begin to serve without a new map.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the primary of a data set, or of its first slots, unless it does not serve.
 fn primary(router: &Router<impl Member>, database: u16) -> Option<NodeId> {
@@ -39,13 +38,13 @@ fn known_address(router: &Router<impl Member>, host: NodeId) -> Option<ClientAdd
 
 /// Returns the client port of a host. Waits a moment if the host has not told it yet.
 async fn address_of(router: &Router<impl Member>, host: NodeId) -> Option<ClientAddress> {
-    let until = Instant::now() + WAIT_MAX;
+    let begun = Instant::now();
     loop {
         let address = known_address(router, host);
-        if address.is_some() || Instant::now() >= until {
+        if address.is_some() || begun.elapsed() >= WAIT_MAX {
             return address;
         }
-        sleep(WAIT_MAX / 25).await;
+        sleep(pause_after(begun.elapsed())).await;
     }
 }
 
@@ -66,7 +65,7 @@ pub(crate) async fn announce_primaries(router: &Router<impl Member>) -> Infallib
         tokio::select! {
             Ok(()) = leadership.changed() => {}
             Ok(()) = maps.changed() => {}
-            () = sleep(CHECK_EVERY) => {}
+            else => std::future::pending().await,
         }
     }
 }

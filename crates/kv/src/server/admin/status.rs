@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use quorate_cluster::Health;
 use quorate_core::{
     DiskSpace, LinkStatus, NodeId, Policy, Position, SnapshotFetch, StateMachine, Timestamp,
 };
@@ -11,7 +12,7 @@ use quorate_node::{
 };
 use quorate_transport::LaneStatus;
 
-use super::health::{Health, describe_fetch};
+use super::health::{Diagnosis, describe_fetch};
 use super::overview::{client_address, peer_address};
 use crate::KvStore;
 use crate::catalog::ShardId;
@@ -139,7 +140,7 @@ impl Status {
     }
 
     /// Returns the fields of `QUORATE STATUS`.
-    pub(crate) fn fields(&self) -> Fields {
+    pub(crate) fn fields(&self, view: &Health) -> Fields {
         let Self {
             node,
             store,
@@ -188,7 +189,8 @@ impl Status {
         ]);
         fields.extend(self.details());
         let sum = |what: fn(&LaneStatus) -> u64| self.lanes.iter().map(what).sum::<u64>();
-        let health = Health::of(self);
+        let log = view.log_with_id(self.shard.into());
+        let health = Diagnosis::of(self, log.and_then(|log| log.copy_on(node.id)));
         fields.extend([
             ("frames_sent", sum(|lane| lane.frames_sent).to_string()),
             ("bytes_sent", sum(|lane| lane.bytes_sent).to_string()),

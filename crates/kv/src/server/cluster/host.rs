@@ -26,13 +26,13 @@ use crate::reconciler::{Split, lead, pursue};
 use crate::server::admin::health::log_fetches;
 use crate::server::admin::overview::{client_address, is_managed, tell_client_address};
 use crate::server::config::ServerConfig;
-use crate::server::shard::ShardState;
 use crate::server::shard::client_maps::REPEAT_EVERY;
 use crate::server::shard::joining::Joining;
-use crate::server::shard::keeper::{OpenLog, Question, Sample};
+use crate::server::shard::keeper::{Boxed, OpenLog, Question, Sample, Stopper};
 use crate::server::shard::node::Backing;
-use crate::server::shard::router::{KnownHost, Map, Route, Router, Service};
+use crate::server::shard::router::{Hosts, Map, Route, Router};
 use crate::server::shard::space::{free_space, free_space_of_moved_slots};
+use crate::server::shard::{Shard as _, ShardState};
 use crate::server::support::lock;
 use crate::store::{Observer, Slots};
 
@@ -40,8 +40,6 @@ use crate::store::{Observer, Slots};
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Time after which a keeper that could not start is started again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Time for which a shard has to be out of service before clients are told. An election is shorter.
-const OUTAGE_MIN: Duration = Duration::from_secs(2);
 /// Time for which a host that was removed goes on, so that the operator gets the answer.
 const FAREWELL: Duration = Duration::from_millis(500);
 
@@ -66,10 +64,6 @@ pub(crate) struct ShardHost {
 /// The server, as the keeper's driver knows it.
 struct Shards {
     host: Arc<ShardHost>,
-    /// Time of the last look at the health, and since when each shard is out of service in it.
-    outages: (Instant, BTreeMap<ShardId, Instant>),
-    /// Leader of each shard that serves, in that health.
-    leaders: BTreeMap<ShardId, NodeId>,
 }
 
 impl ShardHost {
@@ -109,8 +103,6 @@ impl ShardHost {
             let mut driver = loop {
                 let shards = Shards {
                     host: Arc::clone(&self),
-                    outages: (Instant::now(), BTreeMap::new()),
-                    leaders: BTreeMap::new(),
                 };
                 match Driver::new(self.host.clone(), settings.clone(), shards).await {
                     Ok(driver) => break driver,
@@ -128,6 +120,10 @@ impl ShardHost {
             driver.use_first_log(node.clone(), (first, JoinSet::new()), news.subscribe());
             let (asker, (questions, mut inbox)) = (driver.asker(), mpsc::channel::<Question>(1));
             self.router.keeping.questions.get_or_init(|| questions);
+            self.router
+                .keeping
+                .stopper
+                .get_or_init(|| Box::new(asker.clone()));
             let answers = async {
                 while let Some(question) = inbox.recv().await {
                     asker.ask(|it| question(it.keeper(), it.catalog())).await;
@@ -271,13 +267,10 @@ impl ShardHost {
         OpenLog { route, sample }: &OpenLog<Backing>,
         joining: Arc<Joining>,
     ) {
-        let Backing {
-            node, leaderless, ..
-        } = &route.member;
+        let node = &route.member.node;
         tell_client_address(node, self.address, self.router.announced.as_ref(), false).await;
         tokio::select! {
             _ = node.stopped() => {}
-            () = leaderless.clone().follow(node.leadership()) => {}
             never = self.await_own_turn(route.id, &joining) => match never {},
             never = observe_each_start(node, joining.clone()) => match never {},
             never = route.evaluator.serve(route.member.clone()) => match never {},
@@ -322,18 +315,18 @@ impl ShardHost {
     }
 
     /// Gives the connections a new map if anything has changed. The `others` are the logs that serve.
-    fn publish(&self, known: &ClusterCatalog, others: &[&Route<Backing>], service: Service) {
+    fn publish(&self, known: &ClusterCatalog, others: &[&Route<Backing>]) {
         let (first, catalog) = (&self.router.first, Arc::clone(&known.catalog));
         let node = &first.member.node;
-        let (members, links) = (node.status().borrow().configuration.clone(), node.links());
-        let mut hosts = BTreeMap::new();
-        for id in members.members().iter().map(|member| member.id) {
-            let mut lanes = links.iter().filter(|lane| lane.peer == id);
-            let is_up = id == self.id || lanes.any(|lane| lane.outgoing.connected_for.is_some());
-            let address = client_address(node, id);
-            hosts.insert(id, KnownHost { address, is_up });
-        }
+        let members = node.status().borrow().configuration.clone();
+        let members = members.members().iter().map(|member| member.id);
+        let hosts: Hosts = members.map(|id| (id, client_address(node, id))).collect();
         let former = self.router.map();
+        let open = others.iter().copied().chain([first]);
+        let open: BTreeMap<_, _> = open.map(|route| (route.id, &route.member)).collect();
+        let knows_leader = |id| Some(open.get(&id)?.knows_leader());
+        let view = &self.router.view;
+        let service = view.service(&former.service, &catalog, knows_leader);
         let has = |route: &&Route<_>| {
             let known = former.routes.get(&route.id);
             known.is_some_and(|it| Arc::ptr_eq(&it.evaluator, &route.evaluator))
@@ -346,12 +339,21 @@ impl ShardHost {
         {
             return;
         }
-        let mut map = Map::new(self.id, Some(catalog), hosts, first, others);
-        map.service = service;
+        let map = Map::new(self.id, Some(catalog), hosts, service, first, others);
         // First, because a new subscriber checks the map after it has subscribed.
         let map = self.router.publish(map);
         end_subscriptions(&former, &map);
         self.router.news().send_replace(());
+    }
+}
+
+impl Stopper for Asker<Shards> {
+    fn ok_to_stop(&self) -> Boxed<'_, Result<(), String>> {
+        Box::pin(Self::ok_to_stop(self))
+    }
+
+    fn pass_leads(&self) -> Boxed<'_, ()> {
+        Box::pin(Self::pass_leads(self))
     }
 }
 
@@ -407,28 +409,13 @@ impl Program for Shards {
     }
 
     fn publish(driver: &mut Driver<Self>) {
-        let (this, now) = (Arc::clone(&driver.program.host), Instant::now());
+        let this = Arc::clone(&driver.program.host);
+        // Older programs send no reports.
+        let has_reports = !driver.keeper().catalog().is_inherited;
+        *lock(&this.router.view.of_keeper) = has_reports.then(|| driver.keeper().view());
         let Some(known) = driver.catalog().cloned() else {
             return;
         };
-        if now >= driver.program.outages.0 + LOOK_EVERY && !known.placement.is_inherited {
-            let (health, before) = (driver.keeper().health(), &driver.program.outages.1);
-            let out = health
-                .logs
-                .iter()
-                .filter(|it| !it.serves)
-                .map(|it| ShardId::from(it.id));
-            let out = out.map(|id| (id, before.get(&id).copied().unwrap_or(now)));
-            driver.program.outages = (now, out.collect());
-            // The log of the catalog is a shard, too.
-            let served = health
-                .logs
-                .iter()
-                .chain([&health.catalog])
-                .filter(|it| it.serves);
-            let leaders = served.filter_map(|it| Some((it.id.into(), it.leader?)));
-            driver.program.leaders = leaders.collect();
-        }
         let (keeper, keeping) = (driver.keeper(), &this.router.keeping);
         let is_present =
             |id: &CopyId| *id == CopyId::CATALOG || known.placement.log_of(*id).is_some();
@@ -453,15 +440,7 @@ impl Program for Shards {
             .filter(|it| keeper.serves(it.0))
             .map(|it| &it.1.0.route)
             .collect();
-        let outages = driver.program.outages.1.iter();
-        let unserved = outages
-            .filter(|it| now >= *it.1 + OUTAGE_MIN)
-            .map(|it| *it.0);
-        let service = Service {
-            unserved: unserved.collect(),
-            leaders: driver.program.leaders.clone(),
-        };
-        this.publish(&known, &serving, service);
+        this.publish(&known, &serving);
     }
 }
 

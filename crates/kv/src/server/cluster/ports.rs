@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::server::shard::Shard;
 use crate::server::shard::address::Entrance;
 use crate::server::shard::router::Router;
 use crate::server::support::lock;
@@ -23,7 +24,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) type Arrival = (TcpStream, SocketAddr, Entrance);
 
 /// Listens at the port of each data set that has one. Its offset counts from `address`.
-pub(super) async fn keep_ports<M>(
+pub(super) async fn keep_ports<M: Shard>(
     router: &Router<M>,
     address: SocketAddr,
     arrivals: mpsc::Sender<Arrival>,
@@ -31,7 +32,10 @@ pub(super) async fn keep_ports<M>(
     let (mut ports, mut maps) = (BTreeMap::new(), router.maps.subscribe());
     loop {
         let catalog = Arc::clone(&maps.borrow_and_update().catalog);
-        let all = catalog.data_sets.iter();
+        let all = catalog
+            .data_sets
+            .iter()
+            .filter(|_| !router.refuses_clients());
         let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
         ports.retain(|port, _| wanted.contains(port));
         let mut taken = BTreeMap::new();

@@ -12,7 +12,6 @@ use quorate_core::{ReadLevel, RequestError};
 use super::Connection;
 use super::reads::Asking;
 use super::routing::HOPS_MAX;
-use crate::catalog::ShardId;
 use crate::server::admin::member::Member;
 use crate::server::commands::answer::{Answer, MOVING, Shape, refused};
 use crate::server::commands::level::Terms;
@@ -68,17 +67,14 @@ fn scope(topology: &Topology<'_, impl Member>, may_repeat: bool) -> Result<Vec<S
     // Hosts on the other side of a cut do not know which map this one has given the client.
     let is_beyond = |it: &&Range| !map.is_served(it.id) && !map.is_host(it.id, own);
     if let Some(Range { id, .. }) = topology.ranges.iter().find(is_beyond)
-        && !map.has_leader(ShardId::FIRST)
+        && map.is_first_leaderless()
     {
         return Err(Answer::Error(format!(
             "CLUSTERDOWN this host hears neither shard {id} nor the catalog: nothing was done"
         )));
     }
     // With one cut link, a copy can be without a leader for long while the others serve.
-    let is_out_of_reach = |it: &Range| {
-        let is_down = || map.substitute(it.id).is_some_and(|it| !map.is_up(it));
-        map.is_served_out_of_reach(it.id) || (!map.has_leader(it.id) && is_down())
-    };
+    let is_out_of_reach = |range: &Range| map.substitute(range.id).is_some();
     let held = topology.held_by(own);
     let (role, last_led) = (topology.role(own), topology.last_led(own));
     Ok(match role {
@@ -113,7 +109,10 @@ impl<M: Member> Connection<M> {
     /// answer them for its own keys, although database 0 may have further shards.
     pub(super) async fn await_all_shards(&mut self, requests: &mut [Request]) {
         let first = &self.routing.router.first;
-        if self.routing.is_cluster() || self.routing.database > 0 || first.member.is_leaderless() {
+        if self.routing.is_cluster()
+            || self.routing.database > 0
+            || self.routing.map.is_first_leaderless()
+        {
             return;
         }
         let is_needed = first.policy.read_level != ReadLevel::Local;
@@ -149,7 +148,7 @@ impl<M: Member> Connection<M> {
         let (router, database) = (&self.routing.router, self.routing.database);
         let (map, maps) = (router.map(), &router.client_maps);
         let topology = Topology::new(&map, database);
-        let may_confirm = !router.first.member.is_leaderless();
+        let may_confirm = !map.is_first_leaderless();
         tokio::select! {
             biased;
             is_heard = maps.reach_a_primary(&topology) => is_heard.then_some(())?,

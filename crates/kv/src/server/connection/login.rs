@@ -105,7 +105,7 @@ pub(crate) fn needed(request: &Request) -> Option<Right> {
             Some(match (&first(words)[..], words.len()) {
                 (
                     b"status" | b"members" | b"policy" | b"index" | b"help" | b"databases"
-                    | b"shards" | b"changes" | b"health",
+                    | b"shards" | b"changes" | b"health" | b"ok-to-stop",
                     1,
                 ) => Right::Read,
                 (b"session", _) => Right::Write,

@@ -36,7 +36,7 @@ const KEYS_MAX: usize = 16;
 /// Next step for a request of this round.
 enum Step {
     Answer(Answer),
-    /// Rejected, because this member has no leader. The connection ends.
+    /// Rejected, because this member has no leader or stops. The connection ends.
     Leaderless(Answer),
     /// Work for the shard of a slot.
     Shard(u16, Work),
@@ -63,7 +63,10 @@ enum Work {
 
 /// Way in which the requests of a round are carried out.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Mode {
+    /// `true` if this host sent its clients away when the round began.
+    is_stopping: bool,
     /// `true` if the first log had no leader when the round began.
     leaderless: bool,
     proposes_reads: bool,
@@ -75,7 +78,7 @@ impl Mode {
     fn lacks_leader(self, route: &Route<impl Member>) -> bool {
         match route.id {
             ShardId::FIRST => self.leaderless,
-            _ => route.member.is_leaderless(),
+            _ => route.is_leaderless(),
         }
     }
 }
@@ -246,9 +249,10 @@ impl<M: Member> Connection<M> {
 
     async fn mode(&mut self, requests: &[Request]) -> Mode {
         let first = &self.routing.router.first;
-        let leaderless = first.member.is_leaderless();
+        let leaderless = self.routing.map.is_first_leaderless();
         let mixes = !leaderless && mixes_reads_and_writes(requests, self.multi.is_open());
         Mode {
+            is_stopping: self.routing.router.refuses_clients(),
             leaderless,
             proposes_reads: mixes && self.calls.ask_version(first).await > 1,
             joins: false,
@@ -306,9 +310,16 @@ impl<M: Member> Connection<M> {
         Ok(aim)
     }
 
-    /// Returns the step for a request whose shard has no leader.
-    fn reject(&self, id: ShardId, slot: u16) -> Step {
-        let refusal = self.routing.without_leader(id, slot);
+    /// Returns `true` if the requests that need a leader do not go to the copy on this host.
+    fn avoids(&self, route: &Route<M>, mode: Mode) -> bool {
+        // Other clients cannot follow a redirection, so a slow copy is better for them than none.
+        let redirects = route.has_substitute && self.routing.is_cluster();
+        mode.is_stopping || mode.lacks_leader(route) || redirects
+    }
+
+    /// Returns the step for such a request.
+    fn reject(&self, id: ShardId, slot: u16, mode: Mode) -> Step {
+        let refusal = self.routing.refusal(id, slot, mode.is_stopping);
         // Cluster clients need the connection for the other shards.
         if self.routing.is_cluster() {
             Step::Answer(refusal)
@@ -320,14 +331,14 @@ impl<M: Member> Connection<M> {
     fn plan(&mut self, request: Request, slot: u16, mut mode: Mode) -> Step {
         let budget = &self.shared.large_requests;
         if let Ok(Some(route)) = self.routing.find(slot)
-            && mode.lacks_leader(route)
+            && self.avoids(route, mode)
         {
             if needs_leader(&request, route) {
                 // Without shards, the rest of the round is rejected, too, and the connection ends.
                 if route.keys_can_move {
                     self.multi.on_refusal(&request, budget);
                 }
-                return self.reject(route.id, slot);
+                return self.reject(route.id, slot, mode);
             }
             (mode.proposes_reads, mode.joins) = (false, false);
         }

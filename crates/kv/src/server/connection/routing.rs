@@ -70,7 +70,7 @@ impl<M: Shard> Routing<M> {
         if !is_needed {
             at = at.min(Instant::now() + round.span / 4);
         }
-        let outcome = if self.router.first.member.is_leaderless() {
+        let outcome = if self.router.map().is_first_leaderless() {
             Err(refused(NO_ANSWER))
         } else {
             self.router.update_map(Deadline { at, ..round }).await
@@ -79,22 +79,30 @@ impl<M: Shard> Routing<M> {
         if is_needed { outcome } else { Ok(()) }
     }
 
-    /// Returns the answer for a slot whose shard has heard no leader on this host for long.
-    pub(super) fn without_leader(&self, id: ShardId, slot: u16) -> Answer {
+    /// Returns the answer for a slot whose copy on this host takes no requests: by the view, or
+    /// because the host `is_stopping`.
+    pub(super) fn refusal(&self, id: ShardId, slot: u16, is_stopping: bool) -> Answer {
         let (map, offset) = (&self.map, self.entrance.offset);
+        let other = map.primary(id).filter(|host| *host != map.own);
+        let is_elsewhere = map.substitute(id).is_some() || (is_stopping && map.is_served(id));
         // Cluster clients ask for the map again after these words, and others connect again after
         // `LOADING`.
         let word = match self.is_cluster() {
-            true if map.substitute(id).is_some() => return map.moved(id, slot, offset),
+            true if is_elsewhere && other.is_some() => return map.moved(id, slot, offset),
             true => "CLUSTERDOWN",
             false => "LOADING",
         };
-        let other = map.primary(id).filter(|it| *it != map.own);
-        let other = other.and_then(|it| map.address(it, offset));
-        let other = other.map_or_else(String::new, |it| format!(", such as {it}"));
+        let why = if is_stopping {
+            "STOPPED this member is stopping"
+        } else {
+            "NOTLEADER this member has heard no leader for 2 s"
+        };
+        let outage = map.outage(id).filter(|_| map.is_stored);
+        let outage = outage.map_or_else(String::new, |outage| format!(" ({outage})"));
+        let other = other.and_then(|host| map.address(host, offset));
+        let other = other.map_or_else(String::new, |address| format!(", such as {address}"));
         Answer::Error(format!(
-            "{word} NOTLEADER this member has heard no leader for 2 s: nothing was done. \
-             Connect to another member{other}"
+            "{word} {why}{outage}: nothing was done. Connect to another member{other}"
         ))
     }
 

@@ -36,9 +36,6 @@ const FILE: (&str, Format) = ("client-maps", Format::new(b"QRTCLMAP"));
 const MAPS_MAX: usize = 10_000;
 /// Time between two messages in which a host repeats what it knows.
 pub(crate) const REPEAT_EVERY: Duration = Duration::from_millis(400);
-/// Time without such a message after which a host is silent, in milliseconds. One that is cut off
-/// needs longer before it names other primaries.
-const SILENT_MILLIS: u64 = 1_500;
 /// Number of the machines and shards from which on such a message takes no more.
 const REPEAT_MAX: usize = 2_000;
 /// Time for which a request waits for the news that its client has got a later map elsewhere. It
@@ -106,6 +103,8 @@ pub(crate) struct Coverage<'a> {
     now: u64,
     /// All other hosts, which may know more.
     peers: Vec<NodeId>,
+    /// `true` unless the view says that one of them is silent.
+    hears_all: bool,
 }
 
 impl News {
@@ -146,6 +145,7 @@ impl<'a> Coverage<'a> {
             is_primary: topology.role(own) == Role::Primary,
             changed_at: map.history.epoch,
             now: unix_millis(),
+            hears_all: map.hosts.keys().all(|host| map.hears(*host)),
             peers: map.hosts.keys().copied().filter(|it| *it != own).collect(),
         }
     }
@@ -207,10 +207,10 @@ impl Known {
             return coverage.suits(map, *read_at);
         }
         // A host that is cut off just before a change goes on giving the old map.
-        let since =
-            (coverage.now.saturating_sub(SILENT_MILLIS)).max(coverage.changed_at.min(coverage.now));
-        let is_heard = |host| self.heard_at.get(host).is_some_and(|at| *at >= since);
-        coverage.has_all_keys() || (!self.has_forgotten && coverage.peers.iter().all(is_heard))
+        let since = coverage.changed_at.min(coverage.now);
+        let has_told = |host| self.heard_at.get(host).is_some_and(|at| *at >= since);
+        let knows_all = coverage.hears_all && coverage.peers.iter().all(has_told);
+        coverage.has_all_keys() || (!self.has_forgotten && knows_all)
     }
 
     fn learn(&mut self, News::Told(told, has_forgotten): &News) {
@@ -400,6 +400,7 @@ mod tests {
             changed_at,
             now: 2 * ROUND_MILLIS,
             peers: vec![PEER],
+            hears_all: true,
         }
     }
 
@@ -441,13 +442,11 @@ mod tests {
         assert!(!other.allow(reader(MAPS_MAX), &coverage).await);
         let now = coverage.now;
         other.hear(PEER, now - 100);
-        for (now, changed_at, is_allowed) in [
-            (now, 0, true),
-            (now, now, false),
-            (now + SILENT_MILLIS, 0, false),
-        ] {
+        for (hears_all, changed_at, is_allowed) in
+            [(true, 0, true), (true, now, false), (false, 0, false)]
+        {
             let coverage = Coverage {
-                now,
+                hears_all,
                 ..host_1_of(&[2, 1], changed_at)
             };
             assert_eq!(other.allow(reader(MAPS_MAX), &coverage).await, is_allowed);

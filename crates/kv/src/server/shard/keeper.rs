@@ -1,6 +1,8 @@
 //! Access to the keeper of this host, and to all logs that it has opened.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +19,20 @@ use crate::store::Slots;
 /// Look at the keeper, and at its catalog if it has one.
 pub(crate) type Question = Box<dyn FnOnce(&Keeper, Option<&ClusterCatalog>) + Send>;
 
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Part of the keeper in a planned stop. Each call takes up to 5 s.
+pub(crate) trait Stopper: Send + Sync {
+    fn ok_to_stop(&self) -> Boxed<'_, Result<(), String>>;
+    fn pass_leads(&self) -> Boxed<'_, ()>;
+}
+
+impl fmt::Debug for dyn Stopper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Stopper")
+    }
+}
+
 /// Facts that the keeper's task shares with the connections.
 #[derive(Debug)]
 pub(crate) struct Keeping<M> {
@@ -24,6 +40,8 @@ pub(crate) struct Keeping<M> {
     pub(crate) goals: OnceLock<Goals>,
     /// Set once the keeper runs.
     pub(crate) questions: OnceLock<mpsc::Sender<Question>>,
+    /// Set once the keeper runs.
+    pub(crate) stopper: OnceLock<Box<dyn Stopper>>,
     /// Catalog that it follows.
     pub(crate) catalog: Mutex<Option<ClusterCatalog>>,
     /// Logs that are open, also those that must not serve, and the first.
@@ -57,6 +75,7 @@ impl<M> Keeping<M> {
         Self {
             goals: OnceLock::new(),
             questions: OnceLock::new(),
+            stopper: OnceLock::new(),
             catalog: Mutex::default(),
             open: Mutex::default(),
             failures: Mutex::default(),

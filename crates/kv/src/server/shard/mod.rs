@@ -5,7 +5,6 @@ pub(crate) mod client_maps;
 pub(crate) mod evaluator;
 pub(crate) mod joining;
 pub(crate) mod keeper;
-pub(crate) mod leaderless;
 pub(crate) mod node;
 pub(crate) mod readers;
 pub(crate) mod router;
@@ -13,6 +12,7 @@ pub(crate) mod space;
 pub(crate) mod topology;
 pub(crate) mod turns;
 pub(crate) mod version;
+pub(crate) mod view;
 
 use std::convert::Infallible;
 use std::future::{Future, pending};
@@ -21,10 +21,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::pause_after;
 use quorate_core::{ReadOptions, ReadStamp, RequestError, SessionId, Timestamp};
 use quorate_node::Applied;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use self::readers::Readers;
 use self::turns::Turns;
@@ -63,9 +64,6 @@ pub(crate) trait Shard: Clone + Send + Sync + 'static {
         call: ReadOptions,
         query: impl FnOnce(&KvStore, Timestamp) -> R + Send + 'static,
     ) -> impl Future<Output = Result<(R, ReadStamp), RequestError>> + Send;
-
-    /// Returns `true` if the member has heard no leader for so long that clients should use another one.
-    fn is_leaderless(&self) -> bool;
 
     /// Returns `true` if the member knows a leader now.
     fn knows_leader(&self) -> bool;
@@ -121,8 +119,9 @@ impl ShardState {
 
     /// Attaches as soon as the member has a state, so that the claims of others are heard.
     pub(crate) async fn stay_attached(self: &Arc<Self>, shard: &impl Shard) -> Infallible {
+        let begun = Instant::now();
         while self.attach(shard).await.is_err() {
-            sleep(Duration::from_millis(50)).await;
+            sleep(pause_after(begun.elapsed())).await;
         }
         pending().await
     }

@@ -10,7 +10,6 @@ use quorate_journal::SyncDelay;
 use quorate_node::{Applied, Node};
 
 use super::Shard;
-use super::leaderless::Leaderless;
 use crate::store::{KvStore, Observer, Reply};
 
 /// A [`Node`] with the settings that its status shows.
@@ -19,17 +18,11 @@ pub(crate) struct Backing {
     pub(crate) node: Node<KvStore>,
     pub(crate) policy: Policy,
     pub(crate) disk: SyncDelay,
-    pub(crate) leaderless: Leaderless,
 }
 
 impl Backing {
     pub(crate) fn new(node: Node<KvStore>, policy: Policy, disk: SyncDelay) -> Self {
-        Self {
-            node,
-            policy,
-            disk,
-            leaderless: Leaderless::default(),
-        }
+        Self { node, policy, disk }
     }
 }
 
@@ -70,10 +63,6 @@ impl Shard for Backing {
     ) -> impl Future<Output = Result<(R, ReadStamp), RequestError>> + Send {
         self.node
             .read_in_time(call, move |store, stamp, now| (query(store, now), stamp))
-    }
-
-    fn is_leaderless(&self) -> bool {
-        self.leaderless.get()
     }
 
     fn knows_leader(&self) -> bool {

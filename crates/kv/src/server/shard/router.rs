@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate_core::{Durability, NodeId, Policy, ReadLevel, WriteAck};
+use quorate_cluster::{Availability, Service};
+use quorate_core::{Durability, NodeId, Policy, ReadLevel};
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 
@@ -17,6 +18,7 @@ use super::client_maps::ClientMaps;
 use super::evaluator::Evaluator;
 use super::keeper::Keeping;
 use super::topology::History;
+use super::view::SharedView;
 use crate::catalog::{Catalog, Shard, ShardId};
 use crate::server::commands::answer::{Answer, NO_ANSWER, NO_DATABASE, refused};
 use crate::server::commands::script::Scripts;
@@ -40,8 +42,10 @@ pub(crate) struct Route<M> {
     pub(crate) index_base: u64,
     /// `true` if its keys can move to another shard. The map sets it.
     pub(crate) keys_can_move: bool,
-    /// Set while this host is its primary, and is cut off from the backups that it needs.
-    pub(crate) is_isolated: Arc<AtomicBool>,
+    /// `true` if the view counts it as without a leader. The map sets it.
+    was_leaderless: bool,
+    /// `true` if the view names another host for its requests. The map sets it.
+    pub(crate) has_substitute: bool,
 }
 
 impl<M> Route<M> {
@@ -60,26 +64,22 @@ impl<M> Route<M> {
             state,
             index_base: 0,
             keys_can_move: false,
-            is_isolated: Arc::default(),
+            was_leaderless: false,
+            has_substitute: false,
         }
     }
 }
 
-/// Member of the first log, as this host knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KnownHost {
-    pub(crate) address: Option<ClientAddress>,
-    pub(crate) is_up: bool,
+impl<M: super::Shard> Route<M> {
+    /// Returns `true` if requests should not wait for a leader. The view learns a moment later than
+    /// the log that there is one again.
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.was_leaderless && !self.member.knows_leader()
+    }
 }
 
-/// Service of the shards by the health of the cluster, which also tells what other hosts hear.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Service {
-    /// Shards that have been out of service for a while.
-    pub(crate) unserved: BTreeSet<ShardId>,
-    /// Leader of each shard that serves.
-    pub(crate) leaders: BTreeMap<ShardId, NodeId>,
-}
+/// Members of the first log, with their addresses for clients if they have told them.
+pub(crate) type Hosts = BTreeMap<NodeId, Option<ClientAddress>>;
 
 /// Shards of a cluster at one moment.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ pub(crate) struct Map<M> {
     pub(crate) catalog: Arc<Catalog>,
     /// `false` as long as no catalog was read from the first log. Then `hosts` is empty.
     pub(crate) is_stored: bool,
-    pub(crate) hosts: BTreeMap<NodeId, KnownHost>,
+    pub(crate) hosts: Hosts,
     pub(crate) service: Service,
     /// Logs that may serve on this host.
     pub(crate) routes: BTreeMap<ShardId, Arc<Route<M>>>,
@@ -114,14 +114,18 @@ impl<M: super::Shard> Map<M> {
     pub(crate) fn new(
         own: NodeId,
         stored: Option<Arc<Catalog>>,
-        hosts: BTreeMap<NodeId, KnownHost>,
+        hosts: Hosts,
+        service: Service,
         first: &Route<M>,
         others: &[&Route<M>],
     ) -> Self {
         let is_stored = stored.is_some();
         let catalog = stored.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy)));
         let routes = others.iter().copied().chain([first]).map(|route| {
+            let availability = service.availability(route.id.into());
             let route = Route {
+                was_leaderless: service.leaderless.contains(&route.id.into()),
+                has_substitute: matches!(availability, Availability::At(_)),
                 index_base: catalog.shards.get(&route.id).map_or(0, |it| it.index_base),
                 keys_can_move: is_stored,
                 ..route.clone()
@@ -135,7 +139,7 @@ impl<M: super::Shard> Map<M> {
             is_stored,
             hosts,
             history: History::default(),
-            service: Service::default(),
+            service,
             spans: BTreeMap::new(),
         };
         let changes = map.catalog.open_changes().map(|(_, change)| change);
@@ -174,21 +178,36 @@ impl<M: super::Shard> Map<M> {
         }
     }
 
-    /// Returns the answer that sends a request for `slot` to a host of shard `id`.
+    /// Returns the answer that sends a request for `slot` to a host of shard `id`, or says why none
+    /// would serve it.
     pub(crate) fn moved(&self, id: ShardId, slot: u16, offset: u16) -> Answer {
         let primary = self.primary(id);
-        Answer::Error(match primary.and_then(|it| self.address(it, offset)) {
-            Some(ClientAddress { host, port }) => format!("MOVED {slot} {host}:{port}"),
-            None => format!("CLUSTERDOWN no host of shard {id} is known: nothing was done"),
+        // Local reads go on at a copy that takes no writes.
+        let may_read = self.catalog.shards[&id].policy.read_level == ReadLevel::Local
+            && primary.is_some_and(|host| self.hears(host));
+        let address = primary.and_then(|host| self.address(host, offset));
+        Answer::Error(match (self.outage(id).filter(|_| !may_read), address) {
+            (Some(outage), _) => format!("CLUSTERDOWN {outage}. Nothing was done"),
+            (None, Some(ClientAddress { host, port })) => format!("MOVED {slot} {host}:{port}"),
+            (None, None) => format!("CLUSTERDOWN no host of shard {id} is known: nothing was done"),
         })
     }
 
-    /// Returns the host that serves a shard whose copy on this host does not.
-    ///
-    /// That is only ever its leader, which sends no client on. So redirections do not go round.
+    /// Returns the other host to which the view sends the requests for a shard.
     pub(crate) fn substitute(&self, id: ShardId) -> Option<NodeId> {
-        let leader = self.catalog.shards[&id].leader.filter(|it| *it != self.own);
-        leader.filter(|_| self.is_served(id) && self.primary(id) == leader)
+        match self.service.availability(id.into()) {
+            Availability::At(host) => Some(*host),
+            Availability::Here | Availability::Down(_) => None,
+        }
+    }
+
+    /// Returns the view's reason for which a shard takes no writes, as one line.
+    pub(crate) fn outage(&self, id: ShardId) -> Option<String> {
+        let Availability::Down(why) = self.service.availability(id.into()) else {
+            return None;
+        };
+        let why = why.replace(char::is_control, " ");
+        Some(format!("shard {id} does not serve: {why}"))
     }
 
     /// Returns `true` if the shard of a slot moves here, or with `None` any shard of the data set.
@@ -241,46 +260,17 @@ impl<M: super::Shard> Map<M> {
     pub(crate) fn is_leaderless(&self, database: u16) -> bool {
         let held = self.spans(database).iter().filter(|it| it.is_held);
         let mut routes = held.filter_map(|it| it.route.as_ref());
-        routes.any(|route| route.member.is_leaderless())
+        routes.any(|route| route.is_leaderless())
     }
 
-    /// Returns `true` if a shard serves, as far as this host can tell: by its copy, or else by its links to those of others.
+    /// Returns `true` unless the view says that a shard is down.
     pub(crate) fn is_served(&self, id: ShardId) -> bool {
-        let shard = &self.catalog.shards[&id];
-        let is_held = self.holds(shard);
-        let has_leader = is_held && self.has_leader(id);
-        let is_up = |host: &NodeId| self.is_up(*host) && (*host != self.own || has_leader);
-        let has_quorum = 2 * shard.hosts.iter().filter(|it| is_up(it)).count() > shard.hosts.len();
-        // A link can be open and carry nothing.
-        let is_cut_off = is_held && !has_leader && !self.has_leader(ShardId::FIRST);
-        if self.is_served_out_of_reach(id) {
-            true
-        } else if is_cut_off || self.service.unserved.contains(&id) {
-            false
-        } else if shard.policy.protocol.is_consensus() {
-            has_leader || has_quorum
-        } else {
-            // A primary stays one without its backups.
-            let has_primary = has_leader || shard.leader.as_ref().is_some_and(is_up);
-            has_primary && (has_quorum || shard.hosts.is_empty() || !asks_quorum(shard.policy))
-        }
+        !matches!(self.service.availability(id.into()), Availability::Down(_))
     }
 
-    /// Returns `true` if the copy on this host hears no leader, but other hosts report one that
-    /// serves. One cut link causes that.
-    pub(crate) fn is_served_out_of_reach(&self, id: ShardId) -> bool {
-        let shard = &self.catalog.shards[&id];
-        let reported = self.service.leaders.get(&id);
-        reported.is_some_and(|it| *it != self.own && shard.leader == Some(*it))
-            && self.holds(shard)
-            && !self.has_leader(id)
-    }
-
-    /// Returns `true` if a log is open on this host, and has heard a leader lately.
-    pub(crate) fn has_leader(&self, id: ShardId) -> bool {
-        let route = self.routes.get(&id);
-        route
-            .is_some_and(|it| !it.member.is_leaderless() && !it.is_isolated.load(Ordering::Relaxed))
+    /// Returns `true` if the first log has heard no leader for long, so that this map may be old.
+    pub(crate) fn is_first_leaderless(&self) -> bool {
+        self.routes[&ShardId::FIRST].is_leaderless()
     }
 
     /// Returns the number of data sets that have a port of their own.
@@ -306,37 +296,37 @@ impl<M: super::Shard> Map<M> {
         hosts.is_empty() || hosts.contains(&host)
     }
 
-    pub(crate) fn is_up(&self, host: NodeId) -> bool {
-        self.hosts.get(&host).is_some_and(|it| it.is_up)
+    /// Returns `true` unless the view says that a host is silent.
+    pub(crate) fn hears(&self, host: NodeId) -> bool {
+        self.service.heard.contains(&host)
     }
 
     /// Returns the address of a host's port at this `offset`.
     pub(crate) fn address(&self, host: NodeId, offset: u16) -> Option<ClientAddress> {
-        Some(self.hosts.get(&host)?.address.as_ref()?.with_offset(offset))
+        Some(self.hosts.get(&host)?.as_ref()?.with_offset(offset))
     }
 
     /// Returns the host to which clients are sent for a shard.
     ///
     /// All hosts have to name the same, or `KEYS` and `DBSIZE` on the primaries would not add up.
-    /// So a host goes by its own links only while it has reason to doubt the leader in its map.
+    /// So the leader in the catalog comes first, as it does in the view.
     pub(crate) fn primary(&self, id: ShardId) -> Option<NodeId> {
-        let shard = &self.catalog.shards[&id];
-        let (is_served, is_informed) = (self.is_served(id), self.has_leader(ShardId::FIRST));
-        let is_known = |host: &NodeId| *host == self.own || self.hosts[host].address.is_some();
-        let hosts = self
-            .hosts
-            .keys()
-            .copied()
-            .filter(|it| self.is_host(id, *it));
+        let leader = self.catalog.shards[&id].leader;
+        let substitute = self.substitute(id);
+        let is_served = self.is_served(id);
+        let is_informed = !self.is_first_leaderless();
+        let is_known = |host: &NodeId| *host == self.own || self.hosts[host].is_some();
+        let hosts = self.hosts.keys().copied();
+        let hosts = hosts.filter(|host| self.is_host(id, *host));
         hosts.filter(is_known).min_by_key(|&host| {
-            let (is_up, is_leader) = (self.is_up(host), shard.leader == Some(host));
+            let is_leader = leader == Some(host);
             if is_served || is_informed {
-                let is_confirmed = is_informed || self.is_served_out_of_reach(id);
-                let is_alive = is_up || (is_leader && is_served && is_confirmed);
-                (false, !is_alive, !is_leader)
+                // If a silent leader had a successor, the catalog would name that.
+                let is_alive = self.hears(host) || (is_leader && is_served && is_informed);
+                (substitute != Some(host), !is_alive, !is_leader)
             } else {
                 // This host is cut off. If any hosts serve, they are among those it does not hear.
-                (host == self.own, is_up, !is_leader)
+                (host == self.own, self.hears(host), !is_leader)
             }
         })
     }
@@ -349,6 +339,11 @@ pub(crate) struct Router<M> {
     pub(crate) first: Route<M>,
     pub(crate) maps: watch::Sender<Arc<Map<M>>>,
     pub(crate) keeping: Keeping<M>,
+    pub(crate) view: SharedView,
+    /// Set once this host is asked to stop.
+    pub(crate) is_stopping: AtomicBool,
+    /// Set once it has passed on its leads, and sends clients to other hosts.
+    refuses_clients: AtomicBool,
     pub(crate) client_maps: ClientMaps,
     pub(crate) config: ServerConfig,
     /// Address to which clients are sent for this host, if the operator has set one.
@@ -363,11 +358,14 @@ impl<M: super::Shard> Router<M> {
     pub(crate) fn new(own: NodeId, member: M, config: &ServerConfig, has_host: bool) -> Self {
         let (state, scripts) = (Arc::default(), Arc::default());
         let first = Route::new(ShardId::FIRST, member, state, config.clone(), scripts);
-        let map = Map::new(own, None, BTreeMap::new(), &first, &[]);
+        let map = Map::new(own, None, Hosts::new(), Service::default(), &first, &[]);
         Self {
             first,
             maps: watch::Sender::new(Arc::new(map)),
             keeping: Keeping::new(),
+            view: SharedView::new(own),
+            is_stopping: AtomicBool::new(false),
+            refuses_clients: AtomicBool::new(false),
             client_maps: ClientMaps::default(),
             config: config.clone(),
             announced: None,
@@ -385,9 +383,37 @@ impl<M: super::Shard> Router<M> {
         map
     }
 
+    /// Brings the service in the map up to date, unless the map has a catalog. Then the task of the
+    /// keeper does that.
+    pub(crate) fn publish_first_log(&self) {
+        // Under the lock of the channel, so that it never replaces the first map with a catalog.
+        self.maps.send_if_modified(|map| {
+            if map.is_stored {
+                return false;
+            }
+            let knows_leader = |_| Some(self.first.member.knows_leader());
+            let service = self.view.service(&map.service, &map.catalog, knows_leader);
+            let is_new = service != map.service;
+            if is_new {
+                *map = Map::new(map.own, None, Hosts::new(), service, &self.first, &[]).into();
+            }
+            is_new
+        });
+    }
+
     /// Returns `true` while the map may be from long before the start of this process.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         !self.was_confirmed.load(Ordering::Acquire)
+    }
+
+    /// Sends clients to other hosts from now on, and wakes the tasks that have to close the ports.
+    pub(crate) fn refuse_clients(&self) {
+        let refuse = |_: &mut _| self.refuses_clients.store(true, Ordering::Relaxed);
+        self.maps.send_modify(refuse);
+    }
+
+    pub(crate) fn refuses_clients(&self) -> bool {
+        self.refuses_clients.load(Ordering::Relaxed)
     }
 
     /// Returns the latest map.
@@ -463,10 +489,4 @@ impl<M: super::Shard> Router<M> {
 /// Returns `true` if a first log with this policy never loses an entry, as the catalog needs.
 fn can_have_catalog(policy: Policy) -> bool {
     policy.protocol.is_consensus() && policy.durability == Durability::Fsync
-}
-
-/// Returns `true` if the leader of a log with this policy serves only with a majority of its
-/// voters.
-pub(crate) const fn asks_quorum(policy: Policy) -> bool {
-    matches!(policy.write_ack, WriteAck::Quorum | WriteAck::All)
 }

@@ -95,7 +95,7 @@ impl<'a, M: Shard> Topology<'a, M> {
         let first = near.next();
         let has_all = |primary: &NodeId| {
             let mut shards = self.led_by(*primary);
-            self.map.is_up(host) && shards.all(|it| self.map.is_host(it.id, host))
+            self.map.hears(host) && shards.all(|it| self.map.is_host(it.id, host))
         };
         if let Some(primary) = first.into_iter().chain(near).find(has_all) {
             return Role::Replica(primary);

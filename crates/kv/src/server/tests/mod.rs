@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_cluster::Service;
 use quorate_core::{
     ApplyContext, ClusterId, Epoch, NodeId, Policy, Position, ReadOptions, ReadStamp, Rejection,
     RequestError, RoleKind, SessionError, SessionId, StateMachine, Timestamp,
@@ -33,6 +34,7 @@ use tokio::task::JoinHandle;
 
 use super::{Limits, Server, ServerConfig};
 use crate::KvStore;
+use crate::catalog::ShardId;
 use crate::server::admin::member::{Admin, FaultOrder};
 use crate::server::admin::members::{MemberOrder, Ordered};
 use crate::server::admin::order::{DirectOrder, PromoteOrder};
@@ -40,6 +42,7 @@ use crate::server::admin::status::{Status, StoreStatus};
 use crate::server::cluster::ports::Arrival;
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
+use crate::server::shard::router::Map;
 use crate::server::shard::router::Router;
 use crate::store::{KvSnapshot, Observer, Reply};
 
@@ -183,12 +186,8 @@ impl Shard for Fake {
         ))
     }
 
-    fn is_leaderless(&self) -> bool {
-        self.state.lock().unwrap().leaderless
-    }
-
     fn knows_leader(&self) -> bool {
-        !self.is_leaderless()
+        !self.state.lock().unwrap().leaderless
     }
 
     fn is_disk_full(&self) -> bool {
@@ -316,7 +315,23 @@ async fn updated(version: u16, allowed: usize) -> (Fake, Running, Client) {
 
 fn run(member: &Fake, server: Server) -> Running {
     let router = Router::new(member.id(), member.clone(), &server.config, false);
+    router.publish(Map::new(
+        member.id(),
+        None,
+        [].into(),
+        impatient(),
+        &router.first,
+        &[],
+    ));
     run_router(&Arc::new(router), server)
+}
+
+/// Returns a service in which no request waits for an election.
+fn impatient() -> Service {
+    Service {
+        leaderless: (0..3).map(|id| ShardId::new(id).into()).collect(),
+        ..Service::default()
+    }
 }
 
 fn run_router(router: &Arc<Router<Fake>>, server: Server) -> Running {

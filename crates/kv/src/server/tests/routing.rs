@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_core::{NodeId, Policy};
 
-use super::{Client, Fake, Running, Server, UNLIMITED, config, run_router};
+use super::{Client, Fake, Running, Server, UNLIMITED, config, impatient, run_router};
 use crate::catalog::{Catalog, Goal, Order, ShardId};
 use crate::server::shard::router::{Map, Route, Router};
 use crate::store::Slots;
@@ -25,7 +25,14 @@ async fn serve(first: &Fake, second: &Fake) -> (Running, Client) {
     let router = Arc::new(Router::new(own, first.clone(), &config(), false));
     let (state, scripts) = (Arc::default(), Arc::default());
     let route = Route::new(ShardId::new(1), second.clone(), state, config(), scripts);
-    let map = Map::new(own, catalog, BTreeMap::new(), &router.first, &[&route]);
+    let map = Map::new(
+        own,
+        catalog,
+        BTreeMap::new(),
+        impatient(),
+        &router.first,
+        &[&route],
+    );
     router.publish(map);
     let server = Server::bind("127.0.0.1:0", config()).await.unwrap();
     let running = run_router(&router, server);

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_cluster::{Availability, Service};
 use quorate_core::{ApplyContext, NodeId, Policy, Position, StateMachine, Timestamp};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Client, Fake, Running, Server, UNLIMITED, config, run_router};
+use super::{Client, Fake, Running, Server, UNLIMITED, config, impatient, run_router};
 use crate::catalog::{Catalog, Goal, Order, ShardId};
 use crate::server::shard::address::{ClientAddress, Entrance};
-use crate::server::shard::router::{KnownHost, Map, Route, Router, Service};
+use crate::server::shard::router::{Map, Route, Router};
 use crate::store::{Command, ShardCommand, Slots};
 
 const HALVES: [Slots; 2] = [Slots::new(0, 8192), Slots::new(8192, Slots::COUNT)];
@@ -28,6 +29,10 @@ fn apply(member: &Fake, command: &[u8]) {
     let (position, time) = (Position(1), Timestamp(1));
     let store = &mut member.state.lock().unwrap().store;
     store.apply(ApplyContext { position, time }, command);
+}
+
+fn outage() -> Availability {
+    Availability::Down("no\r\nquorum".to_owned())
 }
 
 fn ids(hosts: &[u64]) -> Vec<NodeId> {
@@ -68,7 +73,7 @@ impl Host {
             shards,
             catalog: Arc::unwrap_or_clone(catalog.unwrap()),
             down: Vec::new(),
-            service: Service::default(),
+            service: impatient(),
         };
         this.place(placement);
         this
@@ -85,17 +90,33 @@ impl Host {
     fn publish(&self) {
         let host = |id: u64| {
             let (host, port) = (format!("host{id}"), 7000);
-            let address = Some(ClientAddress { host, port });
-            let is_up = !self.down.contains(&id);
-            (NodeId(id), KnownHost { address, is_up })
+            (NodeId(id), Some(ClientAddress { host, port }))
         };
         let (own, hosts) = (NodeId(1), (1..=5).map(host).collect());
         let logs = self.catalog.logs_of(own);
         let open = self.shards.iter().filter(|it| logs.contains(&it.id));
         let (catalog, open) = (Arc::new(self.catalog.clone()), open.collect::<Vec<_>>());
-        let mut map = Map::new(own, Some(catalog), hosts, &self.router.first, &open);
-        map.service = self.service.clone();
+        let heard = (1..=5).filter(|id| !self.down.contains(id));
+        let service = Service {
+            heard: heard.map(NodeId).collect(),
+            ..self.service.clone()
+        };
+        let map = Map::new(
+            own,
+            Some(catalog),
+            hosts,
+            service,
+            &self.router.first,
+            &open,
+        );
         self.router.publish(map);
+    }
+
+    /// Publishes this verdict of the view on a shard.
+    fn judge(&mut self, shard: u32, availability: Availability) {
+        let log = ShardId::new(shard).into();
+        self.service.elsewhere.insert(log, availability);
+        self.publish();
     }
 
     /// Lets these logs be without a leader on this host.
@@ -342,8 +363,7 @@ async fn a_scan_begins_again_for_slots_that_arrive_and_fails_for_slots_that_leav
 async fn one_cut_link_changes_no_primary_and_fails_no_command() {
     let mut host = Host::new([&[1, 2, 3], &[2, 1, 3, 4, 5]]).await;
     let map = host.ask("CLUSTER SLOTS").await;
-    host.down = vec![2];
-    host.publish();
+    host.judge(2, Availability::At(NodeId(2)));
     host.lose_leaders(&[2]);
     assert_eq!(host.ask("CLUSTER SLOTS").await, map);
     assert_eq!(host.nodes().await[1], "master - 8192-16383");
@@ -360,8 +380,7 @@ async fn a_host_that_hears_of_a_leader_only_through_others_leaves_its_shard_to_t
         let mut host = Host::new([&[1, 2, 3], &[2, 1, 3]]).await;
         let map = host.ask("CLUSTER SLOTS").await;
         host.down = down;
-        host.service.leaders.insert(ShardId::new(2), NodeId(2));
-        host.publish();
+        host.judge(2, Availability::At(NodeId(2)));
         host.lose_leaders(&[0, 2]);
         assert_eq!(host.nodes().await[1], "master - 8192-16383");
         assert!(!host.down.is_empty() || host.ask("CLUSTER SLOTS").await == map);
@@ -373,12 +392,10 @@ async fn a_host_that_hears_of_a_leader_only_through_others_leaves_its_shard_to_t
 #[tokio::test]
 async fn a_shard_that_serves_again_before_the_map_says_so_is_not_counted_twice() {
     let mut host = Host::new([&[1, 2, 3], &[2, 1, 3]]).await;
-    host.service.unserved.insert(ShardId::new(2));
-    host.publish();
+    host.judge(2, outage());
     let said = host.ask("DBSIZE").await;
     assert!(said.starts_with("-TRYAGAIN "), "{said}");
-    host.service.unserved.clear();
-    host.publish();
+    host.judge(2, Availability::Here);
     assert_eq!(host.ask("DBSIZE").await, ":2");
 }
 
@@ -387,7 +404,8 @@ async fn a_host_that_is_cut_off_names_others_and_redirects_nobody() {
     let mut host = Host::new([&[1, 2, 3, 4, 5], &[4, 1, 2, 3, 5]]).await;
     // The host that it still hears is in the minority, too.
     host.down = vec![3, 4, 5];
-    host.publish();
+    host.judge(1, outage());
+    host.judge(2, outage());
     host.lose_leaders(&[0, 1, 2]);
     (3..=5).for_each(|id| host.router.client_maps.hear(NodeId(id), 0));
     assert_eq!(host.info("cluster_state").await, "fail");
@@ -427,8 +445,9 @@ async fn without_the_catalog_a_host_gives_its_map_if_the_news_reaches_a_primary(
 #[tokio::test]
 async fn a_primary_on_the_small_side_of_a_cut_gives_its_map_and_counts_nothing() {
     let mut host = Host::new([&[1], &[3, 4, 5]]).await;
+    host.ask("CLUSTER SLOTS").await;
     host.down = vec![3, 4, 5];
-    host.publish();
+    host.judge(2, outage());
     assert_eq!(host.ask("DBSIZE").await, ":2");
     host.lose_leaders(&[0]);
     assert!(host.ask("CLUSTER SLOTS").await.starts_with("*2"));
@@ -484,4 +503,48 @@ async fn a_sentinel_names_and_announces_the_port_of_the_clients_data_set() {
     client.until(":1\r\n").await;
     host.place([&[3, 2], &[2, 3]]);
     client.until("mymaster host2 7100 host3 7100\r\n").await;
+}
+
+#[tokio::test]
+async fn requests_and_cluster_info_give_the_reason_of_the_view() {
+    let mut host = Host::new([&[1, 2, 3], &[3, 4, 5]]).await;
+    host.judge(2, Availability::At(NodeId(4)));
+    assert_eq!(host.ask("GET a").await, "-MOVED 15495 host4:7000");
+    host.judge(2, outage());
+    let expected = "-CLUSTERDOWN shard 2 does not serve: no  quorum. Nothing was done";
+    assert_eq!(host.ask("GET a").await, expected);
+    let said = host.ask("CLUSTER INFO").await;
+    assert!(
+        said.contains("reason:shard 2 does not serve; no  quorum"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
+async fn a_copy_that_is_behind_redirects_although_it_knows_a_leader() {
+    let mut host = Host::new([&[2, 1, 3], &[2, 1, 3]]).await;
+    host.judge(2, Availability::At(NodeId(2)));
+    assert_eq!(
+        host.ask("GET a\nGET b").await,
+        "-MOVED 15495 host2:7000 $1 1"
+    );
+}
+
+#[tokio::test]
+async fn a_host_that_stops_proposes_nothing_and_gives_answers_that_clients_repeat() {
+    let host = Host::new([&[1], &[2, 1, 3]]).await;
+    let mut plain = Client::connect(&host.server).await;
+    let mut client = host.client().await;
+    host.router.refuse_clients();
+    assert_eq!(client.ask("SET a 2").await, "-MOVED 15495 host2:7000");
+    assert!(
+        client
+            .ask("SET b 2")
+            .await
+            .starts_with("-CLUSTERDOWN STOPPED ")
+    );
+    assert!(plain.ask("SET a 2").await.starts_with("-LOADING STOPPED "));
+    plain.expect_end().await;
+    let mut logs = host.shards.iter().chain([&host.router.first]);
+    assert!(logs.all(|route| !route.member.seen().contains('w')));
 }

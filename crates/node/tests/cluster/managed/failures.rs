@@ -90,3 +90,31 @@ async fn the_health_names_the_backup_to_promote_and_the_machine_that_a_host_lack
     }
     hosts.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_is_ready_without_another_but_not_without_its_own_data() {
+    let mut hosts = Hosts::start(3).await;
+    let on_two = spec("raft").hosts([NodeId(2), NodeId(3)]);
+    let log = hosts[2].create::<Sum>("a", on_two).await.unwrap();
+    assert_eq!(add(&log, 5).await, 5);
+    let until = async |host: &Cluster, expected: Result<(), &str>| {
+        let begun = Instant::now();
+        loop {
+            let seen = host.ready().await;
+            if seen == expected.map_err(str::to_owned) {
+                return;
+            }
+            assert!(begun.elapsed().as_secs() < 60, "{seen:?}");
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    until(&hosts[2], Ok(())).await;
+
+    // The log has no quorum without host 3, so it never readmits it.
+    hosts.stop_host(3).await;
+    fs::remove_dir_all(hosts.dir(3)).unwrap();
+    hosts.start_host(3).await;
+    until(&hosts[3], Err("log \"a\" is empty or under repair")).await;
+    until(&hosts[2], Ok(())).await;
+    hosts.stop().await;
+}

@@ -1,0 +1,127 @@
+//! Probe that shows the rule for readiness the logs of this host. `quorate-cluster` has the rule.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_cluster::{CopyReadiness, ProbedCopy, Recovery};
+use quorate_core::{Incarnation, Life, ReadLevel, StateMachine};
+use quorate_host::Standing;
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
+
+use crate::log::node::Node;
+
+/// Time for which a check waits for reads. One that takes longer counts for the next check.
+const READ_WAIT: Duration = Duration::from_millis(200);
+
+/// A [`Node`] without its type, as far as a probe needs it.
+pub(crate) trait Probed: Send + Sync {
+    fn present_start(&self) -> (Incarnation, Life);
+    /// Begins a linearizable read. The task tells whether it has succeeded.
+    fn begin_read(&self) -> JoinHandle<bool>;
+    /// Returns `None` if it has ended or halted.
+    fn probe(&self) -> Option<ProbedCopy>;
+}
+
+impl<S: StateMachine> Probed for Node<S> {
+    fn present_start(&self) -> (Incarnation, Life) {
+        let status = self.handle.status.borrow();
+        (status.incarnation, status.life)
+    }
+
+    fn begin_read(&self) -> JoinHandle<bool> {
+        let read = self.read(ReadLevel::Linearizable, |_, _| ());
+        tokio::spawn(async { read.await.is_ok() })
+    }
+
+    fn probe(&self) -> Option<ProbedCopy> {
+        if self.handle.ended.borrow().is_some() || self.halted().is_some() {
+            return None;
+        }
+        let status = self.handle.status.borrow().clone();
+        let compared = self.state_comparison();
+        Some(ProbedCopy {
+            own: status.id,
+            status: status.log,
+            members: status.configuration,
+            applied: status.applied,
+            applying_for: self.handle.run().applying.lasted(),
+            is_intact: self.history().standing == Standing::Admitted
+                && !compared.returning
+                && compared.differs_since.is_none()
+                && self.file_check().damaged.is_empty(),
+            is_fetching: self.snapshot_fetch().is_some(),
+        })
+    }
+}
+
+/// Progress of the logs of a host since their starts, by name.
+#[derive(Default)]
+pub(crate) struct Readiness(Mutex<BTreeMap<String, Progress>>);
+
+struct Progress {
+    start: (Incarnation, Life),
+    began: Instant,
+    read: Option<JoinHandle<bool>>,
+    recovery: Recovery,
+}
+
+impl Readiness {
+    /// Fails with the reason if a host is not ready. Each log has a name, and a member if it runs.
+    pub(crate) async fn check(&self, logs: &[(&str, Option<&dyn Probed>)]) -> Result<(), String> {
+        let deadline = Instant::now() + READ_WAIT;
+        let mut known = self.0.lock().await;
+        let mut former = std::mem::take(&mut *known);
+        for &(name, node) in logs {
+            if let Some(node) = node {
+                known.insert(name.to_owned(), Progress::resume(former.remove(name), node));
+            }
+        }
+        for progress in known.values_mut() {
+            progress.await_read(deadline).await;
+        }
+        // All are judged, so that their times run side by side.
+        let mut copies = Vec::new();
+        for &(name, node) in logs {
+            let verdict = node.and_then(|node| known.get_mut(name)?.judge(node));
+            copies.push((name, verdict.unwrap_or(CopyReadiness::STOPPED)));
+        }
+        CopyReadiness::of_host(copies)
+    }
+}
+
+impl Progress {
+    /// Continues `former` if it is of the present start, and begins a read if one is needed.
+    fn resume(former: Option<Self>, node: &dyn Probed) -> Self {
+        let start = node.present_start();
+        let former = former.filter(|former| former.start == start);
+        let mut this = former.unwrap_or_else(|| Self {
+            start,
+            began: Instant::now(),
+            read: None,
+            recovery: Recovery::default(),
+        });
+        if !this.recovery.has_read && this.read.is_none() {
+            this.read = Some(node.begin_read());
+        }
+        this
+    }
+
+    async fn await_read(&mut self, deadline: Instant) {
+        if let Some(read) = &mut self.read
+            && let Ok(outcome) = timeout_at(deadline, read).await
+        {
+            self.read = None;
+            self.recovery.has_read = outcome.unwrap_or(false);
+        }
+    }
+
+    fn judge(&mut self, node: &dyn Probed) -> Option<CopyReadiness> {
+        let mut copy = node.probe()?;
+        // A repair may have begun since the read.
+        copy.is_intact &= node.present_start() == self.start;
+        let now = quorate_core::Instant::ZERO + self.began.elapsed();
+        Some(self.recovery.judge(now, &copy))
+    }
+}
