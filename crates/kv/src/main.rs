@@ -333,7 +333,9 @@ async fn serve(
         Some(limit) => {
             // Logs, queues and the writes under way can still grow, and so can the allocator's gaps.
             let reserve = settings.node.replica.budget.total.max(limit / 8);
-            server.with_max_memory(limit - reserve)
+            server
+                .with_max_memory(limit - reserve)
+                .with_split_memory(reserve / 2)
         }
         None => server,
     };

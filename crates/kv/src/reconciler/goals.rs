@@ -107,7 +107,14 @@ impl Goals {
     }
 
     /// Returns `true` if a shard of this size may be due for a split, so that its hosts choose one.
-    pub fn may_split(&self, known: &ClusterCatalog, id: ShardId, bytes: u64) -> bool {
+    /// `is_full` is `true` if the memory of this host is full.
+    pub fn may_split(
+        &self,
+        known: &ClusterCatalog,
+        id: ShardId,
+        bytes: u64,
+        is_full: bool,
+    ) -> bool {
         let mebibytes = bytes >> 20;
         if mebibytes == 0 || !known.placement.is_managed {
             return false;
@@ -119,7 +126,7 @@ impl Goals {
         let own = all.filter(|(_, other)| other.data_set == shard.data_set);
         let hosts = known.placement.active().count();
         known.catalog.data_sets[&shard.data_set].is_cluster
-            && mebibytes >= self.split_mebibytes(own.take(hosts).count(), hosts)
+            && (is_full || mebibytes >= self.split_mebibytes(own.take(hosts).count(), hosts))
     }
 
     /// Returns the shards whose slots have to be copied.
@@ -163,7 +170,15 @@ impl Goals {
                 may_help && shard.slots.len() > 1 && *id != ShardId::FIRST
             });
             let largest = parts.map(|it| it.0).max_by_key(|id| size(*id));
-            let largest = largest.filter(|id| has_room && size(*id) >= least);
+            let total: u64 = own.iter().map(|(id, _)| size(*id)).sum();
+            // Full hosts split off only small parts. They offer more, until the rest can be evened out.
+            let is_lopsided = |id| {
+                let shard = &catalog.shards[&id];
+                split_of(health, id, shard.slots).is_some()
+                    && hosts > shard.hosts.len()
+                    && size(id) * hosts as u64 > 2 * total
+            };
+            let largest = largest.filter(|id| has_room && (size(*id) >= least || is_lopsided(*id)));
             needs.extend(largest.map(|id| (id, Need::Split)));
             // With fewer hosts, the new shard would want fewer copies than the first log gets later.
             let is_due = hosts >= placement.voters.into()

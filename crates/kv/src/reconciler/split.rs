@@ -15,13 +15,21 @@ pub struct Split {
 }
 
 impl Split {
-    /// Chooses the split that comes closest to half of the bytes, given the `sizes` of the `slots`.
+    /// Returns how many sixteenths of a shard of `bytes` a split should copy: eight, if they fit into
+    /// this `room` in memory, and half as many after each of its `failures`.
     ///
-    /// Each of up to three `failures` halves that part: a smaller one fits where a half has not, and
-    /// makes room once it has moved. `bytes_max` is the limit for a shard.
-    pub fn choose(slots: Slots, sizes: &[u64], failures: usize, bytes_max: u64) -> Self {
+    /// A smaller part fits where a half does not, and makes room once it has moved.
+    pub fn sixteenths(bytes: u64, room: u64, failures: usize) -> u64 {
+        // The new shard has each key in its log and in its store, and some in its queues.
+        let fitting = room / 5 * 2 / (bytes / 16).max(1);
+        fitting.clamp(1, 8 >> failures.min(3))
+    }
+
+    /// Chooses the split that comes closest to so many `sixteenths` of the bytes, given the `sizes`
+    /// of the `slots`. `bytes_max` is the limit for a shard.
+    pub fn choose(slots: Slots, sizes: &[u64], sixteenths: u64, bytes_max: u64) -> Self {
         let total: u64 = sizes.iter().sum();
-        let wanted = total >> (1 + failures.min(3));
+        let wanted = total * sixteenths / 16;
         // Shards are never merged, so neither side may be nearly empty.
         let least = (wanted / 4).min(bytes_max / 2).max(1);
         let mut cuts = Vec::new();
@@ -65,7 +73,8 @@ mod tests {
     /// Returns the number of the slots that stay, if the shard is split.
     fn kept(sizes: &[u64], failures: usize) -> Option<u16> {
         let slots = Slots::new(100, 100 + sizes.len() as u16);
-        let split = Split::choose(slots, sizes, failures, 100);
+        let sixteenths = Split::sixteenths(sizes.iter().sum(), u64::MAX, failures);
+        let split = Split::choose(slots, sizes, sixteenths, 100);
         split.helps().then_some(split.start - 100)
     }
 
@@ -88,6 +97,12 @@ mod tests {
     fn each_failure_halves_the_part_down_to_a_sixteenth() {
         let all = [0, 1, 2, 3, 4].map(|failures| kept(&[10; 32], failures));
         assert_eq!(all, [16, 24, 28, 30, 30].map(Some));
+    }
+
+    #[test]
+    fn the_part_fits_into_the_memory_that_is_left() {
+        let all = [0, 800, 2000, 9000].map(|room| Split::sixteenths(1600, room, 0));
+        assert_eq!(all, [1, 3, 8, 8]);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_node::Node;
@@ -16,7 +17,7 @@ use super::shard::node::Backing;
 use super::shard::router::Router;
 use super::support::lock;
 use crate::KvStore;
-use crate::catalog::ShardId;
+use crate::catalog::{ClusterCatalog, ShardId};
 
 /// Time between two looks at the resident memory. The writes of this time can exceed the limit.
 const MEASURE_EVERY: Duration = Duration::from_millis(10);
@@ -36,6 +37,10 @@ pub(crate) fn resident() -> Option<u64> {
 #[derive(Debug, Default)]
 struct Gauge {
     limit: u64,
+    /// Memory that a split may take beyond the limit.
+    split_bytes: u64,
+    /// `true` if such a split has run since the process came near the limit.
+    has_split: bool,
     /// Size of the stores, and the largest one since the process came near the limit.
     data: u64,
     data_peak: u64,
@@ -48,6 +53,13 @@ impl Gauge {
         (self.data, self.data_peak) = (bytes, self.data_peak.max(bytes));
     }
 
+    /// Returns the room for a split, which also fills the gaps that the last one has left.
+    fn split_room(&self, resident: u64) -> u64 {
+        let freed = (self.data_peak - self.data).min(self.split_bytes / 4);
+        let limit = self.limit.saturating_add(self.split_bytes);
+        limit.saturating_add(freed).saturating_sub(resident)
+    }
+
     /// Returns the room that is left.
     fn on_resident(&mut self, resident: u64) -> u64 {
         // The bound keeps the process near its limit if new values do not fit into the gaps.
@@ -55,8 +67,15 @@ impl Gauge {
         self.is_near = resident >= self.limit - margin;
         if !self.is_near {
             (self.data, self.data_peak) = (0, 0);
+            self.has_split = false;
         }
-        let freed = (self.data_peak - self.data).min(margin);
+        // The process may keep the pages that a split has added, and must not stay full for that.
+        let split_pages = if self.has_split {
+            self.split_bytes / 2 * 3
+        } else {
+            0
+        };
+        let freed = (self.data_peak - self.data).min(margin.max(split_pages));
         let room = self.limit.saturating_add(freed).saturating_sub(resident);
         // Otherwise every buffer that is freed would let a few writes in.
         self.is_full = room <= if self.is_full { self.limit / 64 } else { 0 };
@@ -64,13 +83,19 @@ impl Gauge {
     }
 }
 
-/// Tells all logs of the host how much of `limit` is left. Never returns.
-pub(super) async fn keep_limit(limit: Option<u64>, router: &Router<Backing>) -> Infallible {
+/// Tells all logs of the host how much of `limit` is left. A split may take `split_bytes` more.
+/// Never returns.
+pub(super) async fn keep_limit(
+    limit: Option<u64>,
+    split_bytes: u64,
+    router: &Router<Backing>,
+) -> Infallible {
     let Some(limit) = limit else {
         return pending().await;
     };
     let gauge = Mutex::new(Gauge {
         limit,
+        split_bytes,
         ..Gauge::default()
     });
     tokio::select! {
@@ -79,12 +104,26 @@ pub(super) async fn keep_limit(limit: Option<u64>, router: &Router<Backing>) -> 
     }
 }
 
-fn each_log(router: &Router<Backing>, mut visit: impl FnMut(&Node<KvStore>)) {
-    visit(&router.first.member.node);
+fn each_log(router: &Router<Backing>, mut visit: impl FnMut(ShardId, &Node<KvStore>)) {
+    visit(ShardId::FIRST, &router.first.member.node);
     // A log that does not serve yet can fill the memory, too.
-    for (_, log) in lock(&router.keeping.open).range(ShardId::new(1)..) {
-        visit(&log.route.member.node);
+    for (id, log) in lock(&router.keeping.open).range(ShardId::new(1)..) {
+        visit(*id, &log.route.member.node);
     }
+}
+
+/// Returns the new shards of the open splits after which the planner can move a part elsewhere.
+///
+/// A shard that fills its hosts would fill any other host, too. Only a split makes room then, and
+/// that needs its slots twice for a while.
+fn relieving_splits(known: &ClusterCatalog) -> Vec<ShardId> {
+    let placement = &known.placement;
+    let targets = known.catalog.open_changes().filter_map(|(_, change)| {
+        let is_split = change.goal.slots != known.shard(change.shard).ok()?.slots;
+        let can_move = placement.is_managed && placement.active().count() > change.goal.hosts.len();
+        change.target.filter(|_| is_split && can_move)
+    });
+    targets.collect()
 }
 
 async fn measure(gauge: &Mutex<Gauge>, router: &Router<Backing>) -> Infallible {
@@ -92,7 +131,21 @@ async fn measure(gauge: &Mutex<Gauge>, router: &Router<Backing>) -> Infallible {
     loop {
         if let Some(resident) = resident() {
             let room = lock(gauge).on_resident(resident);
-            each_log(router, |node| node.set_memory_room(room));
+            let split_room = lock(gauge).split_room(resident).max(room);
+            router
+                .keeping
+                .split_room
+                .store(split_room, Ordering::Relaxed);
+            let known = router.keeping.catalog();
+            let splits = known.as_ref().map(relieving_splits).unwrap_or_default();
+            lock(gauge).has_split |= !splits.is_empty();
+            each_log(router, |id, node| {
+                node.set_memory_room(if splits.contains(&id) {
+                    split_room
+                } else {
+                    room
+                });
+            });
             match (std::mem::replace(&mut was_full, room == 0), room) {
                 (false, 0) => tracing::error!(
                     resident,
@@ -114,7 +167,7 @@ async fn count(gauge: &Mutex<Gauge>, router: &Router<Backing>) -> Infallible {
             continue;
         }
         let mut sizes = Vec::new();
-        each_log(router, |node| {
+        each_log(router, |_, node| {
             sizes.push(node.inspect(|store, _| store.memory_bytes()));
         });
         let sum = async {
@@ -166,6 +219,17 @@ mod tests {
         gauge.on_data(1000);
         assert_eq!(gauge.on_resident(7000), 200);
         assert_eq!(gauge.on_resident(7200), 0);
+    }
+
+    #[test]
+    fn pages_that_a_split_has_added_are_room_once_its_part_has_moved() {
+        let mut gauge = full();
+        gauge.split_bytes = 1600;
+        assert_eq!(gauge.split_room(6400), 1600);
+        gauge.has_split = true;
+        assert_eq!(gauge.on_resident(8000), 0);
+        gauge.on_data(2000);
+        assert_eq!(gauge.on_resident(8000), 800);
     }
 
     #[test]

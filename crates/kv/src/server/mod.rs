@@ -117,6 +117,7 @@ pub struct Server {
     shards: Option<Shards>,
     cluster: ClusterOptions,
     memory_max: Option<u64>,
+    split_memory: u64,
     announced: Option<AnnouncedAddress>,
 }
 
@@ -161,6 +162,7 @@ impl Server {
             shards: None,
             cluster: ClusterOptions::default(),
             memory_max: None,
+            split_memory: 0,
             announced: None,
         })
     }
@@ -213,6 +215,15 @@ impl Server {
     pub fn with_max_memory(self, bytes: u64) -> Self {
         let memory_max = Some(bytes);
         Self { memory_max, ..self }
+    }
+
+    /// Lets a split exceed [that limit](Self::with_max_memory) by `bytes`, if another host can then
+    /// take a part. Default: 0.
+    pub fn with_split_memory(self, bytes: u64) -> Self {
+        Self {
+            split_memory: bytes,
+            ..self
+        }
     }
 
     /// Names this address to clients, in `MOVED`, `CLUSTER` and `SENTINEL`, instead of the one at
@@ -287,7 +298,7 @@ impl Server {
             never = observe_each_start(&node, router.first.state.clone()) => match never {},
             never = admin::health::log_fetches(&node) => match never {},
             never = shard::space::free_space(&node) => match never {},
-            never = memory::keep_limit(self.memory_max, &router) => match never {},
+            never = memory::keep_limit(self.memory_max, self.split_memory, &router) => match never {},
             () = self.serve_router(Arc::clone(&router), arrived, closing) => {}
         }
     }

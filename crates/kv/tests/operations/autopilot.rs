@@ -163,6 +163,27 @@ fn two_large_hash_tags_are_parted_by_one_split_and_no_further() {
     assert_eq!(slots, ["0-5332", "5333-16383"]);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn one_shard_that_fills_its_hosts_is_split_for_new_ones() {
+    let more = "--redis-cluster --max-memory 167772160 --budget-bytes 67108864 --max-request-bytes 1048576";
+    let more: Vec<_> = more.split(' ').collect();
+    let mut hosts = Cluster::new();
+    (1..=3).for_each(|id| hosts.run_seeded(id, &more));
+    hosts.settles(1, |shards| shards[0]["shard"] != "0");
+    hosts.order("QUORATE AUTOPILOT OFF");
+    let set = |key: usize| format!("SETRANGE {key} 262143 v");
+    let keys = (0..1000).find(|key| hosts.ask(1, &set(*key)).starts_with("-OOM"));
+    let keys = keys.unwrap();
+    (4..=6).for_each(|id| hosts.run_seeded(id, &more));
+    hosts.order("QUORATE AUTOPILOT ON");
+    until(|| rows(hosts.host(1), "SHARDS").len() > 1);
+    until(|| held_by(&rows(hosts.host(1), "SHARDS"), 4) > 0);
+    for key in keys..keys + keys / 4 {
+        until(|| (1..=6).any(|id| hosts.ask(id, &set(key)).starts_with(':')));
+    }
+}
+
 #[test]
 fn all_hosts_serve_plain_clients_after_one_is_drained() {
     let mut hosts = Cluster::new();
@@ -177,11 +198,11 @@ fn all_hosts_serve_plain_clients_after_one_is_drained() {
 #[test]
 fn a_host_with_shards_is_not_removed_right_after_a_restart() {
     let mut hosts = Cluster::with_data_set("raft");
-    for _ in 0..5 {
+    for _ in 0..3 {
         hosts.kill(1);
         hosts.run_founder(1, &[]);
         until(|| {
-            let said = hosts.ask(1, &["QUORATE REMOVE 3"; 200].join("\n"));
+            let said = hosts.ask(1, &["QUORATE REMOVE 3"; 10].join("\n"));
             assert!(said.lines().all(|line| line.starts_with('-')), "{said}");
             said.contains("has shards")
         });

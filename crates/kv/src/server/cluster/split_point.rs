@@ -1,6 +1,7 @@
 //! Measurement of the slots of a shard that may be split soon.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -32,8 +33,10 @@ pub(super) async fn keep_split_point(
     loop {
         sleep(LOOK_EVERY).await;
         let bytes = lock(sample).bytes;
+        let is_full = node.disk_space().is_memory_full;
         let due = host.catalog().zip(host.router.keeping.goals.get());
-        let Some((known, goals)) = due.filter(|(known, goals)| goals.may_split(known, id, bytes))
+        let Some((known, goals)) =
+            due.filter(|(known, goals)| goals.may_split(known, id, bytes, is_full))
         else {
             lock(sample).split = None;
             measured_for = None;
@@ -41,8 +44,10 @@ pub(super) async fn keep_split_point(
         };
         let slots = known.catalog.shards[&id].slots;
         let failures = failures(&known.catalog, id).count();
-        let applied = Some(node.status().borrow().applied);
-        let is_recent = applied == measured_at || Instant::now() < pause_until;
+        let room = host.router.keeping.split_room.load(Ordering::Relaxed);
+        let sixteenths = Split::sixteenths(bytes, room, failures);
+        let present = Some((node.status().borrow().applied, sixteenths));
+        let is_recent = present == measured_at || Instant::now() < pause_until;
         if is_recent && measured_for == Some((slots, failures)) {
             continue;
         }
@@ -59,7 +64,7 @@ pub(super) async fn keep_split_point(
             let begun = Instant::now();
             let sizes = moment.bytes_by_slot(slots);
             (
-                Split::choose(slots, &sizes, failures, bytes_max),
+                Split::choose(slots, &sizes, sixteenths, bytes_max),
                 begun.elapsed(),
             )
         };
@@ -69,7 +74,7 @@ pub(super) async fn keep_split_point(
             tracing::info!(shard = %id, "not split: one slot has nearly all its data. More hash tags would spread it");
         }
         measured_for = Some((slots, failures));
-        measured_at = applied;
+        measured_at = present;
         pause_until = Instant::now() + took * PAUSE_FACTOR;
     }
 }

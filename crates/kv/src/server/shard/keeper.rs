@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ impl fmt::Debug for dyn Stopper {
 pub(crate) struct Keeping<M> {
     /// Settings of this host. Not set if it can run no further logs.
     pub(crate) goals: OnceLock<Goals>,
+    /// Memory that a split may take, in bytes.
+    pub(crate) split_room: AtomicU64,
     /// Set once the keeper runs.
     pub(crate) questions: OnceLock<mpsc::Sender<Question>>,
     /// Set once the keeper runs.
@@ -74,6 +77,7 @@ impl<M> Keeping<M> {
     pub(crate) fn new() -> Self {
         Self {
             goals: OnceLock::new(),
+            split_room: AtomicU64::new(u64::MAX),
             questions: OnceLock::new(),
             stopper: OnceLock::new(),
             catalog: Mutex::default(),

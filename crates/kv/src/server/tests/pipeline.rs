@@ -49,10 +49,11 @@ async fn pipelines_share_what_the_member_takes_and_give_it_back() {
     member.saw(&"w".repeat(48)).await;
     second.send(long_pipeline()).await;
     member.saw(&"w".repeat(48 + 16)).await;
-    member.allowed.add_permits(48);
+    member.allowed.add_permits(2 * 48);
     first.expect(&"+OK\r\n".repeat(48)).await;
-    member.allowed.add_permits(16);
-    member.saw(&"w".repeat(2 * 48)).await;
+    second.expect(&"+OK\r\n".repeat(48)).await;
+    second.send(long_pipeline()).await;
+    member.saw(&"w".repeat(3 * 48)).await;
 }
 
 #[tokio::test]
