@@ -559,9 +559,10 @@ fn refusal_of_a_large_command_spares_the_small_ones_of_its_member() {
 fn advised_burst_grows_with_the_window_and_is_accepted() {
     assert_eq!(Bench::new().replica.burst_bytes(), 24 << 10);
     let mut bench = busy();
-    let commands = bench.replica.burst_bytes() / COMMAND.len() as u64;
+    // Four members may send as much at once.
+    let commands = 4 * bench.replica.burst_bytes() / COMMAND.len() as u64;
     assert!(
-        (2..fill(&mut bench, 1000).0).contains(&commands),
+        (8..fill(&mut bench, 1000).0).contains(&commands),
         "{commands}"
     );
 }

@@ -95,6 +95,7 @@ impl Weights {
 }
 
 /// First command and weight of a forwarded batch.
+#[derive(Clone, Copy)]
 pub(crate) struct Forward {
     first: (NodeId, Life, u64),
     weight: u64,
@@ -186,9 +187,17 @@ impl Intake {
             .min(self.most)
     }
 
-    /// Returns the weight of local commands that is accepted at present, if no others are in flight.
-    pub(crate) fn own_limit(&self) -> u64 {
-        self.limit().max(Self::FEW_WEIGHT.0).min(self.most)
+    /// Returns the weight in flight that keeps the log busy. More would only wait in a queue.
+    pub(crate) fn burst(&self) -> u64 {
+        // A command of a follower takes twice the base. The rest lets the rate grow.
+        let time = self
+            .base
+            .saturating_mul(3)
+            .saturating_add(self.queueing / 8);
+        let few = Self::FEW_WEIGHT.0;
+        let accepted = self.limit().max(few).min(self.most);
+        // The other half is for other members, and for clients that wait for each reply.
+        in_time(self.rate(), time).max(few).min(accepted / 2)
     }
 
     /// Returns the latency of a command of the leader that waits for no other.

@@ -32,8 +32,7 @@ impl Writes {
 
     /// Returns the weight of commands that clients can submit at once without a rejection.
     pub(crate) fn burst(&self) -> u64 {
-        // The other half is for other members, and for clients that wait for each reply.
-        (self.intake.own_limit() / 2).min(self.slow_start.burst())
+        self.intake.burst().min(self.slow_start.burst())
     }
 
     /// Returns `true` if the window of this leader has room for commands of other members.
