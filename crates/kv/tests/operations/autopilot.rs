@@ -172,15 +172,19 @@ fn one_shard_that_fills_its_hosts_is_split_for_new_ones() {
     (1..=3).for_each(|id| hosts.run_seeded(id, &more));
     hosts.settles(1, |shards| shards[0]["shard"] != "0");
     hosts.order("QUORATE AUTOPILOT OFF");
-    let set = |key: usize| format!("SETRANGE {key} 262143 v");
+    let value = "v".repeat(250_000);
+    let set = |key: usize| format!("*3\r\n$3\r\nSET\r\n$4\r\n{key:04}\r\n$250000\r\n{value}\r");
     let keys = (0..1000).find(|key| hosts.ask(1, &set(*key)).starts_with("-OOM"));
     let keys = keys.unwrap();
     (4..=6).for_each(|id| hosts.run_seeded(id, &more));
     hosts.order("QUORATE AUTOPILOT ON");
-    until(|| rows(hosts.host(1), "SHARDS").len() > 1);
-    until(|| held_by(&rows(hosts.host(1), "SHARDS"), 4) > 0);
+    // Several splits come before the first move, and each has its own time limit.
+    let has_moved = || held_by(&rows(hosts.host(1), "SHARDS"), 4) > 0;
+    for count in 2..16 {
+        until(|| has_moved() || rows(hosts.host(1), "SHARDS").len() >= count);
+    }
     for key in keys..keys + keys / 4 {
-        until(|| (1..=6).any(|id| hosts.ask(id, &set(key)).starts_with(':')));
+        until(|| (1..=6).any(|id| hosts.ask(id, &set(key)) == OK));
     }
 }
 

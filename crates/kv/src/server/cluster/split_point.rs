@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::host::ShardHost;
 use crate::KvStore;
-use crate::catalog::ShardId;
+use crate::catalog::{ClusterCatalog, ShardId};
 use crate::reconciler::{Logs, Split, failures};
 use crate::server::shard::keeper::Sample;
 use crate::server::support::lock;
@@ -19,6 +19,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Pause after a measurement, as a multiple of its time. A shard that no split helps is measured
 /// again for as long as it is written.
 const PAUSE_FACTOR: u32 = 100;
+
+/// Returns the size of the other shards of the same data set on this host, in bytes.
+fn bytes_beside(host: &ShardHost, known: &ClusterCatalog, id: ShardId) -> u64 {
+    let data_set = |id| known.catalog.shards.get(&id).map(|shard| shard.data_set);
+    let open = lock(&host.router.keeping.open);
+    let others = open
+        .iter()
+        .filter(|(other, _)| **other != id && data_set(**other) == data_set(id));
+    others.map(|(_, log)| lock(&log.sample).bytes).sum()
+}
 
 /// Keeps the split in the `sample` of a shard up to date.
 pub(super) async fn keep_split_point(
@@ -33,11 +43,13 @@ pub(super) async fn keep_split_point(
     loop {
         sleep(LOOK_EVERY).await;
         let bytes = lock(sample).bytes;
-        let is_full = node.disk_space().is_memory_full;
+        let space = node.disk_space();
+        let is_full = space.is_memory_full || space.is_voter_memory_full;
         let due = host.catalog().zip(host.router.keeping.goals.get());
-        let Some((known, goals)) =
-            due.filter(|(known, goals)| goals.may_split(known, id, bytes, is_full))
-        else {
+        let due = due.filter(|(known, goals)| goals.may_split(known, id, bytes, is_full));
+        // A split is slow on full hosts, so they first give away the shards that they have.
+        let due = due.filter(|(known, _)| !is_full || bytes > 2 * bytes_beside(host, known, id));
+        let Some((known, goals)) = due else {
             lock(sample).split = None;
             measured_for = None;
             continue;
