@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_core::{
     Clock, Health, Instant, Mark, Participation, Position, Report, SenderInfo, SnapshotMeta,
-    Status, TransferProgress,
+    Status, TransferProgress, TransferReason,
 };
 use quorate_host::engine::{Accepting, End, Io, JournalStatus, Outgoing, Update};
 use quorate_host::{Pressure, Standing};
@@ -189,7 +189,12 @@ impl Io for LogIo {
                 tracing::info!(%learner, ?answer, "automatic promotion of a learner");
             }
             Update::Transfer { to, why, progress } => {
-                tracing::warn!(%to, reason = %why, answer = ?progress, "automatic leadership transfer");
+                // The preferred leader gets its lead back after each orderly restart.
+                if why == TransferReason::Priority {
+                    tracing::info!(%to, reason = %why, answer = ?progress, "automatic leadership transfer");
+                } else {
+                    tracing::warn!(%to, reason = %why, answer = ?progress, "automatic leadership transfer");
+                }
                 if let TransferProgress::Done(_) = progress {
                     self.notes.health.hand_overs += 1;
                     self.notes.health.last = Some((to, why));
