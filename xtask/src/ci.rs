@@ -262,18 +262,23 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// The page of `cargo xtask play`, in a browser.
-fn page() -> Result<[Step; 2]> {
+/// The pages of `cargo xtask play` and of a cluster, in a browser.
+fn page() -> Result<[Step; 3]> {
     const NEEDS: &[Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
     // With an example, the dependencies have the features of the tests, so they are built already.
-    const BUILD: &str = "build --workspace --example embed --bin quorate-netsim";
+    const BUILD: &str =
+        "build --workspace --features quorate/metrics --example heal --bin quorate-netsim";
     let program = target()?.join("debug/quorate-netsim");
     let mut test = script(
         "the page in a browser",
         "crates/netsim/tests/browser/run.sh",
     );
     test.arguments.push(program.to_string_lossy().into_owned());
-    Ok([step("program of the page", BUILD), test].map(|step| step.needs(NEEDS).slow()))
+    let host = target()?.join("debug/examples/heal");
+    let mut cluster = script("the page of a cluster", "crates/node/tests/browser/run.sh");
+    cluster.arguments.push(host.to_string_lossy().into_owned());
+    let steps = [step("programs of the pages", BUILD), test, cluster];
+    Ok(steps.map(|step| step.needs(NEEDS).slow()))
 }
 
 type Table = Vec<(String, f64)>;

@@ -49,7 +49,7 @@ const UPGRADE: &str =
     "test --package quorate-kv --test operations upgrade -- --ignored --nocapture";
 /// Its hosts are programs on the library, which the lab does not link. Without optimisation, they
 /// would overload a small machine.
-const HEAL: &str = "run --release --package quorate --example heal";
+const HEAL: &str = "run --release --package quorate --features metrics --example heal";
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
 
 fn main() -> ExitCode {

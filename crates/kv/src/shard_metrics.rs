@@ -27,9 +27,11 @@ pub(crate) async fn text(first: &Node<KvStore>, host: &Host, server: &ServerMetr
 /// Returns the answers of the view to the probes.
 pub(crate) fn verdicts(server: &ServerMetrics) -> Verdicts {
     let for_readiness = server.clone();
+    let for_health = server.clone();
     let server = server.clone();
     Verdicts {
         applies: Box::new(move || for_readiness.applies()),
+        health: Box::new(move || for_health.health()),
         ok_to_stop: Box::new(move || {
             let server = server.clone();
             Box::pin(async move { server.ok_to_stop().await })

@@ -1,35 +1,27 @@
 //! Metrics in the text format of Prometheus, and health checks, over HTTP.
 
-use std::convert::Infallible;
+pub(crate) mod http;
+pub(crate) mod page;
+
 use std::fmt::{Display, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_core::{RoleKind, StateMachine};
 use quorate_transport::LaneStatus;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
+use self::http::{Answer, Route, Site};
 use crate::log::node::Node;
 use crate::log::stages::{Histogram, StageTimes};
 use crate::log::status::NodeStatus;
 use crate::readiness::{Probed, Readiness};
+use crate::runtime::BoxFuture;
 
 /// Time limit for the event loop to answer a health check.
-const ALIVE_MAX: Duration = Duration::from_secs(2);
-/// Connections at once. Further ones wait.
-const CONNECTIONS_MAX: usize = 32;
-/// Time limit for the head of a request.
-const HEAD_MAX: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ALIVE_MAX: Duration = Duration::from_secs(2);
 
 /// Function of the program that is called for each request.
 type Source<T> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = T> + Send>> + Send + Sync>;
@@ -37,13 +29,15 @@ type Source<T> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = T> + Send>> + Send 
 /// Names of logs, with their members if they run.
 type Logs<S> = Vec<(String, Option<Node<S>>)>;
 
-/// Verdicts of the view of a cluster on this host. Each fails with the reason.
+/// Verdicts of the view of a cluster on this host.
 #[doc(hidden)]
 pub struct Verdicts {
     /// Further condition of `/readyz`.
     pub applies: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
     /// Answer of `/ok-to-stop`.
     pub ok_to_stop: Source<Result<(), String>>,
+    /// Answer of `/health`, or `None` while the host does not run.
+    pub health: Box<dyn Fn() -> Option<Arc<quorate_cluster::Health>> + Send + Sync>,
 }
 
 /// Sources of the answers.
@@ -98,7 +92,8 @@ pub async fn serve_metrics_of_logs<S, F, G>(
     serve_metrics_of_host(node, listener, more, logs, None).await;
 }
 
-/// Serves as [`serve_metrics_of_logs`] does, and with `verdicts` also `/ok-to-stop`.
+/// Serves as [`serve_metrics_of_logs`] does, and with `verdicts` also `/ok-to-stop`, `/health` and
+/// the page.
 #[doc(hidden)]
 pub async fn serve_metrics_of_host<S, F, G>(
     node: Node<S>,
@@ -118,24 +113,9 @@ pub async fn serve_metrics_of_host<S, F, G>(
         logs: Box::new(move || Box::pin(logs())),
         readiness: Readiness::default(),
     });
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let accept = async {
-        loop {
-            let place = Arc::clone(&places).acquire_owned().await;
-            let Ok((stream, _)) = listener.accept().await else {
-                sleep(PAUSE).await;
-                continue;
-            };
-            let sources = Arc::clone(&sources);
-            tokio::spawn(async move {
-                let _place = place;
-                serve_connection(&sources, stream).await;
-            });
-        }
-    };
     tokio::select! {
         _ = sources.node.stopped() => {}
-        () = accept => {}
+        () = http::serve(sources.clone(), listener) => {}
     }
 }
 
@@ -164,61 +144,29 @@ impl<S: StateMachine> Sources<S> {
     }
 }
 
-async fn serve_connection<S: StateMachine>(sources: &Sources<S>, stream: TcpStream) {
-    let service = service_fn(|request| answer(sources, request));
-    let mut server = hyper::server::conn::http1::Builder::new();
-    server
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX);
-    if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "metrics connection lost");
+impl<S: StateMachine> Site for Sources<S> {
+    fn answer(&self, route: Route) -> BoxFuture<'_, Answer> {
+        Box::pin(async move {
+            match (route, &self.verdicts) {
+                (Route::Metrics, _) => http::text(self.node.metrics().await + &(self.more)().await),
+                (Route::Live, _) => match timeout(ALIVE_MAX, self.node.inspect(|_, _| ())).await {
+                    Ok(Ok(())) => http::verdict(Ok(())),
+                    _ => http::unavailable("the event loop does not answer"),
+                },
+                (Route::Ready, _) => http::verdict(self.check_readiness().await),
+                (Route::OkToStop, Some(verdicts)) => http::verdict((verdicts.ok_to_stop)().await),
+                (Route::Health, Some(verdicts)) => match (verdicts.health)() {
+                    Some(health) => {
+                        let id = self.node.status().borrow().id;
+                        page::json(id, health).await
+                    }
+                    None => http::unavailable("this host is starting or stopping"),
+                },
+                (Route::Page, Some(_)) => page::html(),
+                _ => http::not_found(),
+            }
+        })
     }
-}
-
-async fn answer<S: StateMachine>(
-    sources: &Sources<S>,
-    request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
-    let Sources { node, more, .. } = sources;
-    let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
-    let (status, text) = match request.uri().path() {
-        _ if !is_get => (StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned()),
-        "/metrics" => (StatusCode::OK, node.metrics().await + &more().await),
-        "/livez" => match timeout(ALIVE_MAX, node.inspect(|_, _| ())).await {
-            Ok(Ok(())) => (StatusCode::OK, "ok\n".to_owned()),
-            _ => unavailable("the event loop does not answer"),
-        },
-        "/readyz" => verdict(sources.check_readiness().await),
-        path => match &sources.verdicts {
-            Some(verdicts) if path == "/ok-to-stop" => verdict((verdicts.ok_to_stop)().await),
-            Some(_) => (
-                StatusCode::NOT_FOUND,
-                "/metrics, /livez, /readyz or /ok-to-stop\n".to_owned(),
-            ),
-            None => (
-                StatusCode::NOT_FOUND,
-                "/metrics, /livez or /readyz\n".to_owned(),
-            ),
-        },
-    };
-    let mut response = Response::new(Full::from(text));
-    *response.status_mut() = status;
-    let plain = hyper::header::HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    response
-        .headers_mut()
-        .insert(hyper::header::CONTENT_TYPE, plain);
-    Ok(response)
-}
-
-fn verdict(outcome: Result<(), String>) -> (StatusCode, String) {
-    match outcome {
-        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
-        Err(why) => unavailable(&why),
-    }
-}
-
-fn unavailable(why: &str) -> (StatusCode, String) {
-    (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
 }
 
 impl<S: StateMachine> Node<S> {

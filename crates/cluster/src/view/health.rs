@@ -352,7 +352,11 @@ const fn percent(state: &ChangeState) -> u8 {
 /// Returns the goal that the hosts of a log miss.
 fn placement(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoal> {
     let unmet = match view.need(copy, log, plan.loads(), &[].into()) {
-        Need::Move { unmet, .. } | Need::Wait(unmet) => Some(unmet),
+        Need::Move { mut unmet, .. } => {
+            unmet.why += ": the cluster moves the log when its turn comes";
+            Some(unmet)
+        }
+        Need::Wait(unmet) => Some(unmet),
         Need::Nothing => None,
     };
     let last = view

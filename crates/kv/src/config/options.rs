@@ -148,7 +148,7 @@ pub struct Options {
     /// Authorities that sign the certificates of members, and of nobody else
     #[arg(long, env = "QUORATE_PEER_TLS_CA", value_name = "FILE")]
     pub peer_tls_ca: Option<PathBuf>,
-    /// Serve metrics and health checks here, or `off` [default: 127.0.0.1, port 19000 + id, if that is free]
+    /// Serve the page, metrics and health checks here, or `off` [default: 127.0.0.1, port 19000 + id, if that is free]
     #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "HOST:PORT")]
     pub metrics_addr: Option<String>,
     /// Threads that serve clients and the log [default: half of the cores, at least 1 and at most 8]

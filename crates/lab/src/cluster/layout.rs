@@ -13,6 +13,8 @@ use super::process::OutputFiles;
 
 /// Peers listen this far above the clients' port.
 const PEER_OFFSET: u16 = 1000;
+/// The members of a lasting cluster serve HTTP this far above the clients' port.
+const HTTP_OFFSET: u16 = 2000;
 /// Distance to the next block of ports that is tried when one is taken.
 const STRIDE: u16 = 100;
 /// Linux gives ports from here on to outgoing connections: a member that is restarted could find its own taken.
@@ -122,6 +124,11 @@ impl Layout {
         format!("127.0.0.1:{}", self.base_port + PEER_OFFSET + id - 1)
     }
 
+    /// Returns the address of member `id` for its page, its metrics and its probes.
+    pub(crate) fn http_addr(&self, id: u16) -> String {
+        format!("127.0.0.1:{}", self.base_port + HTTP_OFFSET + id - 1)
+    }
+
     /// Returns the data directory of member `id`.
     pub(crate) fn data_dir(&self, id: u16) -> PathBuf {
         self.dir.join(format!("member-{id}"))
@@ -170,7 +177,7 @@ impl Layout {
 /// Finds the first block of free ports at or after `first`. Returns the clients' port of member 1.
 pub(crate) fn free_ports(first: u16, nodes: u16) -> Result<u16> {
     let mut base = first;
-    while base < FIRST_EPHEMERAL - PEER_OFFSET - STRIDE {
+    while base < FIRST_EPHEMERAL - HTTP_OFFSET - STRIDE {
         if all_free(base, nodes) {
             return Ok(base);
         }
@@ -182,7 +189,11 @@ pub(crate) fn free_ports(first: u16, nodes: u16) -> Result<u16> {
 /// Returns `true` if all ports of `nodes` members from `base` on are free.
 pub(crate) fn all_free(base: u16, nodes: u16) -> bool {
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    (0..nodes).all(|member| free(base + member) && free(base + PEER_OFFSET + member))
+    let firsts = [base, base + PEER_OFFSET, base + HTTP_OFFSET];
+    firsts
+        .into_iter()
+        .flat_map(|first| first..first + nodes)
+        .all(free)
 }
 
 /// Returns `true` if `path` is a directory that is not empty.

@@ -287,6 +287,11 @@ impl Cluster {
         if self.relay_offset > 0 {
             command.args(["--address", &self.layout.peer_addr(id)]);
         }
+        // With the usual ports, this is the server's default. Unlike the flag, that also suits the
+        // server without metrics that a demo may have built meanwhile.
+        if !self.bound && self.layout.base_port != layout::BASE_PORT {
+            command.args(["--metrics-addr", &self.layout.http_addr(id)]);
+        }
         command.args(&self.flags);
         Ok(command)
     }

@@ -166,6 +166,12 @@ async fn bring_up(up: &Up) -> Result<()> {
     }
     cluster.operator().leader_within(ELECTED).await;
     print_status(&cluster).await;
+    for id in cluster.ids() {
+        println!(
+            "page of member {id}: http://{}/",
+            cluster.layout.http_addr(id)
+        );
+    }
     print_hints(&cluster.layout);
     Ok(())
 }

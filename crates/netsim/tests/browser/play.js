@@ -5,10 +5,8 @@ const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const http = require("node:http");
-const { chromium } = require("playwright-core");
+const { checkWidths, program, run } = require("./browser.js");
 
-const [executablePath, program, screenshots] = process.argv.slice(2);
-const WIDE = { width: 1280, height: 900 }, NARROW = { width: 390, height: 800 };
 let page;
 
 const button = (name) => page.getByRole("button", { name, exact: true });
@@ -36,11 +34,7 @@ async function start(title) {
 async function look(name) {
   await button("Pause").click();
   await count("#figures tr", 4);
-  for (const size of [NARROW, WIDE]) {
-    await page.setViewportSize(size);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${size.width}`);
-    if (screenshots) await page.screenshot({ path: `${screenshots}/${name}-${size.width}.png`, fullPage: true });
-  }
+  await checkWidths(page, name);
   await button("Play").click();
 }
 
@@ -119,30 +113,16 @@ async function otherSitesAreRefused(address) {
   }
 }
 
-async function main() {
+async function main(emptyPage) {
   const server = spawn(program, ["play", "--no-open"], { stdio: ["ignore", "pipe", "inherit"] });
   process.on("exit", () => server.kill());
   const [address] = String(await once(server.stdout, "data")).match(/http:\S+/);
   await otherSitesAreRefused(address);
-  const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-  const browser = await chromium.launch({ executablePath, args });
-  page = await browser.newPage({ viewport: WIDE });
-  page.setDefaultTimeout(180_000);
-  page.on("pageerror", fail);
-  page.on("console", (message) => message.type() === "error" && fail(message.text()));
+  page = emptyPage;
   await page.goto(address);
   await page.selectOption("#slowdown", "1");
   for (const scene of [leaderDies, linkIsFull, messagesAreLost, writeIsLost, faultsByClicks]) await scene();
   assert.ok(await page.isHidden("#problem"), await page.textContent("#problem"));
-  await browser.close();
-  console.log("ok");
-  process.exit(0);
 }
 
-function fail(error) {
-  console.error(error);
-  process.exit(1);
-}
-
-process.exitCode = 1;
-main().catch(fail);
+run(main);

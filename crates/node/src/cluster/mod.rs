@@ -9,6 +9,8 @@ mod copy;
 mod driver;
 mod error;
 mod files;
+#[cfg(feature = "metrics")]
+mod http;
 mod orders;
 mod program;
 mod ready;

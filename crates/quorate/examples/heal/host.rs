@@ -10,9 +10,9 @@ use quorate::transport::{LinkFault, TrafficDirection};
 use quorate::{Cluster, ClusterConfig, LogSpec, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::load::{Counter, name};
+use crate::load::Counter;
 use crate::ports::free_address;
-use crate::{LOGS, REPLACE_AFTER, Result};
+use crate::{REPLACE_AFTER, Result};
 
 const POLICIES: [&str; 4] = [
     "raft",
@@ -36,7 +36,16 @@ pub(crate) struct Sight {
 
 /// Runs a host until its input ends. It answers each line with what it sees.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let [id, zone, dir, address, client_address, seeds @ ..] = arguments else {
+    let [
+        id,
+        zone,
+        dir,
+        address,
+        client_address,
+        http_address,
+        seeds @ ..,
+    ] = arguments
+    else {
         return Err("this demo takes no arguments".into());
     };
     let config = ClusterConfig::new(NodeId(id.parse()?), dir, (1..).map(NodeId).zip(seeds))
@@ -47,6 +56,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         .machine("counter", Counter::default);
     let runtime = tokio::runtime::Runtime::new()?;
     let cluster = runtime.block_on(Cluster::start(config))?;
+    #[cfg(feature = "metrics")]
+    runtime
+        .spawn(cluster.serve_http(runtime.block_on(tokio::net::TcpListener::bind(http_address))?));
+    #[cfg(not(feature = "metrics"))]
+    let _ = http_address;
     for line in std::io::stdin().lines() {
         let sight = runtime.block_on(obey(&cluster, &line?))?;
         println!("{:?}", &encode_command(&sight)[..]);
@@ -58,11 +72,13 @@ async fn obey(cluster: &Cluster, line: &str) -> Result<Sight> {
     let (faults, mut words) = (cluster.faults(), line.split(' '));
     match words.next() {
         Some("create") => {
-            for (log, policy) in (0..LOGS).zip(POLICIES.iter().cycle()) {
+            // Tabs part the names, which may contain spaces.
+            let names = line["create".len()..].trim_start().split('\t');
+            for (name, policy) in names.map(str::to_owned).zip(POLICIES.iter().cycle()) {
                 let (cluster, spec) = (cluster.clone(), LogSpec::new(policy.parse()?).copies(3));
                 tokio::spawn(async move {
-                    if let Err(error) = cluster.create::<Counter>(&name(log), spec).await {
-                        eprintln!("{}: {error}", name(log));
+                    if let Err(error) = cluster.create::<Counter>(&name, spec).await {
+                        eprintln!("{name}: {error}");
                     }
                 });
             }
@@ -97,6 +113,7 @@ pub(crate) struct Host {
     pub(crate) zone: &'static str,
     pub(crate) address: String,
     pub(crate) client_address: String,
+    pub(crate) http_address: String,
     process: Option<Child>,
 }
 
@@ -107,6 +124,7 @@ impl Host {
             zone,
             address: free_address(),
             client_address: free_address(),
+            http_address: free_address(),
             process: None,
         }
     }
@@ -115,7 +133,7 @@ impl Host {
         let (mut command, id) = (Command::new(std::env::current_exe()?), self.id.to_string());
         command.args([&id, self.zone]).arg(dir.join(&id));
         command
-            .args([&self.address, &self.client_address])
+            .args([&self.address, &self.client_address, &self.http_address])
             .args(seeds);
         self.process = Some(
             command

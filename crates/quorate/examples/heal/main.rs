@@ -111,6 +111,9 @@ impl Demo {
             began: Instant::now(),
             told: Sight::default(),
         };
+        if cfg!(feature = "metrics") {
+            println!("Watch the cluster at http://{}/", this.host(1).http_address);
+        }
         println!("Lines with > are what this demo does. All others are what the cluster does.\n");
         this.act(&format!(
             "start six empty hosts, which replace a host after {REPLACE_AFTER:?} of silence"
@@ -120,7 +123,8 @@ impl Demo {
         this.act(&format!(
             "create {LOGS} logs with Raft, Multi-Paxos and primary-backup"
         ));
-        this.host(1).ask("create")?;
+        let names: Vec<_> = (0..LOGS).map(load::name).collect();
+        this.host(1).ask(&format!("create {}", names.join("\t")))?;
         this.until(1, |it| it.whole == LOGS)?;
         Ok(this)
     }

@@ -3,6 +3,8 @@
 mod admission;
 mod backups;
 mod failures;
+#[cfg(feature = "metrics")]
+mod http;
 mod moves;
 mod names;
 mod stops;
