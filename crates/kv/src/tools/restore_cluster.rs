@@ -213,15 +213,8 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
             say!("database {database} stays on its hosts until you order {order}: {error}");
         }
     }
-    let has_own_logs = cluster
-        .shards_of(database)
-        .all(|shard| shard.id != ShardId::FIRST);
-    let lacks_default = |made: DataSet| !made.has_default_copies;
-    if is_default && has_own_logs && cluster.data_set(database).is_some_and(lacks_default) {
-        let order = format!("QUORATE DATABASE {database} COPIES DEFAULT");
-        if let Err(error) = cluster.ask(&order.split(' ').collect::<Vec<_>>()) {
-            say!("database {database} keeps its number of copies until you order {order}: {error}");
-        }
+    if is_default {
+        order_default_copies(cluster, database);
     }
     let goal = wanted.copies.or(is_default.then_some(usual));
     if has_split && goal.is_some_and(|copies| copies < hosts) {
@@ -241,6 +234,20 @@ fn make(cluster: &mut Cluster, database: u16, saved: &DataSet) -> Result<(), Str
         say!("once it has enough hosts, order QUORATE DATABASE {database} COPIES {copies}");
     }
     Ok(())
+}
+
+/// Gives a data set the default number of copies, unless it has that or is in the first log.
+fn order_default_copies(cluster: &mut Cluster, database: u16) {
+    let has_own_logs = cluster
+        .shards_of(database)
+        .all(|shard| shard.id != ShardId::FIRST);
+    let lacks_default = |made: DataSet| !made.has_default_copies;
+    if has_own_logs && cluster.data_set(database).is_some_and(lacks_default) {
+        let order = format!("QUORATE DATABASE {database} COPIES DEFAULT");
+        if let Err(error) = cluster.ask(&order.split(' ').collect::<Vec<_>>()) {
+            say!("database {database} keeps its number of copies until you order {order}: {error}");
+        }
+    }
 }
 
 /// Returns the next order that takes a data set towards these settings, or `None` if it has them.

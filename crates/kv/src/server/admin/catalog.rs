@@ -526,14 +526,7 @@ impl Basis {
         if hosts.len() < given.unwrap_or(copies / 2 + 1) {
             return Err(too_few_hosts(copies));
         }
-        let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
-        let goal = |at: u16| {
-            let mut hosts = hosts.clone();
-            let turn = usize::from(at) % hosts.len().max(1);
-            hosts.rotate_left(turn);
-            Goal::new(Slots::new(bound(at), bound(at + 1)), policy, hosts)
-        };
-        let shards = (0..count).map(goal).collect();
+        let shards = even_shards(count, policy, &hosts);
         if given.is_none() && copies <= COPIES {
             return Ok(ClusterOrder::CreateWithDefault {
                 number,
@@ -573,6 +566,18 @@ impl Basis {
             _ => Err(usage("SHARD <n> <SPLIT [slot] | HOSTS <id> … | GIVE-UP>")),
         }
     }
+}
+
+/// Returns so many shards with equal shares of the slots. The hosts take turns to lead them.
+fn even_shards(count: u16, policy: Policy, hosts: &[NodeId]) -> Vec<Goal> {
+    let bound = |at: u16| (u32::from(Slots::COUNT) * u32::from(at) / u32::from(count)) as u16;
+    let goal = |at: u16| {
+        let mut hosts = hosts.to_vec();
+        let turn = usize::from(at) % hosts.len().max(1);
+        hosts.rotate_left(turn);
+        Goal::new(Slots::new(bound(at), bound(at + 1)), policy, hosts)
+    };
+    (0..count).map(goal).collect()
 }
 
 fn too_few_hosts(copies: usize) -> Answer {
