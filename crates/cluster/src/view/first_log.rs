@@ -270,8 +270,11 @@ fn judge(mut log: LogHealth, has_leader: bool) -> LogHealth {
         .copies
         .iter()
         .find(|copy| copy.standing != Standing::Live);
-    log.unmet
-        .extend(unwell.map(|copy| Goal::Copies.unmet(copy.why.clone())));
+    let why = unwell.map(|copy| match copy.standing {
+        Standing::Silent => format!("{}: start it, or replace it", copy.why),
+        _ => copy.why.clone(),
+    });
+    log.unmet.extend(why.map(|why| Goal::Copies.unmet(why)));
     log
 }
 

@@ -131,13 +131,25 @@ fn the_dashboard_asks_for_metrics_that_exist() {
 fn the_page_and_the_json_are_served_with_and_without_a_catalog() {
     let cluster = Cluster::new();
     let metrics = peers().1;
-    let start = |id| cluster.start_founder(id, &["--metrics-addr", &metrics[id as usize - 1]]);
+    let start = |id| {
+        cluster.start_founder(
+            id,
+            &[
+                "--metrics-addr",
+                &metrics[id as usize - 1],
+                "--policy",
+                "paxos/pull",
+            ],
+        )
+    };
     let shows = |part: &str| until(|| get(&metrics[0], "/health").1.contains(part));
     let members = [1, 2].map(start);
     shows(r#"{"host":3,"standing":"silent""#);
     assert!(get(&metrics[0], "/").1.starts_with("<!doctype html>"));
+    shows("host 3 is silent: start it");
     let _third = start(3);
     shows(r#"{"host":1,"ok":true"#);
     members[0].until("QUORATE DATABASE 1 CREATE paxos\n", "+OK\r\n");
     shows(r#""name":"shard-1","policy":"paxos/push/quorum/linearizable/fsync","serves":true"#);
+    shows(r#""policy":"paxos/pull/"#);
 }

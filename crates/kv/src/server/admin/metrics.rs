@@ -98,7 +98,11 @@ impl ServerMetrics {
     /// Without a catalog, [`Health::catalog`] describes the first log.
     pub fn health(&self) -> Option<Arc<Health>> {
         let router = self.router()?;
-        let merged = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
+        let mut merged = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
+        if let Some((health, goals)) = merged.as_mut().zip(router.keeping.goals.get()) {
+            // The keeper does not open the first log, so it does not know its policy.
+            health.catalog.policy = goals.policy;
+        }
         Some(merged.map_or_else(|| router.view.health(), Arc::new))
     }
 
