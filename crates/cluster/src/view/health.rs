@@ -126,12 +126,7 @@ impl Health {
                 "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
             ))
         });
-        let failed = view.heard.reports().filter_map(|report| {
-let Condition::Failed { why, .. } = &report.copies.get(&CopyId::CATALOG)?.condition else { return None; };
-let host = report.id;
-(!report.is_full).then(|| format!("the catalog has failed on host {host}: {why}. If its directory is damaged or an \
-                 older copy, start it on an empty one"))
-});
+        let failed = view.heard.reports().filter_map(failed_catalog);
         let logs = catalog
             .all_logs()
             .filter(|it| !catalog.is_being_filled(it.0, it.1));
@@ -339,6 +334,19 @@ impl LogHealth {
             this.unmet.push(Goal::Leader.unmet(why));
         }
         this
+    }
+}
+
+/// Returns the problem of a host whose copy of the catalog has failed. No goal shows that for a
+/// host without a vote.
+fn failed_catalog(report: &Report) -> Option<String> {
+    let host = report.id;
+    match &report.copies.get(&CopyId::CATALOG)?.condition {
+        Condition::Failed { why, .. } if !report.is_full => Some(format!(
+            "the catalog has failed on host {host}: {why}. If its directory is damaged or an \
+             older copy, start it on an empty one"
+        )),
+        _ => None,
     }
 }
 

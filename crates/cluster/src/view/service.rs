@@ -119,7 +119,8 @@ impl View<'_> {
             };
             let needs_rescue = is_stuck && !log.is_in_memory() && with_data < needed;
             if needs_rescue {
-                why += ". Too many copies have lost data to catch up: if that stays so, rescue the log";
+                why += ". Too many copies have lost data to catch up: if that stays so, \
+                        rescue the log";
             }
             Some(Outage { why, needs_rescue })
         })

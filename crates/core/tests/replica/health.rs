@@ -275,8 +275,12 @@ fn a_preferred_member_asks_its_leader_to_wait_while_it_replays() {
                 rest: none,
             },
         );
-        bench.out.drain(..).any(|effect| {
-            matches!(effect, Effect::Send { parcel: ReplicaMessage::HealthSeen { rest, .. }, .. } if rest != none)
+        bench.out.drain(..).any(|effect| match effect {
+            Effect::Send {
+                parcel: ReplicaMessage::HealthSeen { rest, .. },
+                ..
+            } => rest != none,
+            _ => false,
         })
     };
     let batch = crate::support::foreign(2, 0, &[b"a"]);
