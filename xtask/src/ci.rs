@@ -1,5 +1,6 @@
 //! `cargo xtask ci`: the checks that each change needs, step by step; the first failure ends it.
-//! `--all` adds the slow ones.
+//! They use fixed seeds, so that a commit always gets the same verdict. `--all` adds the slow checks,
+//! and seeds that are drawn from the commit.
 //!
 //! The simulator and the checks that use one processor run beside the other steps, at the lowest
 //! priority: they use the time in which tests wait. A step whose program is missing is skipped,
@@ -120,7 +121,7 @@ fn is_ci() -> bool {
 }
 
 /// Checks of the code and all tests. One of the tests checks the rules of `cargo xtask tidy`.
-fn checks(seed: u32) -> Vec<Step> {
+fn checks(seed: u32, all: bool) -> Vec<Step> {
     // Of the examples, those that run below. Clippy checks the others, and `counter` runs as a doctest.
     const EXAMPLES: &str =
         "build --workspace --example embed --example mutants --bin quorate-shard-sim";
@@ -128,37 +129,40 @@ fn checks(seed: u32) -> Vec<Step> {
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
     const GROWTH: &str = "test --workspace --test all forty_five -- --ignored";
-    const SCENES: &str = "test --workspace --bins play::tests -- --ignored";
+    // Without its feature, `cargo bench` need not build the server.
+    const NETSIM: &str = "test --workspace --bin quorate-netsim -F quorate-netsim/program";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
-    const CLIPPY: &str =
-        "clippy --workspace --lib --bins --tests --examples --bench * -F quorate-benches/kv --";
+    const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * \
+        -F quorate-benches/kv,quorate-netsim/program --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()
         .is_some_and(|version| version.starts_with(LINTED_WITH));
     let deny = if linted || is_ci() { "-D warnings" } else { "" };
-    let runner = needs::NEXTEST.probe().map_or("test", |_| "nextest run");
     let fixed = format!("--seeds {SHARD_SEEDS} --coverage");
     let fresh = format!("--from {seed} --seeds 20");
-    let tests = format!("{runner} --workspace --lib --bins --tests --no-fail-fast");
+    let mut tests = step("tests", "test --no-fail-fast");
+    if all {
+        tests = tests.env("PROPTEST_RNG_SEED", &seed.to_string());
+    }
     vec![
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
-        step("tests", &tests).env("PROPTEST_RNG_SEED", &seed.to_string()),
+        tests,
+        step("tests of the modelled networks", NETSIM),
         step("processes as on macOS", PS).needs(&[needs::PS]),
         step("a simulated cluster grows", GROWTH).slow(),
-        step("scenes of the page", SCENES).slow(),
-        step("doctests", "test --workspace --doc"),
+        step("scenes of the page", &format!("{NETSIM} -- --ignored")).slow(),
         script("packages", "crates/quorate/tests/packages.sh")
             .needs(&[needs::PACKAGING])
             .slow(),
         step("examples", EXAMPLES),
         built("example embed", "examples/embed", ""),
         built("simulation of shards", SHARDS, &fixed),
-        built("simulation of shards, fresh", SHARDS, &fresh).needs(&[needs::COMMIT]),
+        built("simulation of shards, fresh", SHARDS, &fresh).fresh(),
         built("mutants apply", MUTANTS, "--check --scratch target").needs(&[needs::PATCH]),
         step("documentation", DOCS).env("RUSTDOCFLAGS", deny),
     ]
@@ -195,7 +199,7 @@ fn simulations(seed: u32) -> Vec<Step> {
     ];
     steps
         .chain(others.map(|(name, line)| step(name, line)))
-        .chain(fresh.map(|(name, line)| step(name, &line).needs(&[needs::COMMIT])))
+        .chain(fresh.map(|(name, line)| step(name, &line).fresh()))
         .collect()
 }
 
@@ -226,7 +230,7 @@ fn simulation((log, seeds, fresh_seeds): (&str, u64, u64), from: u32) -> [Step; 
     let fresh = format!("xtask sim --log {log} --from {from} --seeds {fresh_seeds}");
     [
         step(&format!("simulation of {log}"), &fixed),
-        step(&format!("simulation of {log}, fresh"), &fresh).needs(&[needs::COMMIT]),
+        step(&format!("simulation of {log}, fresh"), &fresh).fresh(),
     ]
 }
 
@@ -267,7 +271,8 @@ fn page() -> Result<[Step; 3]> {
     const NEEDS: &[Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
     // With an example, the dependencies have the features of the tests, so they are built already.
     const BUILD: &str =
-        "build --workspace --features quorate/metrics --example heal --bin quorate-netsim";
+        "build --workspace --example heal --bin quorate-netsim \
+        -F quorate/metrics,quorate-netsim/program";
     let program = target()?.join("debug/quorate-netsim");
     let mut test = script(
         "the page in a browser",
@@ -299,7 +304,16 @@ fn run_steps(all: bool) -> Result<()> {
         .probe()
         .and_then(|hash| seed_of(&hash))
         .unwrap_or(0);
-    let mut steps: Vec<_> = checks(seed).into_iter().chain(clusters(all)?).collect();
+    if all {
+        println!(
+            "fresh seeds begin at {seed}. Each step prints the command that repeats it, and a \
+             seed that fails prints its own"
+        );
+    }
+    let mut steps: Vec<_> = checks(seed, all)
+        .into_iter()
+        .chain(clusters(all)?)
+        .collect();
     steps.extend(page()?);
     let mut simulations = simulations(seed);
     // One job, so that it takes little from the simulator, which ends last.
@@ -444,6 +458,11 @@ impl Step {
         Self { needs, ..self }
     }
 
+    /// Marks a step whose seeds are drawn from the commit.
+    fn fresh(self) -> Self {
+        self.needs(&[needs::COMMIT]).slow()
+    }
+
     fn slow(mut self) -> Self {
         self.is_slow = true;
         self
@@ -547,9 +566,9 @@ fn new_seeds_depend_on_the_commit_alone() {
 }
 
 #[test]
-fn each_commit_tries_at_least_1900_new_seeds() {
+fn the_slow_checks_try_at_least_1900_new_seeds() {
     let fresh = simulations(7).into_iter();
-    let fresh = fresh.filter(|step| step.name.ends_with("fresh") && !step.is_slow);
+    let fresh = fresh.filter(|step| step.name.ends_with("fresh"));
     let count = |step: Step| {
         let after = |flag| {
             let at = step.arguments.iter().position(|word| word == flag);
@@ -559,4 +578,14 @@ fn each_commit_tries_at_least_1900_new_seeds() {
         seeds * after("--log").split(',').count()
     };
     assert!(fresh.map(count).sum::<usize>() >= 1900);
+}
+
+#[test]
+fn the_usual_checks_are_the_same_for_each_commit() {
+    let lines = |seed| {
+        let steps = checks(seed, false).into_iter().chain(simulations(seed));
+        let usual = steps.filter(|step| !step.is_slow);
+        usual.map(|step| step.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(lines(1), lines(2));
 }

@@ -17,7 +17,6 @@ pub(crate) struct Need {
 
 pub(crate) const RUSTFMT: Need = Need::new("rustfmt", "cargo fmt --version");
 pub(crate) const CLIPPY: Need = Need::new("clippy", "cargo clippy --version");
-pub(crate) const NEXTEST: Need = Need::new("nextest", "cargo nextest --version");
 // Before, cargo looked in the registry for the workspace's own packages.
 pub(crate) const PACKAGING: Need = Need {
     too_old: &["cargo 1.88.", "cargo 1.89."],

@@ -35,7 +35,13 @@ pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
 pub(crate) fn netsim(flags: &[&str], words: &[OsString]) -> Result<bool> {
     let mut command = cargo();
     command
-        .args(["run", "--package", "quorate-netsim"])
+        .args([
+            "run",
+            "--package",
+            "quorate-netsim",
+            "--features",
+            "program",
+        ])
         .args(flags)
         .arg("--")
         .args(words);

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use quorate_core::Rng;
 use quorate_journal::{FileDisk, MemDisk};
-use quorate_sim::protocols::PAXOS_MIXED;
+use quorate_sim::protocols::{ALL, AnyProtocol, CLUSTER, HOSTS, PAXOS_MIXED};
 use quorate_sim::{
-    Ledger, LedgerMachine, Workload, disk_conformance, log_conformance, machine_conformance,
+    Ledger, LedgerMachine, Options, Workload, disk_conformance, log_conformance,
+    machine_conformance,
 };
 
 fn commands() -> Vec<Bytes> {
@@ -31,3 +32,14 @@ log_conformance!(paxos_mixed, PAXOS_MIXED, 0..4);
 machine_conformance!(ledger, LedgerMachine::default, commands);
 disk_conformance!(in_memory, MemDisk::new);
 disk_conformance!(in_files, directory);
+
+#[test]
+fn each_simulated_log_passes_its_first_seeds() {
+    let several_logs: [&dyn AnyProtocol; 2] = [&HOSTS, &CLUSTER];
+    for log in ALL.into_iter().chain(several_logs) {
+        for seed in 0..3 {
+            let report = log.run(&log.draw(seed, &Options::default()), false);
+            assert_eq!(report.violation, None, "{}, seed {seed}", log.name());
+        }
+    }
+}
