@@ -80,6 +80,8 @@ pub struct MemberView {
     pub committed: u64,
     /// Used share of the rate at which its host can send, in the last sample.
     load: f64,
+    /// Number of clients that send their requests to it.
+    clients: usize,
 }
 
 /// Messages that have left one member for another since the last view.
@@ -275,6 +277,8 @@ impl<L: Simulated> Watched<L> {
         let [a, b] = faults.between;
         let link = self.links.iter_mut().find(|link| link.between == [a, b]);
         *link.ok_or_else(|| format!("there is no link from member {a} to member {b}"))? = faults;
+        // Until a link fails, clients act as in a measurement, so that the figures are the same.
+        self.run.clients_move = true;
         let cluster = &mut self.run.cluster;
         cluster.set_cut(a, b, faults.is_cut);
         cluster.set_rate(a, b, faults.mbit.map(|mbit| mbit.get().into()));
@@ -371,6 +375,9 @@ where
                 last: status.last.get(),
                 committed: status.committed.get(),
                 load: *load,
+                clients: (0..cluster.condition.clients)
+                    .filter(|client| self.run.host_of(*client) == Some(host))
+                    .count(),
             }
         };
         let answered = self.run.answers.first().map_or(cluster.now, |(_, at)| *at);

@@ -113,6 +113,10 @@ pub(crate) struct Run<L: Simulated> {
     pub(crate) policy: Policy,
     pub(crate) cluster: Cluster<Linked<L>>,
     open: BTreeMap<Ticket, Pending>,
+    /// Member that each client tries first.
+    preferred: Vec<usize>,
+    /// Whether a client turns to the next member after an error, and not only after a death.
+    pub(crate) clients_move: bool,
     last_ticket: Ticket,
     /// Earliest time of the next request.
     next_request: Instant,
@@ -144,10 +148,13 @@ impl<L: Simulated> Run<L> {
     /// Starts the members, makes member 0 the leader, and starts the clients. Returns `None` if
     /// that member cannot become the leader.
     pub(crate) fn new(policy: Policy, condition: &Condition) -> Option<Self> {
+        let places = condition.clients_at.iter().copied().cycle();
         let mut run = Self {
             policy,
             cluster: Cluster::new(condition),
             open: BTreeMap::new(),
+            preferred: places.take(condition.clients).collect(),
+            clients_move: false,
             last_ticket: Ticket::ZERO,
             next_request: Instant::ZERO,
             rng: Rng::new(2 * condition.seed + 2),
@@ -273,11 +280,16 @@ impl<L: Simulated> Run<L> {
         self.cluster.wake_client(self.next_request + wait, client);
     }
 
+    /// Returns the member that gets the next request of a client, unless all are dead.
+    pub(crate) fn host_of(&self, client: usize) -> Option<usize> {
+        let hosts = &self.cluster.hosts;
+        let mut order = std::iter::once(self.preferred[client]).chain(0..hosts.len());
+        order.find(|host| !hosts[*host].is_dead)
+    }
+
     fn request(&mut self, client: usize) {
         let (condition, level) = (&self.cluster.condition, self.policy.read_level);
-        let own = condition.clients_at[client % condition.clients_at.len()];
-        let mut hosts = [own].into_iter().chain(0..condition.members());
-        let Some(host) = hosts.find(|host| !self.cluster.hosts[*host].is_dead) else {
+        let Some(host) = self.host_of(client) else {
             return self.schedule(client, RETRY);
         };
         self.last_ticket = self.last_ticket.next();
@@ -302,6 +314,11 @@ impl<L: Simulated> Run<L> {
         let Some(request) = self.open.remove(&answer.ticket) else {
             return;
         };
+        if self.clients_move && answer.error.is_some() {
+            let hosts = &self.cluster.hosts;
+            let next = (request.host + 1..hosts.len()).find(|host| !hosts[*host].is_dead);
+            self.preferred[request.client] = next.unwrap_or(0);
+        }
         match answer.error {
             None => {
                 self.answers.push((request.sent, self.cluster.now));

@@ -134,7 +134,8 @@ function build(logs) {
   });
   const circles = places.map(({ x, y }, index) => `<g class="member" role="button" tabindex="0" transform="translate(${x} ${y})">
     <circle class="body" r="18"/><circle class="load" r="23" pathLength="1" transform="rotate(-90)"/>
-    <text class="number" y="5.5">${index + 1}</text><text class="role" y="${y < 100 ? -29 : 37}"/></g>`);
+    <text class="number" y="5.5">${index + 1}</text><text class="role" y="${y < 100 ? -29 : 37}"/>
+    <text class="clients" y="${y < 100 ? -4 : 4}" x="${x < 189 ? -49 : 49}"/></g>`);
   $("#link").innerHTML = links.map((link) => `<option>${linkName(link)}`).join("");
   $("#lanes").replaceChildren();
   return NAMES.map((name, index) => {
@@ -161,13 +162,33 @@ function build(logs) {
   });
 }
 
+/** Returns why a lane takes no writes, or nothing while it does. */
+function standstill({ log: { leader, members, links }, samples }, isPrimaryBackup) {
+  if (leader !== null && samples.at(-1).rate > 0) return undefined;
+  const lives = (member) => members[member].role !== "dead";
+  const sound = links.filter(({ between, is_cut }) => !is_cut && between.every(lives));
+  const reached = (member) => sound.filter(({ between }) => between.includes(member)).length + 1;
+  const hasMajority = (member) => 2 * reached(member) > members.length;
+  const ack = isPrimaryBackup ? $("#ack").value : "quorum";
+  const all = [...members.keys()];
+  if (!all.some(lives)) return "All members are dead";
+  if (ack === "quorum" && !all.some(hasMajority)) return "No majority: too few members reach each other";
+  if (leader === null) return isPrimaryBackup ? "No primary: waiting for the operator" : "No leader: waiting for an election";
+  if (ack === "quorum" && !hasMajority(leader)) return `Member ${leader + 1} leads, but reaches no majority`;
+  if (ack === "all" && reached(leader) < members.length) return "The primary waits for a backup that it cannot reach";
+  const isStranded = (member) => member !== leader && members[member].clients > 0 && reached(member) === 1;
+  if (all.some(isStranded)) return "Clients wait at a member that is cut off";
+  return `Member ${leader + 1} leads, and clients wait for their answers`;
+}
+
 function drawLane(lane, isPrimaryBackup) {
   const { element, log, samples } = lane;
   const title = (role) => (isPrimaryBackup && { leader: "primary", follower: "backup" }[role]) || role;
-  log.members.forEach(({ role, load }, index) => {
+  log.members.forEach(({ role, load, clients }, index) => {
     const circle = lane.members[index];
     circle.setAttribute("class", `member ${role}`);
     $(".role", circle).textContent = title(role);
+    $(".clients", circle).textContent = clients > 0 ? `${clients} client${clients > 1 ? "s" : ""}` : "";
     $(".load", circle).setAttribute("stroke-dasharray", `${role === "dead" || load < 0.05 ? 0 : load} 1`);
   });
   log.links.forEach(({ between: [a, b], is_cut, delay_ms, mbit }, index) => {
@@ -176,10 +197,10 @@ function drawLane(lane, isPrimaryBackup) {
     const usual = playing.roundTrips[a][b] > 0 ? `${playing.roundTrips[a][b]} ms` : "";
     $("text", lane.links[index]).textContent = is_cut ? "cut" : faults || usual;
   });
-  const isLed = log.leader !== null, { lost } = samples.at(-1), second = samples.slice(-4);
-  const waiting = isPrimaryBackup ? "No primary: waiting for the operator" : "No leader: waiting for an election";
-  $(".state", element).textContent = isLed ? `Member ${log.leader + 1} is the ${title("leader")}` : waiting;
-  $(".state", element).classList.toggle("bad", !isLed);
+  const { lost } = samples.at(-1), second = samples.slice(-4);
+  const reason = standstill(lane, isPrimaryBackup);
+  $(".state", element).textContent = reason ?? `Member ${log.leader + 1} is the ${title("leader")}`;
+  $(".state", element).classList.toggle("bad", Boolean(reason));
   const rate = second.reduce((sum, { rate }) => sum + rate, 0) / second.length;
   $(".rate", element).textContent = number(rate);
   $(".pause", element).textContent = `${number(log.pause_ms)} ms`;

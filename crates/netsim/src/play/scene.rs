@@ -94,7 +94,7 @@ impl Choice {
 pub(super) struct Playing {
     logs: Vec<Box<dyn Live>>,
     now: Duration,
-    /// Action of the scene, until it is done.
+    /// Action of the scene, until it is done or the viewer causes a fault.
     planned: Option<(Duration, Action)>,
     done: Vec<Done>,
 }
@@ -154,6 +154,10 @@ impl Playing {
 
     pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
         self.logs.iter_mut().try_for_each(|log| log.act(action))?;
+        // The script would add its fault to that of the viewer, and hide what that one does.
+        if !matches!(action, Action::Mode(_) | Action::Ack(_)) {
+            self.planned = None;
+        }
         let at = self.now.as_secs_f64();
         self.done.push(Done { at, action });
         Ok(())

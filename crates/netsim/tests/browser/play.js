@@ -106,6 +106,19 @@ async function faultsByClicks() {
   await look("clicks");
 }
 
+async function leaderIsCutOff() {
+  await start("Messages are lost");
+  for (const index of [0, 1, 2]) {
+    await page.selectOption("#link", { index });
+    await page.check("#cut");
+    await count(".link.cut", 3 * (index + 1));
+  }
+  await page.getByText("No majority: too few").nth(2).waitFor();
+  await page.uncheck("#cut");
+  await writesGoOn();
+  await count(".member:nth-last-child(3) .clients:empty", 3);
+}
+
 async function otherSitesAreRefused(address) {
   for (const [headers, status] of [[{}, 200], [{ host: "site.test" }, 403], [{ origin: "http://site.test" }, 403]]) {
     const [response] = await once(http.get(address, { headers }), "response");
@@ -121,7 +134,7 @@ async function main(emptyPage) {
   page = emptyPage;
   await page.goto(address);
   await page.selectOption("#slowdown", "1");
-  for (const scene of [leaderDies, linkIsFull, messagesAreLost, writeIsLost, faultsByClicks]) await scene();
+  for (const scene of [leaderDies, linkIsFull, messagesAreLost, writeIsLost, faultsByClicks, leaderIsCutOff]) await scene();
   assert.ok(await page.isHidden("#problem"), await page.textContent("#problem"));
 }
 
