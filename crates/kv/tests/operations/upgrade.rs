@@ -14,10 +14,11 @@ use crate::cluster::Cluster;
 use crate::process::{Member, NEW, member, until};
 use crate::shards::rows;
 
-/// Commits of the versions 0.1.0, 0.1.1 and 0.1.2.
+/// Commits of the versions 0.1.0, 0.1.1 and 0.1.2, of which there were two.
 const FIRST_VERSION: &str = "3f5634f";
 const SECOND_VERSION: &str = "498a393";
 const THIRD_VERSION: &str = "6edbacbe";
+const FOURTH_VERSION: &str = "1d9b9bef";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
@@ -162,6 +163,7 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 #[test]
 #[ignore = "builds old versions: cargo xtask upgrade"]
 fn members_are_updated_one_by_one_under_load() {
+    update_from(FOURTH_VERSION);
     update_from(THIRD_VERSION);
     update_from(SECOND_VERSION);
     update_from(FIRST_VERSION);
@@ -247,7 +249,12 @@ fn update_from(commit: &str) {
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
 fn a_cluster_with_shards_is_updated_under_load_and_then_manages_itself() {
-    let (old, mut hosts) = (build(THIRD_VERSION), Cluster::new());
+    update_shards_from(FOURTH_VERSION);
+    update_shards_from(THIRD_VERSION);
+}
+
+fn update_shards_from(commit: &str) {
+    let (old, mut hosts) = (build(commit), Cluster::new());
     let start = |hosts: &mut Cluster, program: &str, id: u64| {
         let mut command = hosts.founder(program, id, &["--log", "warn"]);
         if id > 3 {
