@@ -270,8 +270,7 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
 fn page() -> Result<[Step; 3]> {
     const NEEDS: &[Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
     // With an example, the dependencies have the features of the tests, so they are built already.
-    const BUILD: &str =
-        "build --workspace --example heal --bin quorate-netsim \
+    const BUILD: &str = "build --workspace --example heal --bin quorate-netsim \
         -F quorate/metrics,quorate-netsim/program";
     let program = target()?.join("debug/quorate-netsim");
     let mut test = script(

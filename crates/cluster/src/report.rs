@@ -311,6 +311,42 @@ pub(crate) fn hash_name(name: &str) -> u64 {
 mod tests {
     use super::*;
 
+    #[test]
+    fn details_have_these_bytes_behind_the_report_that_older_hosts_read() {
+        let lead = Lead {
+            epoch: Epoch::default(),
+            committed: Some(CommitIndex(Position(9))),
+            is_blocked: true,
+            voters: vec![vec![NodeId(4)]],
+        };
+        let progress = Progress {
+            pace: Pace::Stalled(Stall::CutOff(NodeId(7))),
+            stores: true,
+            serves: false,
+            applies: true,
+            lead: Some(lead),
+        };
+        let mut report = Report::default();
+        report.copies.entry(CopyId::CATALOG).or_default().progress = Some(progress);
+        let older = Message::Report(1, report.clone().into()).encode();
+        report.details = Some(Details {
+            phase: Phase::Ended,
+            hints: [(CopyId::CATALOG, 5)].into(),
+            noted_stops: [NodeId(6)].into(),
+            reuses_id: true,
+            refusals: ["a".to_owned()].into(),
+        });
+        let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a";
+        let progress = b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x01\x01\x04";
+        let bytes = [&older[..], details, progress].concat();
+        let message = Message::Report(1, report.into());
+        assert_eq!(message.encode(), bytes);
+        assert_eq!(
+            Message::decode(&[&bytes[..], b"later"].concat()),
+            Some(message)
+        );
+    }
+
     /// Hosts of all later versions must read these.
     #[test]
     fn messages_have_these_bytes() {

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use mimalloc::MiMalloc;
 use quorate_core::{Durability, Founders, Position};
+use quorate_journal::JournalError;
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{Options, ProcessOptions, Settings, with_flags};
@@ -226,10 +227,7 @@ async fn run(
         }
     }
     if is_asked {
-        tokio::select! {
-            () = leave(&counters, &close) => {}
-            signal = signals.next() => tracing::info!(signal, "stopping at once"),
-        }
+        leave(&counters, &close, &mut signals).await;
     }
     let failure = host.failure();
     host.stop().await;
@@ -245,22 +243,39 @@ async fn run(
         return Ok(());
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
-    if let Some(error) = failure {
-        let why = format!("the journal of the shards has failed: {error}");
-        return Err(End::new(error.exit_code(), why));
-    }
-    let unknown = || End::new(stopped.exit_code(), &stopped);
-    Err(node.failure().map_or_else(unknown, End::from))
+    Err(end_after_failure(&node, &stopped, failure))
 }
 
 /// Passes on the leads and ends the connections while the logs still run, so that the requests
 /// under way get their outcomes.
-async fn leave(server: &ServerMetrics, close: &watch::Sender<bool>) {
-    server.leave().await;
-    close.send_replace(true);
-    // The rest of the time is for telling the clients of a log without a quorum that it has stopped.
-    let limit = CLOSE_GRACE.saturating_sub(ANSWER_GRACE);
-    let _ = tokio::time::timeout(limit, close.closed()).await;
+/// A further signal ends the wait.
+async fn leave(server: &ServerMetrics, close: &watch::Sender<bool>, signals: &mut Signals) {
+    let orderly = async {
+        server.leave().await;
+        close.send_replace(true);
+        // The rest of the time is for telling the clients of a log without a quorum that it has
+        // stopped.
+        let limit = CLOSE_GRACE.saturating_sub(ANSWER_GRACE);
+        let _ = tokio::time::timeout(limit, close.closed()).await;
+    };
+    tokio::select! {
+        () = orderly => {}
+        signal = signals.next() => tracing::info!(signal, "stopping at once"),
+    }
+}
+
+/// Returns the end of a member that has stopped by itself, or whose shards have lost their journal.
+fn end_after_failure(
+    node: &Node<KvStore>,
+    stopped: &StopReason,
+    failure: Option<JournalError>,
+) -> End {
+    if let Some(error) = failure {
+        let why = format!("the journal of the shards has failed: {error}");
+        return End::new(error.exit_code(), why);
+    }
+    let unknown = || End::new(stopped.exit_code(), stopped);
+    node.failure().map_or_else(unknown, End::from)
 }
 
 /// Signals that ask the process to stop.

@@ -45,6 +45,9 @@ use crate::view::{Health, View};
 
 /// Longest time between two turns while there is work, and while there is none.
 const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
+/// Number of copies beyond which an idle host takes only the turns that its reports need, because
+/// each turn looks at all copies.
+const MANY_COPIES: usize = 256;
 /// Time within which all running hosts are heard: they dial at least once a second.
 const LISTENING: Duration = Duration::from_secs(5);
 /// Time for which a host stays in a log that it no longer serves, so that requests under way get
@@ -87,6 +90,8 @@ pub struct Keeper {
     joining: Joining,
     refusals: Refusals,
     copies: BTreeMap<CopyId, Kept>,
+    /// Number of those, for [`Keeper::pause`], which is `const`.
+    copy_count: usize,
     /// Number of logs that this host is founding.
     foundings: usize,
     /// Numbers of the changes that have their turn.
@@ -144,6 +149,7 @@ impl Keeper {
             joining: Joining::default(),
             refusals: Refusals::default(),
             copies: BTreeMap::new(),
+            copy_count: 0,
             foundings: 0,
             due: BTreeSet::new(),
             planner: None,
@@ -175,6 +181,7 @@ impl Keeper {
         self.due = self.catalog.due().map(|it| it.0).collect();
         self.pass_leads(local);
         self.keep_copies(local);
+        self.copy_count = self.copies.len();
         self.judge_copies(local);
         self.report(local);
         self.expire_view();
@@ -197,7 +204,13 @@ impl Keeper {
 
     /// Returns the longest time until the next turn.
     pub const fn pause(&self) -> Duration {
-        if self.is_busy { TICK.0 } else { TICK.1 }
+        if self.is_busy {
+            TICK.0
+        } else if self.copy_count > MANY_COPIES {
+            TICK.1.saturating_mul(2)
+        } else {
+            TICK.1
+        }
     }
 
     /// Takes the end of a task, whether it has succeeded or not.

@@ -469,7 +469,7 @@ fn a_move_waits_for_a_host_that_reports_while_its_disk_is_slow() {
 fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
     use crate::Standing::{CatchingUp, Live, Stalled};
     let mut bench = Bench::new(Some(running(HISTORY, &[1, 2], 0)), |log| {
-        log.hosts.push(NodeId(2))
+        log.hosts.push(NodeId(2));
     });
     let mut after = |seconds, leader_committed, edit: fn(&mut LogState)| {
         let committed = Some(CommitIndex(Position(leader_committed)));

@@ -101,7 +101,7 @@ impl<P: Program> Asker<P> {
     /// A log that would stop, and the reason.
     pub async fn ok_to_stop(&self) -> Result<(), String> {
         let verdict = async {
-            let asked = self.ask(|driver| driver.mailbox.clocks.now()).await?;
+            let asked = self.ask(|driver| driver.now()).await?;
             self.until(move |keeper| keeper.ok_to_stop(asked)).await
         };
         // A host that has ended is of no use to any log.
@@ -215,6 +215,10 @@ impl<P: Program> Driver<P> {
         for to in hosts.filter(|it| *it != self.id && self.keeper.hears(*it)) {
             self.mailbox.send(to, message.clone());
         }
+    }
+
+    pub(super) fn now(&self) -> quorate_core::Instant {
+        self.mailbox.clocks.now()
     }
 
     pub(super) fn transport(&self) -> quorate_transport::Transport {

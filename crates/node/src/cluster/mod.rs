@@ -23,7 +23,7 @@ use std::fmt;
 
 use std::sync::Arc;
 
-use quorate_cluster::{Catalog, CopyId, Health, HostRecord};
+use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
 use quorate_core::NodeId;
 use quorate_transport::{Faults, Transport};
 use tokio::sync::watch;
@@ -110,12 +110,13 @@ impl Cluster {
             machines: config.machines,
             timeouts,
             view,
+            service: ServiceTracker::new(id),
         };
         let driver = async {
             prepare(&host).await?;
             Driver::new(host.clone(), config.settings, program).await
         };
-        let mut driver = match driver.await {
+        let driver = match driver.await {
             Ok(driver) => driver,
             Err(error) => {
                 host.stop().await;
@@ -129,7 +130,7 @@ impl Cluster {
             request_bytes_max,
         });
         let service: Arc<dyn Service> = front.clone();
-        let (stop, mut stopping) = watch::channel(());
+        let (stop, stopping) = watch::channel(());
         let (end, ended) = watch::channel(None);
         let handle = Handle {
             host: host.clone(),
@@ -144,22 +145,11 @@ impl Cluster {
             stop,
             ended,
         };
-        let asker = driver.asker();
-        let stopped = async move {
-            let _ = stopping.changed().await;
-            asker.pass_leads().await;
-        };
-        let run = async move {
-            let end = tokio::select! {
-                end = driver.run() => end,
-                () = port::serve(service, listener, config.port) => ClusterEnd::Asked,
-                () = stopped => ClusterEnd::Asked,
-            };
-            // Clients are turned away first.
-            driver.program.view.send_replace(View::default());
-            driver.stop().await;
-            end
-        };
+        let run = run(
+            driver,
+            port::serve(service, listener, config.port),
+            stopping,
+        );
         // A task of its own, so that the logs are also stopped after its panic.
         let running = tokio::spawn(run.in_current_span());
         tokio::spawn(async move {
@@ -270,6 +260,28 @@ impl Cluster {
     ) -> Result<T, ClusterError> {
         self.0.driver.ask(look).await.ok_or(ClusterError::Stopped)
     }
+}
+
+/// Runs the keeper and the port for clients, until the host has to end or has stopped as asked.
+async fn run(
+    mut driver: Driver<Typed>,
+    port: impl Future<Output = ()>,
+    mut stopping: watch::Receiver<()>,
+) -> ClusterEnd {
+    let asker = driver.asker();
+    let stopped = async move {
+        let _ = stopping.changed().await;
+        asker.pass_leads().await;
+    };
+    let end = tokio::select! {
+        end = driver.run() => end,
+        () = port => ClusterEnd::Asked,
+        () = stopped => ClusterEnd::Asked,
+    };
+    // Clients are turned away first.
+    driver.program.view.send_replace(View::default());
+    driver.stop().await;
+    end
 }
 
 /// Checks that the directory is that of a cluster, and deletes what is left of restores.

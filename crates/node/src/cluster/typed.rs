@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, Opening, Order};
+use quorate_cluster::{
+    Availability, Catalog, CopyId, LocalLog, LogId, Opening, Order, ServiceTracker,
+};
 use quorate_journal::JournalError;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::copy::{OpenCopy, open_copy};
 use super::driver::Driver;
@@ -59,6 +60,30 @@ pub(super) struct Typed {
     pub(super) machines: BTreeMap<String, Machine>,
     pub(super) timeouts: SessionConfig,
     pub(super) view: watch::Sender<View>,
+    pub(super) service: ServiceTracker,
+}
+
+/// Returns the log of the catalog, and the logs whose copies on this host may serve.
+fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
+    let keeper = driver.keeper();
+    let local = |id: CopyId, is_trusted: bool| {
+        let state = driver
+            .copies()
+            .get(&id)
+            .filter(|copy| copy.is_open && is_trusted);
+        let leader = state.and_then(|copy| copy.log.as_ref()?.status.leader);
+        LocalLog {
+            id: id.log,
+            announced: None,
+            is_held: true,
+            knows_leader: Some(leader.is_some()),
+        }
+    };
+    let serving = driver.open_copies().filter(|(id, _)| keeper.serves(*id));
+    serving
+        .map(|(id, _)| local(id, true))
+        .chain([local(CopyId::CATALOG, keeper.is_confirmed())])
+        .collect()
 }
 
 impl Program for Typed {
@@ -101,6 +126,12 @@ impl Program for Typed {
     }
 
     fn publish(driver: &mut Driver<Self>) {
+        let health = driver.keeper().view();
+        let logs = local_logs(driver).into_iter();
+        let now = driver.now();
+        let service = driver.program.service.update(now, &health, logs);
+        // A refused client tries the next host. If the log is down, local reads still work here.
+        let is_elsewhere = |id: CopyId| matches!(service.availability(id.log), Availability::At(_));
         let (keeper, view) = (driver.keeper(), &driver.program.view);
         let catalog = Arc::clone(keeper.catalog());
         let state = |id| driver.copies().get(&id)?.log.as_ref();
@@ -108,21 +139,18 @@ impl Program for Typed {
         for (id, receiver) in driver.open_copies() {
             match receiver {
                 Receiver::Catalog(own) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
-                Receiver::Clients(calls) if keeper.serves(id) => {
+                Receiver::Clients(calls) if keeper.serves(id) && !is_elsewhere(id) => {
                     let history = state(id).and_then(|it| it.history);
                     serving.extend(history.map(|it| (id, (it, Arc::clone(calls)))));
                 }
                 _ => {}
             }
         }
-        let own = state(CopyId::CATALOG);
-        let has_leader = log.is_some() && own.is_some_and(|it| it.status.leader.is_some());
-        let since = view.borrow().leaderless_since;
         let address = |(id, _)| Some((id, keeper.client_address(id)?.to_owned()));
         view.send_replace(View {
             cluster: keeper.cluster(),
             log,
-            leaderless_since: (!has_leader).then(|| since.unwrap_or_else(Instant::now)),
+            is_leaderless: service.leaderless.contains(&LogId::CATALOG),
             addresses: catalog.members().filter_map(address).collect(),
             serving,
             catalog,

@@ -9,7 +9,7 @@ use quorate_cluster::{Catalog, CopyId, Log, LogId};
 use quorate_core::{ClusterId, NodeId, ReadLevel, RequestError};
 use quorate_host::HistoryId;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::Node;
 use crate::log::retries::{NO_ANSWER, Retrying};
@@ -18,8 +18,6 @@ use crate::remote::messages::{Answer, Call, Found, Lookup, Request, Target, writ
 use crate::remote::route::CLUSTER;
 use crate::runtime::BoxFuture;
 
-/// Time without a leader after which the catalog counts as without a quorum. An election is shorter.
-const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 /// Time for one linearizable read of the catalog. A client waits longer for its answer.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after which a refused request may succeed.
@@ -39,8 +37,8 @@ pub(super) struct View {
     pub(super) catalog: Arc<Catalog>,
     /// `None` until a quorum has confirmed the catalog.
     pub(super) log: Option<Arc<CatalogLog>>,
-    /// Time since which that log is missing, or has no leader.
-    pub(super) leaderless_since: Option<Instant>,
+    /// `true` if that log is missing, or has had no leader for longer than an election takes.
+    pub(super) is_leaderless: bool,
     /// Addresses for clients.
     pub(super) addresses: BTreeMap<NodeId, String>,
     /// Copies that take requests, with their histories.
@@ -61,15 +59,15 @@ impl Front {
     /// Looks a name up linearizably. Without a quorum, it is found in the last catalog, which cannot
     /// tell that a name is free. Returns `None` if there is no answer at present.
     pub(super) async fn find(&self, name: &str) -> Option<Named> {
-        let (log, last, since) = {
+        let (log, last, is_leaderless) = {
             let view = self.view.borrow();
             (
                 view.log.clone(),
                 Arc::clone(&view.catalog),
-                view.leaderless_since,
+                view.is_leaderless,
             )
         };
-        if since.is_some_and(|it| it.elapsed() >= LEADERLESS_MAX) {
+        if is_leaderless {
             let id = last.find(name)?.0;
             return Some((last, Some(id)));
         }

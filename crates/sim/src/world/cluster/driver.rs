@@ -165,7 +165,7 @@ impl World<'_> {
                 self.driver(host).keeper.on_saved(is_stored);
             }
             KeeperEvent::GiveUp(ticket) => {
-                self.on_keeper_answer(host, ticket, Err(RequestError::Unknown))
+                self.on_keeper_answer(host, ticket, Err(RequestError::Unknown));
             }
         }
         Ok(())

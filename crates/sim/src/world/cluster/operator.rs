@@ -48,7 +48,7 @@ impl World<'_> {
                 self.trace.mark("a host got another address");
             }
             ClusterFault::SlowApply(member) => {
-                self.slow_machines(member, MachineFault::Slow(2 * lasts))
+                self.slow_machines(member, MachineFault::Slow(2 * lasts));
             }
             ClusterFault::HangingApply(member) => self.slow_machines(member, MachineFault::Hangs),
             ClusterFault::CopyDisk(member) => self.copy_disk(member),

@@ -241,18 +241,7 @@ impl World<'_> {
             Cue::PutBack => self.put_back_image(),
             Cue::LeaveSeeds => self.leave_seeds(),
             Cue::PutBackSeeds => self.put_back_seeds(),
-            Cue::Rescue(host) if self[self.place(index(*host), 0)].facts.is_unchecked => {
-                let own = self.healths().find(|(id, _)| id == host);
-                if own.is_some_and(|(_, health)| {
-                    !health.to_string().contains("start it on an empty one")
-                }) {
-                    return Ok(Err(format!(
-                        "host {host} does not ask for an empty directory"
-                    )));
-                }
-                self.trace.mark("an older copy of the catalog waited");
-                self.lose_disk(index(*host), Duration::ZERO);
-            }
+            Cue::Rescue(host) => return Ok(self.rescue(*host)),
             Cue::Cut(Some(cut)) => self.network.begin(now, CUT, cut),
             Cue::Cut(None) => self.network.end(CUT),
             Cue::Drop(log) => {
@@ -294,7 +283,7 @@ impl World<'_> {
                 }
             }
             Cue::PlannedStop(stop) => return stop.take(self),
-            Cue::Rescue(_) | Cue::Exhausted(_) => {}
+            Cue::Exhausted(_) => {}
         }
         self.script().note_calm(cue, now);
         Ok(Ok(()))
@@ -304,6 +293,23 @@ impl World<'_> {
         for cue in cues.into_iter().rev() {
             self.script().cues.push_front(cue);
         }
+    }
+
+    /// Gives a host an empty disk if it has only an older catalog, and its health advises that.
+    fn rescue(&mut self, host: NodeId) -> Result<(), String> {
+        if self[self.place(index(host), 0)].facts.is_unchecked {
+            let own = self
+                .healths()
+                .find(|(id, _)| *id == host)
+                .map(|(_, health)| health.to_string());
+            if own.is_some_and(|health| !health.contains("start it on an empty one")) {
+                return Err(format!("host {host} does not ask for an empty directory"));
+            }
+            self.trace.mark("an older copy of the catalog waited");
+            self.lose_disk(index(host), Duration::ZERO);
+        }
+        self.note_disturbance();
+        Ok(())
     }
 
     fn settle_cluster(&mut self) -> Taken {
