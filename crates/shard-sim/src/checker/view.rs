@@ -90,8 +90,8 @@ impl Probe {
             let mut hosts = world.host_ids().into_iter();
             hosts.any(|other| !world.is_cut(self.host, other) && self.write(world, other))
         } else {
-            let server = world.follow_view(self.host, self.shard);
-            server.is_some_and(|server| self.write(world, server))
+            let target = world.follow_view(self.host, self.shard);
+            target.is_some_and(|host| self.write(world, host))
         };
         world.mark(Rare::Down, is_down && !succeeds);
         (serves != succeeds || is_down == succeeds)
