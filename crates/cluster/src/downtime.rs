@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::catalog::CopyId;
 use crate::report::{CopyReport, Report};
 use crate::view::Standing;
-use crate::view::thresholds::{CRASH_LOOP, STABLE};
+use crate::view::thresholds::{CRASH_LOOP, RECENT_CRASH, STABLE};
 
 /// Recent troubles of the copies of one host. It is empty for a healthy host.
 #[derive(Debug, Default)]
@@ -21,6 +21,14 @@ struct Trouble {
     down_for: Duration,
     live_for: Duration,
     crashes: u32,
+    /// Time for which the host has run since its last crash.
+    up_for: Duration,
+}
+
+impl Trouble {
+    fn is_crash_loop(&self) -> bool {
+        self.crashes >= CRASH_LOOP && self.up_for < RECENT_CRASH
+    }
 }
 
 impl Downtime {
@@ -39,7 +47,10 @@ impl Downtime {
             let trouble = self.0.entry(*id).or_default();
             trouble.down_for += absence;
             trouble.live_for = Duration::ZERO;
-            trouble.crashes = trouble.crashes.saturating_add(has_crashed.into());
+            if has_crashed {
+                trouble.crashes = trouble.crashes.saturating_add(1);
+                trouble.up_for = Duration::ZERO;
+            }
         }
     }
 
@@ -56,9 +67,10 @@ impl Downtime {
             } else {
                 trouble.live_for = Duration::ZERO;
             }
-            if standing == Standing::Stalled || trouble.crashes >= CRASH_LOOP {
+            if standing == Standing::Stalled || trouble.is_crash_loop() {
                 trouble.down_for += time;
             }
+            trouble.up_for += time;
             trouble.live_for < STABLE
         });
     }
@@ -77,9 +89,7 @@ impl Downtime {
     }
 
     pub(crate) fn is_in_crash_loop(&self, copy: CopyId) -> bool {
-        self.0
-            .get(&copy)
-            .is_some_and(|trouble| trouble.crashes >= CRASH_LOOP)
+        self.0.get(&copy).is_some_and(Trouble::is_crash_loop)
     }
 
     /// Returns the copies that have had trouble lately. All stalled ones are among them.

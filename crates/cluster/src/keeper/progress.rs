@@ -139,7 +139,14 @@ impl Keeper {
                 continue;
             };
             kept.progress = self.judge(*id, copy, state, &mut kept.tracker);
-            let is_admitted = kept.is_whole || (kept.is_of_history && copy.problem().is_some());
+            // A founder takes part in commits even if its host never learns that the log was born.
+            let is_founder = state.history.is_some()
+                && self
+                    .catalog
+                    .log_of(*id)
+                    .is_some_and(|log| log.history.is_none());
+            let is_admitted =
+                kept.is_whole || is_founder || (kept.is_of_history && copy.problem().is_some());
             kept.progress.stores &= is_admitted;
             kept.progress.lead.take_if(|_| !is_admitted);
             kept.progress.serves &= kept.serves || (*id == CopyId::CATALOG && kept.is_whole);

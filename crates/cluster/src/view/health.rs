@@ -126,7 +126,10 @@ impl Health {
                 "host {id} does not hear host {leader}, which leads the catalog: it takes no orders"
             ))
         });
-        let failed = view.heard.reports().filter_map(failed_catalog);
+        let failed = view
+            .heard
+            .reports()
+            .filter_map(|report| failed_catalog(view, report));
         let logs = catalog
             .all_logs()
             .filter(|it| !catalog.is_being_filled(it.0, it.1));
@@ -337,15 +340,18 @@ impl LogHealth {
     }
 }
 
-/// Returns the problem of a host whose copy of the catalog has failed. No goal shows that for a
-/// host without a vote.
-fn failed_catalog(report: &Report) -> Option<String> {
+/// Returns the problem of a host whose copy of the catalog has failed, or keeps crashing. No goal
+/// shows that for a host without a vote.
+fn failed_catalog(view: &View<'_>, report: &Report) -> Option<String> {
     let host = report.id;
     match &report.copies.get(&CopyId::CATALOG)?.condition {
         Condition::Failed { why, .. } if !report.is_full => Some(format!(
             "the catalog has failed on host {host}: {why}. If its directory is damaged or an \
              older copy, start it on an empty one"
         )),
+        _ if view.heard.is_in_crash_loop(host, CopyId::CATALOG) => {
+            Some(format!("host {host} is in a crash loop: see its log"))
+        }
         _ => None,
     }
 }

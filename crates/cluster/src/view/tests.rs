@@ -195,6 +195,17 @@ fn crashes_make_a_crash_loop_and_planned_stops_do_not() {
 }
 
 #[test]
+fn a_copy_that_catches_up_after_a_crash_loop_is_given_any_time() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.progress(3, COPY).pace = Pace::CatchingUp;
+    for run in 1..=4 {
+        bench.report(3).run = run;
+        bench.run(2);
+    }
+    assert!(bench.run(1_000).is_empty());
+}
+
+#[test]
 fn nothing_moves_if_all_copies_stall_or_a_third_of_the_hosts() {
     let all_copies = [(1, COPY), (2, COPY), (3, COPY)];
     let two_hosts = [

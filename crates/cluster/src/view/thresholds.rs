@@ -18,6 +18,8 @@ pub(crate) const STALL: Duration = Duration::from_secs(5);
 pub(crate) const STABLE: Duration = Duration::from_secs(10);
 /// Number of crashes, without such a time between them, that make a crash loop.
 pub(crate) const CRASH_LOOP: u32 = 3;
+/// Time after the last of those crashes for which a copy that is still not live counts as stalled.
+pub(crate) const RECENT_CRASH: Duration = Duration::from_secs(60);
 /// Time after which a move is undone if a host that it needs cannot be reached.
 pub(crate) const MOVE_UNREACHABLE: Duration = Duration::from_secs(5);
 /// Time after which a move is undone if all its hosts are reached, but it makes no progress.

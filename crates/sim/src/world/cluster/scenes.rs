@@ -321,6 +321,14 @@ impl World<'_> {
         // Time in which goals were excused is no time of rest: a lost log in memory is founded again.
         let was_able = std::mem::replace(&mut self.script().was_able, is_able);
         let met = self.script().met.take().filter(|_| was_able || !is_able);
+        // A host that has crashed often gets its share only once it has been stable for a while.
+        let names_crash_loop = met.is_some()
+            && is_able
+            && self.cluster().truth.members().any(|(host, _)| {
+                let driver = self.hosts[self.places[index(host)]].driver.as_ref();
+                driver.is_some_and(|driver| driver.keeper.view().to_string().contains("crash loop"))
+            });
+        let met = met.filter(|_| !names_crash_loop);
         let was_still = met.is_some_and(|(_, since)| since.after(STILL.0) <= now);
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
