@@ -132,6 +132,8 @@ pub(crate) struct Progress {
     /// `true` if it has applied all that was committed when it opened, and goes on applying.
     pub(crate) applies: bool,
     pub(crate) lead: Option<Lead>,
+    /// The voters, and in a joint configuration also the former ones. Empty if the catalog has them.
+    pub(crate) voters: Vec<Vec<NodeId>>,
 }
 
 /// Distance of a copy from the commit index of its leader.
@@ -163,8 +165,6 @@ pub(crate) struct Lead {
     pub(crate) committed: Option<CommitIndex>,
     /// `true` if it has entries to commit, and has long committed none.
     pub(crate) is_blocked: bool,
-    /// The voters, and in a joint configuration also the former ones. Empty if the catalog has them.
-    pub(crate) voters: Vec<Vec<NodeId>>,
 }
 
 /// Commit index in a report. All compare as equal, so that a write is no news: news send a report
@@ -317,7 +317,6 @@ mod tests {
             epoch: Epoch::default(),
             committed: Some(CommitIndex(Position(9))),
             is_blocked: true,
-            voters: vec![vec![NodeId(4)]],
         };
         let progress = Progress {
             pace: Pace::Stalled(Stall::CutOff(NodeId(7))),
@@ -325,6 +324,7 @@ mod tests {
             serves: false,
             applies: true,
             lead: Some(lead),
+            voters: vec![vec![NodeId(4)]],
         };
         let mut report = Report::default();
         report.copies.entry(CopyId::CATALOG).or_default().progress = Some(progress);

@@ -178,11 +178,7 @@ async fn run(
     settings: &Settings,
     surroundings: Surroundings,
 ) -> Result<(), End> {
-    let mut signals = Signals::listen()?;
-    // Without a handler, a write beyond the limit for file sizes would end the process without a message. With one, it
-    // is an error that the journal reports.
-    drop(Signals::take(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
-    raise_descriptor_limit();
+    let mut signals = prepare_process()?;
     let disk = SyncDelay::default();
     let (host, node) = tokio::select! {
         started = start::start(options, settings, &disk, &surroundings.cluster) => started?,
@@ -244,6 +240,16 @@ async fn run(
     }
     let _ = tokio::time::timeout(EXIT_GRACE, &mut serving).await;
     Err(end_after_failure(&node, &stopped, failure))
+}
+
+/// Takes the signals that would end the process, and raises its limit for open files.
+fn prepare_process() -> Result<Signals, End> {
+    let signals = Signals::listen()?;
+    // Without a handler, a write beyond the limit for file sizes would end the process without a
+    // message. With one, it is an error that the journal reports.
+    drop(Signals::take(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
+    raise_descriptor_limit();
+    Ok(signals)
 }
 
 /// Passes on the leads and ends the connections while the logs still run, so that the requests

@@ -6,7 +6,7 @@
 use quorate_core::NodeId;
 
 use super::order::Checked;
-use super::{Catalog, Log, LogId, LogSpec, Order};
+use super::{Catalog, HostState, Log, LogId, LogSpec, Order};
 
 impl Log {
     /// Returns the name of a log while it is restored to replace the log `name`.
@@ -25,6 +25,38 @@ impl Log {
 }
 
 impl Catalog {
+    /// Checks that the silent hosts of a log are no majority. If they are only cut off, they would
+    /// go on acknowledging writes after the log was replaced.
+    ///
+    /// A drain is the operator's word that a silent host is dead. A log with one copy is not protected.
+    ///
+    /// # Errors
+    /// The silent hosts, and what to do about them.
+    #[doc(hidden)]
+    pub fn check_replaceable(
+        &self,
+        log: &Log,
+        is_heard: impl Fn(NodeId) -> bool,
+    ) -> Result<(), String> {
+        let may_run =
+            |host: &&NodeId| !is_heard(**host) && self.state_of(**host) == HostState::Active;
+        for hosts in [&log.hosts, self.next_hosts(log)] {
+            let silent: Vec<_> = hosts
+                .iter()
+                .filter(may_run)
+                .map(ToString::to_string)
+                .collect();
+            if hosts.len() > 1 && 2 * silent.len() > hosts.len() {
+                return Err(format!(
+                    "hosts {} are silent, and may still take writes for the former log: start them, \
+                     or drain those that are dead",
+                    silent.join(" ")
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the order with which the restorer drops a log whose backup it no longer has.
     pub(crate) const fn order_to_cancel(&self, id: LogId) -> Order {
         if self.is_upgraded {

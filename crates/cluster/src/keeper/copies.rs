@@ -333,7 +333,8 @@ impl Keeper {
         };
         match heirs.find(|it| it.0 != own && is_unknown(it)) {
             Some((heir, _)) => SoleVoter::Unknown(format!(
-                "it waits for host {heir}, which may have taken the log over"
+                "it waits for host {heir}, which may have taken the log over: start that host, or \
+                 rescue the log"
             )),
             None => SoleVoter::Present,
         }

@@ -162,7 +162,7 @@ impl Keeper {
         tracker: &mut Tracker,
     ) -> Progress {
         let now = self.now();
-        let lead = self.describe_lead(id, state, tracker);
+        let lead = self.describe_lead(state, tracker);
         let leader = match &lead {
             Some(lead) => lead
                 .committed
@@ -188,19 +188,27 @@ impl Keeper {
             serves: works,
             applies: works && (tracker.up_to_date_at.is_some() || state.is_exhausted),
             lead,
+            voters: self.voters_to_report(id, state),
         }
     }
 
     /// Returns what a copy tells the others about its lead, if it has one.
-    fn describe_lead(&self, id: CopyId, state: &LogState, tracker: &mut Tracker) -> Option<Lead> {
+    fn describe_lead(&self, state: &LogState, tracker: &mut Tracker) -> Option<Lead> {
         let status = state.status;
         let waits = state.leads() && status.committed < status.last;
         let waited = tracker
             .committing
             .note(self.now(), waits.then_some(status.committed));
-        if !state.leads() {
-            return None;
-        }
+        state.leads().then(|| Lead {
+            epoch: status.epoch,
+            committed: tracker.commit_index(state).map(CommitIndex),
+            is_blocked: waited >= STALL,
+        })
+    }
+
+    /// Returns the voters that a copy knows, unless they are the hosts in the catalog.
+    fn voters_to_report(&self, id: CopyId, state: &LogState) -> Vec<Vec<NodeId>> {
+        let status = state.status;
         let members = &state.configuration;
         let is_in_place = self.catalog.log_of(id).is_some_and(|log| {
             log.change.is_none() && log.leaving.is_empty() && status.configured <= log.settled
@@ -210,12 +218,7 @@ impl Keeper {
             voters.push(members.voters());
             voters.extend(members.is_joint().then(|| members.outgoing().to_vec()));
         }
-        Some(Lead {
-            epoch: status.epoch,
-            committed: tracker.commit_index(state).map(CommitIndex),
-            is_blocked: waited >= STALL,
-            voters,
-        })
+        voters
     }
 
     /// Returns what a copy that does not lead knows about its leader.

@@ -231,7 +231,14 @@ impl Case<'_> {
 
     fn named(&self) -> Need {
         let (wanted, log) = (&self.log.wanted_hosts, self.log);
-        let is_fit = |host: &NodeId| log.hosts.contains(host) || self.view.can_take(*host, log);
+        let is_heard = |host: &NodeId| self.view.heard.report(*host).is_some();
+        // The leader gives up no working copy while a silent one stays.
+        let costs_a_copy = wanted.iter().filter(|host| is_heard(host)).count()
+            < log.hosts.iter().filter(|host| is_heard(host)).count();
+        let is_fit = |host: &NodeId| {
+            let may_stay = is_heard(host) || !costs_a_copy;
+            (log.hosts.contains(host) && may_stay) || self.view.can_take(*host, log)
+        };
         match wanted.iter().find(|host| !is_fit(host)) {
             _ if wanted.is_empty() => Need::Nothing,
             Some(host) => {

@@ -56,6 +56,9 @@ impl StuckRestores {
 
 /// Returns `true` if a log that begins from a backup, and needs no move at present, may serve.
 pub(super) fn may_release(view: &View<'_>, id: LogId, log: &Log) -> bool {
+    if view.check_replacement(log).is_err() {
+        return false;
+    }
     let copy = CopyId::new(id, log.birth);
     let has_majority = 2 * view.live(copy, log) > log.hosts.len().max(log.copies.into());
     // The former log is deleted for this one, so each copy has to show that it works. A silent host

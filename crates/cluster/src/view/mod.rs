@@ -287,6 +287,15 @@ impl<'a> View<'a> {
             || all.all(|host| is_empty(&host) || is_stranded(*host))
     }
 
+    /// Checks that the log which this one is to replace cannot go on unheard.
+    pub(crate) fn check_replacement(&self, log: &Log) -> Result<(), String> {
+        let former = log.replaces.and_then(|id| self.catalog.logs.get(&id));
+        let is_heard = |host| self.heard.report(host).is_some();
+        former.map_or(Ok(()), |former| {
+            self.catalog.check_replaceable(former, is_heard)
+        })
+    }
+
     /// Returns the next copies of a log, if an operator has put them on a majority of its hosts, and
     /// on all that run. Each is to begin from a backup.
     pub(crate) fn replacement(&self, copy: CopyId, log: &Log) -> Option<CopyId> {

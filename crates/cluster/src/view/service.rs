@@ -45,10 +45,20 @@ impl View<'_> {
     }
 
     /// Returns the voters of a log, and during a joint change also the former ones. A write needs
-    /// enough of each list. Around a move, only the leader knows them.
+    /// enough of each list. Around a move, only the copies know them: the leader, or else the voter
+    /// with the latest configuration.
     pub(super) fn voters(&self, copy: CopyId, log: &Log) -> Vec<Vec<NodeId>> {
-        match self.lead(copy, log) {
-            Some((_, Some(lead))) if !lead.voters.is_empty() => lead.voters.clone(),
+        let witness = match self.lead(copy, log) {
+            Some((leader, _)) => self.heard.copy(leader, copy),
+            None => log
+                .hosts
+                .iter()
+                .filter_map(|host| self.heard.copy(*host, copy))
+                .filter(|report| report.stores() && report.votes_at > log.settled)
+                .max_by_key(|report| report.votes_at),
+        };
+        match witness.and_then(|report| report.progress.as_ref()) {
+            Some(progress) if !progress.voters.is_empty() => progress.voters.clone(),
             _ => vec![log.hosts.clone()],
         }
     }
@@ -62,7 +72,9 @@ impl View<'_> {
         log: &Log,
         copies: &[CopyHealth],
     ) -> Option<Outage> {
-        if log.is_restoring {
+        if let Err(why) = self.check_replacement(log) {
+            return Some(Outage::new(why));
+        } else if log.is_restoring {
             let why = "it begins from a backup, and serves once a majority of its hosts has that";
             return Some(Outage::new(why));
         } else if log.history.is_none() {
@@ -101,6 +113,8 @@ impl View<'_> {
             let report = self.heard.copy(**host, copy);
             report.is_some_and(|report| report.condition == Condition::CatchingUp)
         };
+        let is_silent_newcomer =
+            |host: &&NodeId| !log.hosts.contains(host) && self.heard.report(**host).is_none();
         self.voters(copy, log).iter().find_map(|voters| {
             let needed = needed(log.policy.write_ack, voters.len());
             let present = voters.iter().filter(follows).count();
@@ -121,6 +135,11 @@ impl View<'_> {
             if needs_rescue {
                 why += ". Too many copies have lost data to catch up: if that stays so, \
                         rescue the log";
+            } else if let Some(host) = voters.iter().find(is_silent_newcomer) {
+                why = format!(
+                    "{why}. Host {host} has got a vote in a move, and is silent: start it, or \
+                     rescue the log"
+                );
             }
             Some(Outage { why, needs_rescue })
         })

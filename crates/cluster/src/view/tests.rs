@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::{Configuration, Epoch, Timestamp};
+use quorate_core::{Configuration, Epoch, Position, Timestamp};
 
 use super::*;
 use crate::planner::Planner;
@@ -33,6 +33,7 @@ fn live(leads: bool) -> CopyReport {
         serves: true,
         applies: true,
         lead: leads.then(Lead::default),
+        voters: Vec::new(),
     };
     CopyReport {
         condition: Condition::Whole,
@@ -256,10 +257,7 @@ fn a_log_serves_by_the_voters_that_its_leader_names() {
         (vec![ids(&[1, 2, 4])], true),
         (vec![ids(&[1, 2, 4]), ids(&[1, 2, 3])], false),
     ] {
-        bench.progress(1, COPY).lead = Some(Lead {
-            voters,
-            ..Lead::default()
-        });
+        bench.progress(1, COPY).voters = voters;
         assert_eq!(bench.health().logs[0].serves, serves);
     }
 }
@@ -294,4 +292,51 @@ fn a_host_may_stop_only_if_enough_live_copies_stay_and_hear_each_other() {
         assert!(refusal.contains(reason), "{refusal}");
         assert_eq!(health.ok_to_stop(NodeId(4)), Ok(()));
     }
+}
+
+#[test]
+fn a_log_without_a_leader_names_the_silent_host_that_a_move_has_given_a_vote() {
+    let mut bench = Bench::new(&[1]);
+    bench.reports.remove(&4);
+    let follower = CopyReport {
+        votes_at: Position(5),
+        ..live(false)
+    };
+    bench.report(1).copies.insert(COPY, follower);
+    bench.progress(1, COPY).voters = vec![ids(&[1, 4])];
+    let health = bench.health().to_string();
+    assert!(health.contains("Host 4 has got a vote"), "{health}");
+}
+
+#[test]
+fn a_move_that_keeps_a_silent_host_waits_only_if_it_would_cost_a_working_copy() {
+    for (hosts, waits) in [(&[1, 3][..], true), (&[1, 3, 4], false)] {
+        let mut bench = Bench::new(&[1, 2, 3]);
+        bench.reports.remove(&3);
+        bench.order(Order::Move(COPY.log, ids(hosts)));
+        assert_eq!(bench.run(10).is_empty(), waits, "{hosts:?}");
+    }
+}
+
+#[test]
+fn a_log_is_not_replaced_while_silent_hosts_may_go_on_with_it() {
+    let mut bench = Bench::new(&[3, 4, 5]);
+    bench.run(1);
+    bench.reports.retain(|host, _| *host < 4);
+    bench.run(4);
+    bench.order(Order::CreateReplacement {
+        former: COPY.log,
+        spec: LogSpec::default().copies(1),
+        restorer: NodeId(1),
+    });
+    let new = CopyId::new(LogId::new(2), 0);
+    bench.order(Order::Born(new, 8));
+    bench.report(1).copies.insert(new, live(true));
+    bench.run(400);
+    let health = bench.health().to_string();
+    assert!(health.contains("hosts 4 5 are silent"), "{health}");
+
+    bench.order(Order::Host(NodeId(5), HostState::Draining));
+    bench.run(2);
+    assert_eq!(bench.catalog.find("a").map(|(id, _)| id), Some(new.log));
 }

@@ -164,8 +164,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
-    /// being replaced already, or if some host may run an older program. Otherwise as
-    /// [`Self::restore`] and [`Self::drop`].
+    /// being replaced already, or if some host may run an older program. It is also refused while
+    /// a majority of the log's hosts is silent and not drained, because those may still take
+    /// writes. Otherwise as [`Self::restore`] and [`Self::drop`].
     pub async fn restore_replacing<S: Queryable>(
         &self,
         name: &str,
@@ -177,12 +178,27 @@ impl Cluster {
         };
         self.check_kind::<S>(&log)?;
         self.until_upgraded().await?;
+        self.check_replaceable(&log)
+            .await
+            .map_err(ClusterError::Refused)?;
         let name = Log::name_of_replacement(name);
         let client = self
             .restore_as(&name, Some(former), spec, path.into())
             .await?;
         self.until_drops_are_known().await?;
-        Ok(client)
+        // Hosts that were cut off at the last moment were not silent yet for the planner.
+        match self.check_replaceable(&log).await {
+            Ok(()) => Ok(client),
+            Err(why) => Err(ClusterError::TimedOut(format!(
+                "the log is replaced, but {why}"
+            ))),
+        }
+    }
+
+    async fn check_replaceable(&self, log: &Log) -> Result<(), String> {
+        let hosts = self.health().await.hosts;
+        let is_heard = |id| hosts.iter().any(|host| host.id == id && host.is_heard);
+        self.catalog().check_replaceable(log, is_heard)
     }
 
     /// Restores a log that has this name until it replaces the `former` one.

@@ -319,6 +319,18 @@ impl World<'_> {
     fn check_restores(&mut self, former: &Catalog, truth: &Catalog) -> Verdict {
         self.cluster_mut().restores.note_catalog(truth);
         let cluster = self.cluster();
+        let released = former
+            .all_logs()
+            .filter(|(id, _)| truth.logs.get(id).is_some_and(|log| !log.is_restoring));
+        for log in released.filter_map(|(_, log)| former.logs.get(&log.replaces?)) {
+            let unheard = log.hosts.iter().filter(|host| {
+                former.state_of(**host) == HostState::Active
+                    && !self.is_recent(cluster.places[index(**host)].ran)
+            });
+            let holds = log.hosts.len() == 1 || 2 * unheard.count() <= log.hosts.len();
+            let invariant = "a replaced log has no silent majority (G13)";
+            ensure(holds, invariant, || format!("{log:?}"))?;
+        }
         let was_live = |host, copy| self.was_live(host, cluster.indexes[&copy]);
         for event in cluster.restores.check_names(former, truth, was_live)? {
             self.trace.mark(event);

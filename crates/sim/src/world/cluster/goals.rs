@@ -156,7 +156,11 @@ impl World<'_> {
     fn is_stuck(&self) -> bool {
         let (voters, hosts) = (self.voters(), self.cluster().truth.members());
         let dead = hosts.filter(|it| self.cluster().places[index(it.0)].is_dead);
-        let holders = dead.filter(|it| voters.contains(&it.0) || self.load_of(it.0) > 0);
+        let holders = dead.filter(|(host, _)| {
+            let mut logs = self.cluster().truth.all_logs();
+            voters.contains(host)
+                || logs.any(|(_, log)| log.hosts.contains(host) || log.leaving.contains(host))
+        });
         self.is_stranded(0) || holders.count() > 1
     }
 

@@ -77,7 +77,7 @@ pub(super) enum Cue {
     /// A host has no copy of a log that has three. The link between the two others was cut too
     /// shortly before for a leader to notice.
     Drained(NodeId, Option<[NodeId; 2]>),
-    /// A host has used up the reserve of its journal, unless clients write too little for that.
+    /// Writes until a host has used up the reserve of its journal, unless that takes too long.
     Exhausted(NodeId),
     /// No copy that takes no entries stays on a host, if another one could have it.
     Relieved(NodeId),
@@ -262,12 +262,7 @@ impl World<'_> {
             }
             Cue::StopAfterMove(log, hosts) => return Ok(self.stop_after_move(*log, hosts)),
             Cue::Drained(host, ends) => return Ok(self.check_drained(*host, *ends)),
-            Cue::Exhausted(host) if self.exhausted(*host).next().is_some() => {
-                self.trace.mark("a copy took no entries for lack of room");
-            }
-            Cue::Exhausted(_) if self.script().began.after(HEALING / 2) > now => {
-                return Ok(Err(String::new()));
-            }
+            Cue::Exhausted(host) => return self.exhaust(*host),
             Cue::Relieved(host) => return Ok(self.check_relieved(*host)),
             Cue::Unhealthy => self.check_healths(false)?,
             Cue::FewMoves(before) => self.check_moves(before)?,
@@ -283,7 +278,6 @@ impl World<'_> {
                 }
             }
             Cue::PlannedStop(stop) => return stop.take(self),
-            Cue::Exhausted(_) => {}
         }
         self.script().note_calm(cue, now);
         Ok(Ok(()))
@@ -385,6 +379,21 @@ impl World<'_> {
             .filter(|(_, it)| it.copies == 3 && it.hosts.contains(&host));
         logs.next()
             .map_or(Ok(()), |it| Err(format!("host {host} keeps {it:?}")))
+    }
+
+    fn exhaust(&mut self, host: NodeId) -> Taken {
+        if self.exhausted(host).next().is_some() {
+            self.trace.mark("a copy took no entries for lack of room");
+        } else if self.script().began.after(HEALING / 4) > self.now {
+            // Leaders refuse the commands of clients by now, but still take this entry.
+            for log in 1..self.logs.len() {
+                if let Some(leader) = self.leader_of(log).filter(|at| self.is_served(*at)) {
+                    self.touch(leader, Awaited::Nothing)?;
+                }
+            }
+            return Ok(Err(String::new()));
+        }
+        Ok(Ok(()))
     }
 
     /// Returns the copies of a host that take no entries for lack of room.
