@@ -506,7 +506,7 @@ mod tests {
             }
             count += 1;
         }
-        assert_eq!(count, 46);
+        assert_eq!(count, 48);
     }
 
     #[test]
