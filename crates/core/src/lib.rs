@@ -80,6 +80,7 @@ mod codec;
 mod configuration;
 mod disk_state;
 mod durability;
+mod error_kind;
 mod fields;
 mod founders;
 mod id;
@@ -112,6 +113,7 @@ pub use codec::{
 pub use configuration::{AutoPromotion, Change, ChangeError, Configuration, Member, VotingRole};
 pub use disk_state::{DiskState, Restorer};
 pub use durability::{Durability, UnknownDurability};
+pub use error_kind::ErrorKind;
 pub use founders::{Founders, FoundersError, KnownMembers};
 pub use id::{
     ClusterId, Epoch, Incarnation, Life, Mark, NodeId, Position, Serial, SessionId, Ticket,

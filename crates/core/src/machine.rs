@@ -1,6 +1,7 @@
 //! The state machine that users write.
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::disk_state::DiskState;
+use crate::disk_state::{DiskState, Restorer};
+use crate::typed::encoding::marked_cbor;
 use crate::{Batch, EncodingError, Position, RequestError, Timestamp};
 
 /// A deterministic state machine. The same commands in the same order give the same state and the same replies.
@@ -26,6 +28,10 @@ pub trait StateMachine: Sized + Send + 'static {
     type Reply: Clone + Debug + Serialize + DeserializeOwned + Send + 'static;
     /// Snapshot of the state, independent of the machine.
     type Snapshot: SnapshotSource;
+
+    /// `false` if [`Self::restore`] also reads the bytes of a snapshot in other chunks.
+    #[doc(hidden)]
+    const NEEDS_ITS_CHUNKS: bool = true;
 
     /// Applies one command. It cannot fail: an invalid command gets a reply that says so.
     ///
@@ -101,6 +107,18 @@ pub trait StateMachine: Sized + Send + 'static {
     #[doc(hidden)]
     fn stored_reply(reply: &Self::Reply) -> Vec<u8> {
         postcard::to_extend(reply, Vec::new()).unwrap_or_default()
+    }
+
+    /// Decodes a reply from the table of sessions.
+    #[doc(hidden)]
+    fn read_stored_reply(&self, stored: &[u8]) -> Option<Self::Reply> {
+        marked_cbor(stored).or_else(|| postcard::from_bytes(stored).ok())
+    }
+
+    /// Returns [`Self::restore`], or its substitute if the type alone does not tell the machine.
+    #[doc(hidden)]
+    fn snapshot_reader(&self) -> Restorer<Self> {
+        Arc::new(Self::restore)
     }
 
     /// Returns the latest version of the command format that this machine can apply. The default is 1.

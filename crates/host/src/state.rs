@@ -1,7 +1,5 @@
 //! Loading of the state at a start.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use quorate_core::{
     Epoch, MalformedSnapshot, Position, ReplicatedLog, Restored, Restorer, SnapshotMeta,
@@ -46,13 +44,14 @@ impl<D: Disk> Store<D> {
     ) -> Result<LoadedState<D, S>, RecoveryError> {
         let on_disk = machine.disk_state().map(|disk| disk.restorer());
         let in_memory = on_disk.is_none();
+        let restore = machine.snapshot_reader();
         let mut loaded = None;
         let (disk, chunk_bytes) = (self.disk.clone(), self.settings.chunk_bytes);
         let opened = if in_memory {
             SnapshotStore::open_with(disk, self.owner, chunk_bytes, |store, newest| {
                 // What is left of a damaged snapshot is freed before the next one is loaded.
                 loaded = None;
-                loaded = Some(load(store, *newest, &S::restore)?);
+                loaded = Some(load(store, *newest, &*restore)?);
                 Ok(())
             })
         } else {
@@ -74,7 +73,7 @@ impl<D: Disk> Store<D> {
         };
         Ok(LoadedState {
             restored,
-            restore: on_disk.unwrap_or_else(|| Arc::new(S::restore)),
+            restore: on_disk.unwrap_or(restore),
             in_memory,
             snapshots,
             unread: failed_read(&found.corrupt),

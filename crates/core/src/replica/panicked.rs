@@ -94,7 +94,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return false;
         }
         let mut chunks = core::iter::from_fn(|| initial.next_chunk(CHUNK_BYTES));
-        let Ok(mut machine) = S::restore(&mut chunks) else {
+        let Ok(mut machine) = self.state.machine.snapshot_reader()(&mut chunks) else {
             return false;
         };
         self.panics.initial = Some(machine.snapshot());

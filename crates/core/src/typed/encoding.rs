@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use super::fingerprint::Fingerprint;
 
 /// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
-const CBOR: &[u8; 8] = b"\xff\xff\xff\xff\xffQRC";
+pub(super) const CBOR: &[u8; 8] = b"\xff\xff\xff\xff\xffQRC";
 /// Marker before the version to which a log entry switches.
 const SWITCH: &[u8; 8] = b"\xff\xff\xff\xff\xffQRS";
 
@@ -87,7 +87,37 @@ impl Encoding {
         postcard.or_else(|_| Self::Cbor.encode(value))
     }
 
-    fn error<T>(self, cause: &str) -> EncodingError {
+    /// Returns the log entry that switches a typed machine to `version`.
+    #[doc(hidden)]
+    pub fn switch_to(version: u16) -> Bytes {
+        switch_to(version)
+    }
+
+    /// Checks that `read`, which was decoded from the encoding of `value`, is that value.
+    pub(super) fn check<T: Serialize>(
+        self,
+        value: &T,
+        read: Result<T, String>,
+    ) -> Result<(), String> {
+        let is_equal = match self {
+            Self::Cbor => is_same(value, &read?),
+            Self::Postcard => {
+                let written = Fingerprint::of::<false, T>(value);
+                // The next field takes the place of a skipped one, and may even fit there.
+                if let Some(field) = written.skipped
+                    && !read.as_ref().is_ok_and(|read| is_same(value, read))
+                {
+                    return Err(format!("the field `{field}` is left out"));
+                }
+                // Only variants are compared, because a `Deserialize` that corrects values has
+                // always worked.
+                Fingerprint::of::<false, T>(&read?).hash == written.hash
+            }
+        };
+        is_equal.then_some(()).ok_or_else(|| CHANGED.into())
+    }
+
+    pub(super) fn error<T>(self, cause: &str) -> EncodingError {
         let name = core::any::type_name::<T>();
         EncodingError(match self {
             Self::Postcard => format!(
@@ -111,17 +141,7 @@ fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8
         Ok(short) => short.to_vec(),
         Err(_) => postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?,
     };
-    let (written, read) = (Fingerprint::of::<false, T>(value), from_postcard(&bytes));
-    // The next field takes the place of a skipped one, and may even fit there.
-    if let Some(field) = written.skipped
-        && !read.as_ref().is_ok_and(|read| is_same(value, read))
-    {
-        return Err(format!("the field `{field}` is left out"));
-    }
-    // Only variants are compared, because a `Deserialize` that corrects values has always worked.
-    if Fingerprint::of::<false, T>(&read?).hash != written.hash {
-        return Err(CHANGED.into());
-    }
+    Encoding::Postcard.check(value, from_postcard(&bytes))?;
     if marked_cbor::<T>(&bytes).is_some() || switch_in(&bytes).is_some() {
         return Err("its first bytes equal a marker of Quorate".into());
     }
@@ -130,8 +150,8 @@ fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8
 
 fn checked_cbor<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
     let bytes = to_cbor(value)?;
-    let is_same = is_same(value, &from_cbor(&bytes[CBOR.len()..])?);
-    is_same.then_some(bytes).ok_or_else(|| CHANGED.into())
+    Encoding::Cbor.check(value, from_cbor(&bytes[CBOR.len()..]))?;
+    Ok(bytes)
 }
 
 fn is_same<T: Serialize>(one: &T, other: &T) -> bool {

@@ -1,10 +1,12 @@
 //! State machines whose commands have a type, and whose state is serialized as a whole.
 
+mod chunks;
 pub(crate) mod encoding;
 mod fingerprint;
 mod serialized;
 
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -13,6 +15,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
 pub use self::serialized::Serialized;
 use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
@@ -24,9 +27,11 @@ use crate::{Position, RequestError, Timestamp};
 /// A node proposes a command with `Node::execute`. Like any state machine, this one must not read clocks or random numbers.
 /// Use `BTreeMap` instead of `HashMap`, whose order differs from member to member.
 ///
-/// A snapshot clones the state. Another thread serializes the clone, and decodes it again as a check. That suits a state of up
-/// to some ten megabytes. For others, implement [`StateMachine`], with [`Encoding::encode`] and [`decode_command`] for the
-/// commands.
+/// A snapshot clones the state, and the log waits meanwhile. So give a large state a cheap clone,
+/// with `Arc` or a persistent map. Another thread encodes the clone in chunks, and decodes them again
+/// as a check, which needs as much memory again as the state. [`upgrade`](Self::upgrade) and
+/// [`downgrade`](Self::downgrade) also need all bytes in one piece. To avoid all that, implement
+/// [`StateMachine`], with [`Encoding::encode`] and [`decode_command`] for the commands.
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -156,6 +161,8 @@ impl<T: TypedStateMachine> StateMachine for T {
     type Reply = T::Reply;
     type Snapshot = Serialized<T>;
 
+    const NEEDS_ITS_CHUNKS: bool = false;
+
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> T::Reply {
         match decode_command(command) {
             Some(command) => TypedStateMachine::apply(self, at, command),
@@ -227,14 +234,15 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 
     fn restore(chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
-        let (version, state) = Serialized::<T>::read(chunks)?;
+        let mut reader = Reader::new(chunks);
+        let version = reader.version().ok_or(MalformedSnapshot("no version"))?;
         match version.cmp(&T::VERSION) {
-            Ordering::Equal => {
-                decode_command(&state).ok_or(MalformedSnapshot("not a state of this type"))
-            }
-            Ordering::Less => T::upgrade(version, &state),
+            Ordering::Equal => reader
+                .decode(T::ENCODING)
+                .map_err(|_| MalformedSnapshot("not a state of this type")),
+            Ordering::Less => T::upgrade(version, reader.rest()),
             Ordering::Greater => {
-                T::upgrade(version, &state).map_err(|_| MalformedSnapshot::LATER_VERSION)
+                T::upgrade(version, reader.rest()).map_err(|_| MalformedSnapshot::LATER_VERSION)
             }
         }
     }
@@ -258,15 +266,35 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 }
 
-/// Encodes a state in the form of the version in force, and checks that a start can read it.
-fn encode_state<T: TypedStateMachine>(state: &T) -> Result<Vec<u8>, EncodingError> {
-    let version = state.version_in_force();
+/// Encodes a state of the present version, and checks that a start can read it.
+fn encode_checked<T: TypedStateMachine>(state: &T) -> Result<Chunks, String> {
+    /// Size up to which the chunks are kept during the check, in bytes. A larger state is encoded
+    /// twice, so that its bytes and its decoded copy need memory only in turn.
+    const KEPT_BYTES_MAX: usize = 16 << 20;
+
+    let encode = || chunks::encode(T::ENCODING, T::VERSION, state);
+    let chunks = encode()?;
+    let kept = (chunks.len() <= KEPT_BYTES_MAX / chunks::CHUNK_BYTES).then(|| chunks.clone());
+    let read = {
+        let mut chunks = chunks.into_iter();
+        let mut reader = Reader::new(&mut chunks);
+        reader.version();
+        reader.decode(T::ENCODING)
+    };
+    T::ENCODING.check(state, read)?;
+    kept.map_or_else(encode, Ok)
+}
+
+/// Encodes a state in the form of the `version` in force, and checks that a start can read it.
+fn encode_state<T: TypedStateMachine>(version: u16, state: &T) -> Result<Chunks, EncodingError> {
     if version == T::VERSION {
-        return T::ENCODING.encode(state);
+        return encode_checked(state).map_err(|cause| T::ENCODING.error::<T>(&cause));
     }
     let former = state.downgrade()?;
     let why = match T::upgrade(version, &former).map(|read| read.version_in_force()) {
-        Ok(read) if read == version => return Ok(former),
+        Ok(read) if read == version => {
+            return Ok([version.to_le_bytes().to_vec().into(), former.into()].into());
+        }
         Ok(read) => format!("the result has version {read} in force"),
         Err(error) => format!("{error}"),
     };

@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::EncodingError;
+use super::chunks::{self, Chunks};
+use super::{Encoding, EncodingError};
 use crate::{MalformedSnapshot, SnapshotSource};
 
-/// Function that encodes a state.
-type Encode<T> = fn(&T) -> Result<Vec<u8>, EncodingError>;
+/// Function that encodes a state behind its version.
+type Encode<T> = fn(u16, &T) -> Result<Chunks, EncodingError>;
 
 /// Snapshot of a state that is serialized as a whole, by the thread that writes it to disk.
 ///
@@ -19,14 +20,14 @@ pub struct Serialized<T> {
     version: u16,
     state: Option<T>,
     encode: Encode<T>,
-    rest: Bytes,
+    rest: Chunks,
 }
 
 impl<T: Serialize> Serialized<T> {
     /// Creates a snapshot of `state`, whose type has this version. postcard encodes it.
     pub const fn new(version: u16, state: T) -> Self {
-        Self::encoded_by(version, state, |state| {
-            let encoded = postcard::to_extend(state, Vec::new());
+        Self::encoded_by(version, state, |version, state| {
+            let encoded = chunks::encode(Encoding::Postcard, version, state);
             encoded.map_err(|error| EncodingError::new(alloc::format!("postcard: {error}")))
         })
     }
@@ -36,7 +37,7 @@ impl<T: Serialize> Serialized<T> {
             version,
             state: Some(state),
             encode,
-            rest: Bytes::new(),
+            rest: Chunks::new(),
         }
     }
 
@@ -59,9 +60,8 @@ impl<T: Serialize> Serialized<T> {
 impl<T: Serialize + Send + 'static> SnapshotSource for Serialized<T> {
     fn prepare(&mut self) -> Result<(), EncodingError> {
         if let Some(state) = &self.state {
-            let mut whole = (self.encode)(state)?;
-            whole.splice(..0, self.version.to_le_bytes());
-            (self.state, self.rest) = (None, whole.into());
+            self.rest = (self.encode)(self.version, state)?;
+            self.state = None;
         }
         Ok(())
     }
@@ -70,7 +70,6 @@ impl<T: Serialize + Send + 'static> SnapshotSource for Serialized<T> {
         if let Err(error) = self.prepare() {
             panic!("the state cannot be stored: {error}");
         }
-        let length = self.rest.len().min(bytes_max);
-        Some(self.rest.split_to(length)).filter(|chunk| !chunk.is_empty())
+        Some(chunks::take(&mut self.rest, bytes_max)).filter(|chunk| !chunk.is_empty())
     }
 }

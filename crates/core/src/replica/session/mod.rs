@@ -7,12 +7,10 @@
 pub(crate) mod table;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 
 use self::table::Admission;
 use super::event::{Clock, Effect, Effects};
 use super::{Replica, RequestError};
-use crate::typed::encoding::marked_cbor;
 use crate::{
     ApplyContext, Position, ReplicatedLog, SessionCall, SessionError, SessionId, StateMachine,
     Ticket,
@@ -58,7 +56,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         let sessions = &self.state.bookkeeping.sessions;
         match sessions.known(session, sequence)? {
-            Admission::Seen(at, reply) => Some((at, read(&reply)?)),
+            Admission::Seen(at, reply) => Some((at, self.state.machine.read_stored_reply(&reply)?)),
             Admission::Fresh | Admission::Refused(_) => None,
         }
     }
@@ -116,10 +114,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                         sessions.keep(session, sequence, at.position, stored);
                         return Outcome::Reply(at.position, reply);
                     }
-                    Admission::Seen(first, reply) => match read(&reply) {
-                        Some(reply) => Outcome::Reply(first, reply),
-                        None => failed(SessionError::Forgotten),
-                    },
+                    Admission::Seen(first, reply) => {
+                        match self.state.machine.read_stored_reply(&reply) {
+                            Some(reply) => Outcome::Reply(first, reply),
+                            None => failed(SessionError::Forgotten),
+                        }
+                    }
                     Admission::Refused(error) => failed(error),
                 };
                 self.state.bookkeeping.skipped.insert(at.position, 1);
@@ -129,9 +129,4 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             None => failed(SessionError::Expired),
         }
     }
-}
-
-/// Decodes a reply from the table.
-fn read<R: DeserializeOwned>(reply: &[u8]) -> Option<R> {
-    marked_cbor(reply).or_else(|| postcard::from_bytes(reply).ok())
 }
