@@ -64,6 +64,7 @@
 mod accept;
 mod active_connections;
 mod addresses;
+mod calls;
 mod channel;
 #[cfg(feature = "tls")]
 mod client_tls;
@@ -114,6 +115,8 @@ pub use self::{
     events::TransportEvent as Event, faults::TrafficDirection as Direction,
     peer_verifier::PeerRefused as Denial, peer_verifier::PeerVerifier as Doorkeeper,
 };
+#[doc(hidden)]
+pub use calls::{Caller, ChannelDialler, IncomingCall};
 pub use channel::{ChannelReader, ChannelWriter, channel};
 #[cfg(feature = "tls")]
 pub use client_tls::ClientTls;

@@ -2,6 +2,7 @@
 //!
 //! A connection for [`PortUser::Logs`] begins with eight bytes that say so, before TLS and the
 //! handshake. One for [`PortUser::Node`] has no such bytes, so its other end may be any transport.
+//! Other eight bytes begin a channel on which one host calls another.
 
 use std::fmt;
 use std::io::{self, Cursor};
@@ -15,6 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::accept::{ACCEPT_PAUSE, PendingHandshakes};
+use crate::calls::IncomingCall;
 use crate::names::Resolver;
 use crate::network::Listener;
 use crate::sync::lock;
@@ -23,6 +25,9 @@ use crate::{BindError, Faults, PeerVerifier, Sink, Transport, TransportConfig};
 
 /// First bytes of a connection for [`PortUser::Logs`]. Neither a handshake nor TLS begins with `L`.
 const MARK_LOGS: [u8; 8] = *b"LOGS\0\0\0\x01";
+
+/// First bytes of a channel for calls.
+pub(crate) const MARK_CALLS: [u8; 8] = *b"LOGCALL\x01";
 
 type Dialling = Pin<Box<dyn Future<Output = io::Result<Wire>> + Send>>;
 
@@ -74,6 +79,7 @@ struct Shared {
     faults: Arc<Faults>,
     /// Queue to the present transport of each [`PortUser`].
     users: Mutex<[Option<mpsc::Sender<Wire>>; 2]>,
+    calls: Mutex<Option<mpsc::Sender<IncomingCall>>>,
     pending: Mutex<PendingHandshakes>,
     closed: CancellationToken,
     tasks: TaskTracker,
@@ -101,6 +107,7 @@ impl Port {
             dialer,
             faults: Arc::new(Faults::new(config.seed)),
             users: Mutex::default(),
+            calls: Mutex::default(),
             pending: Mutex::new(PendingHandshakes::new(config.handshakes_max)),
             closed: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -146,6 +153,14 @@ impl Port {
         self.shared.closed.cancel();
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
+    }
+
+    /// Returns the connections on which other hosts call. Until then, they are closed at once.
+    #[doc(hidden)]
+    pub fn calls(&self) -> mpsc::Receiver<IncomingCall> {
+        let (sender, calls) = mpsc::channel(self.shared.config.handshakes_max);
+        *lock(&self.shared.calls) = Some(sender);
+        calls
     }
 
     pub(crate) fn faults(&self) -> Arc<Faults> {
@@ -206,26 +221,32 @@ impl Shared {
         let (this, slot) = (Arc::clone(self), lock(&self.pending).enter(&self.closed));
         self.tasks.spawn(async move {
             let slot = slot;
-            let sorted = timeout(this.config.timing.handshake_timeout, user_of(wire));
-            if let Some(Ok(Ok((user, wire)))) = slot.pushed_out.run_until_cancelled(sorted).await
-                && let Some(transport) = &lock(&this.users)[user as usize]
-            {
-                // The peer dials again.
-                let _ = transport.try_send(wire);
-            }
+            let sorted = timeout(this.config.timing.handshake_timeout, this.sort(wire));
+            slot.pushed_out.run_until_cancelled(sorted).await;
         });
     }
-}
 
-async fn user_of(mut wire: Wire) -> io::Result<(PortUser, Wire)> {
-    let mut mark = [wire.read.read_u8().await?; 8];
-    if mark[0] != MARK_LOGS[0] {
-        wire.read = Box::new(Cursor::new([mark[0]]).chain(wire.read));
-        return Ok((PortUser::Node, wire));
+    /// Returns `None` if nobody takes the connection. The peer dials again then.
+    async fn sort(&self, mut wire: Wire) -> Option<()> {
+        let mut mark = [wire.read.read_u8().await.ok()?; 8];
+        let user = if mark[0] == MARK_LOGS[0] {
+            wire.read.read_exact(&mut mark[1..]).await.ok()?;
+            if mark == MARK_CALLS {
+                let call = IncomingCall {
+                    wire,
+                    #[cfg(feature = "tls")]
+                    network: self.config.network.clone(),
+                };
+                return lock(&self.calls).as_ref()?.try_send(call).ok();
+            }
+            (mark == MARK_LOGS).then_some(PortUser::Logs)?
+        } else {
+            wire.read = Box::new(Cursor::new([mark[0]]).chain(wire.read));
+            PortUser::Node
+        };
+        lock(&self.users)[user as usize]
+            .as_ref()?
+            .try_send(wire)
+            .ok()
     }
-    wire.read.read_exact(&mut mark[1..]).await?;
-    if mark != MARK_LOGS {
-        return Err(io::ErrorKind::InvalidData.into());
-    }
-    Ok((PortUser::Logs, wire))
 }

@@ -439,6 +439,15 @@ impl From<io::Error> for TlsFailure {
     }
 }
 
+impl From<TlsFailure> for io::Error {
+    fn from(failure: TlsFailure) -> Self {
+        match failure {
+            TlsFailure::Io(error) => reason(&error).map_or(error, Self::other),
+            TlsFailure::Reason(why) => Self::other(why),
+        }
+    }
+}
+
 /// Returns the reason if TLS caused the error.
 pub(crate) fn reason(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref().map(explain)
