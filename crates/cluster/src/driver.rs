@@ -78,6 +78,8 @@ pub struct LogState {
     pub hint: Option<u32>,
     /// Last log index that it has applied. Default: the commit index.
     pub applied: Position,
+    /// Version of its state machine that is in force. Default: 1.
+    pub version: u16,
     /// Time for which its event loop has been within the state machine. All else is that old.
     #[doc(hidden)]
     pub applying_for: Duration,
@@ -107,6 +109,7 @@ impl LogState {
             peers: Vec::new(),
             hint: None,
             applied: status.committed,
+            version: 1,
             applying_for: Duration::ZERO,
             snapshot_failure: None,
             state_failure: None,
@@ -213,12 +216,16 @@ pub enum Task {
     Promote,
     /// Commits an entry without effect.
     Touch,
+    /// Switches its state machine to this version.
+    Switch(u16),
 }
 
 /// Settings with which a copy is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Opening {
+    /// Name by which programs find the log.
+    pub name: String,
     /// Kind of its state machine. Empty for the catalog.
     pub kind: String,
     /// Its policy.

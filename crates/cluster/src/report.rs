@@ -8,6 +8,7 @@ use quorate_core::{Epoch, NodeId, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord};
+use crate::settings::Timing;
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +77,9 @@ pub(crate) struct Details {
     pub(crate) reuses_id: bool,
     /// Descriptions of the hosts that it refuses, or that refuse it.
     pub(crate) refusals: BTreeSet<String>,
+    /// Latest version of each kind of machine that the program has.
+    pub(crate) versions: BTreeMap<String, u16>,
+    pub(crate) timing: Option<Timing>,
 }
 
 /// Step of a planned stop.
@@ -165,6 +169,8 @@ pub(crate) struct Lead {
     pub(crate) committed: Option<CommitIndex>,
     /// `true` if it has entries to commit, and has long committed none.
     pub(crate) is_blocked: bool,
+    /// Version of the state machine that is in force in the log.
+    pub(crate) version: u16,
 }
 
 /// Commit index in a report. All compare as equal, so that a write is no news: news send a report
@@ -317,6 +323,7 @@ mod tests {
             epoch: Epoch::default(),
             committed: Some(CommitIndex(Position(9))),
             is_blocked: true,
+            version: 3,
         };
         let progress = Progress {
             pace: Pace::Stalled(Stall::CutOff(NodeId(7))),
@@ -335,9 +342,14 @@ mod tests {
             noted_stops: [NodeId(6)].into(),
             reuses_id: true,
             refusals: ["a".to_owned()].into(),
+            versions: [("k".to_owned(), 3)].into(),
+            timing: Some(Timing {
+                election_timeout: std::time::Duration::from_secs(2),
+                lease_drift_ppm: Some(8),
+            }),
         });
-        let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a";
-        let progress = b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x01\x01\x04";
+        let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08";
+        let progress = b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x01\x04";
         let bytes = [&older[..], details, progress].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);

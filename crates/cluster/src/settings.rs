@@ -1,9 +1,11 @@
 //! Settings of a keeper.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use quorate_core::NodeId;
+use serde::{Deserialize, Serialize};
 
 use crate::catalog::HostRecord;
 
@@ -40,6 +42,34 @@ pub struct Settings {
     /// `false` if a quorum of the catalog counts at once after a start, although it may consist of
     /// older copies. Default: `true`.
     pub listens: bool,
+    /// Latest version of each of the `kinds`.
+    pub versions: BTreeMap<String, u16>,
+    /// Timing of the logs, for comparing it between the hosts.
+    #[doc(hidden)]
+    pub timing: Option<Timing>,
+    /// `true` if no other cluster and no older directory can exist, so that the host listens for
+    /// neither. It also takes its turns more often.
+    #[doc(hidden)]
+    pub is_for_tests: bool,
+}
+
+/// Settings of the logs that have to be the same on all hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Timing {
+    /// Time without a leader after which a voter stands for election.
+    pub election_timeout: Duration,
+    /// Largest drift of the clocks, in parts per million. `None` without leases.
+    pub lease_drift_ppm: Option<u32>,
+}
+
+impl fmt::Display for Timing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "an election timeout of {:?} and ", self.election_timeout)?;
+        match self.lease_drift_ppm {
+            Some(drift) => write!(f, "leases for {drift} ppm"),
+            None => f.write_str("no leases"),
+        }
+    }
 }
 
 impl Settings {
@@ -57,6 +87,9 @@ impl Settings {
             replace_after: Duration::from_secs(300),
             is_embedded: false,
             listens: true,
+            versions: BTreeMap::new(),
+            timing: None,
+            is_for_tests: false,
         }
     }
 }

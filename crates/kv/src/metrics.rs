@@ -140,18 +140,10 @@ fn of_files(options: &Options, certificates: &InUse) -> String {
     let bytes: u64 = files
         .filter_map(|file| Some(file.metadata().ok()?.len()))
         .sum();
-    let name = "quorate_certificate_expiry_timestamp_seconds";
-    let mut text = format!(
+    let text = format!(
         "# HELP quorate_disk_used_bytes Size of the files in the data directory\n\
          # TYPE quorate_disk_used_bytes gauge\n\
-         quorate_disk_used_bytes {bytes}\n\
-         # HELP {name} First expiry among the certificates in use, in seconds since 1970\n\
-         # TYPE {name} gauge\n"
+         quorate_disk_used_bytes {bytes}\n"
     );
-    for (setting, expiry) in certificates.expiries() {
-        if let Some(expiry) = expiry {
-            let _ = writeln!(text, "{name}{{setting=\"{setting}\"}} {expiry}");
-        }
-    }
-    text
+    text + &quorate_node::certificate_metrics(&certificates.expiries())
 }

@@ -118,7 +118,7 @@ mod runtime;
 
 pub use builder::NodeBuilder;
 #[cfg(feature = "policy")]
-pub use cluster::{Cluster, ClusterConfig, ClusterEnd, ClusterError};
+pub use cluster::{Cluster, ClusterConfig, ClusterEnd, ClusterError, LogContext, TestCluster};
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
@@ -135,7 +135,8 @@ pub use log::session::{Session, SessionConfig};
 pub use log::status::{HealthStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
 pub use metrics::{
-    Verdicts, serve_metrics, serve_metrics_of_host, serve_metrics_of_logs, serve_metrics_with,
+    Verdicts, certificate_metrics, serve_metrics, serve_metrics_of_host, serve_metrics_of_logs,
+    serve_metrics_with,
 };
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
@@ -153,7 +154,8 @@ pub use quorate_host::{
 pub use quorate_journal::Keep;
 pub use remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use remote::{
-    Client, ClientConfig, ClientError, ClusterClient, PortConfig, Queryable, serve_clients,
+    Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, Queryable, Watch,
+    serve_clients,
 };
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;

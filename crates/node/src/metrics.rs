@@ -440,3 +440,19 @@ fn counters(status: &NodeStatus) -> [Metric; 3] {
         ),
     ]
 }
+
+/// Returns the metric for these settings with their first expiries, in seconds since 1970.
+#[doc(hidden)]
+pub fn certificate_metrics(expiries: &[(&str, Option<u64>)]) -> String {
+    let name = "quorate_certificate_expiry_timestamp_seconds";
+    let mut text = format!(
+        "# HELP {name} First expiry among the certificates in use, in seconds since 1970\n\
+         # TYPE {name} gauge\n"
+    );
+    for (setting, expiry) in expiries {
+        if let Some(expiry) = expiry {
+            let _ = writeln!(text, "{name}{{setting=\"{setting}\"}} {expiry}");
+        }
+    }
+    text
+}

@@ -1,20 +1,15 @@
-//! Replicates a ledger of accounts to three members in this process.
+//! A state machine with its own encoding and snapshots, on three hosts in this process.
 //!
-//! It stops the leader and starts it again. No acknowledged payment is lost, and none is made twice.
+//! The leader stops and starts again. No acknowledged payment is lost, and none is made twice.
 //!
 //! `cargo run --example embed`
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::path::Path;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate::{ApplyContext, ClusterId, Host, HostConfig, LogConfig, MalformedSnapshot, Node};
-use quorate::{NodeId, Raft, RaftConfig, ReadLevel, Session, SessionConfig};
-use quorate::{SnapshotSource, StateMachine};
-
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+use quorate::{ApplyContext, ClusterMachine, LogSpec, MalformedSnapshot};
+use quorate::{SnapshotSource, StateMachine, TestCluster};
 
 /// Accounts and their balances. A command is a line `pay <account> <amount>`.
 #[derive(Default)]
@@ -84,98 +79,40 @@ impl SnapshotSource for Lines {
     }
 }
 
-type Hosts = BTreeMap<NodeId, Host>;
+impl ClusterMachine for Ledger {
+    type Query = String;
+    type Answer = Option<u64>;
 
-/// Starts a host from its directory, new or not, and returns its member of the log.
-async fn start(id: NodeId, dir: &Path, hosts: &mut Hosts) -> Result<Node<Ledger>, Box<dyn Error>> {
-    let config = HostConfig::new(ClusterId(2026), id, dir.join(format!("host-{id}")));
-    let peers = hosts.iter().map(|(id, host)| (*id, host.address()));
-    let host = Host::start(config.peers(peers).repair(true)).await?;
-    // It has a new port after each start.
-    for other in hosts.values() {
-        other.set_peer(id, host.address());
+    fn answer_query(&self, account: String) -> Option<u64> {
+        self.accounts.get(&account).copied()
     }
-    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Ledger::default);
-    let member = host.found("ledger", log).await?;
-    hosts.insert(id, host);
-    Ok(member)
-}
-
-/// Pays exactly once, even if members fail meanwhile: the session repeats the command under its number until the outcome is
-/// known.
-async fn pay(session: &Session<Ledger>, account: &str, amount: u64) -> Result<u64, Box<dyn Error>> {
-    let command = format!("pay {account} {amount}");
-    Ok(session.propose(command.into()).await?.reply?)
-}
-
-async fn leader(member: &Node<Ledger>) -> Result<NodeId, Box<dyn Error>> {
-    let mut leadership = member.leadership();
-    let known = leadership
-        .wait_for(|leadership| leadership.leader.is_some())
-        .await?;
-    known.leader.ok_or_else(|| "no leader".into())
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let dir = tempfile::tempdir()?;
-    let (mut hosts, mut members) = (Hosts::new(), BTreeMap::new());
-    for id in VOTERS {
-        members.insert(id, start(id, dir.path(), &mut hosts).await?);
-    }
-    let first = leader(&members[&VOTERS[0]]).await?;
-    println!("member {first} leads");
-
-    // Any member accepts any request. If one does not answer, the session asks the next.
-    let everybody = members.values().cloned().collect();
-    let session = Session::open(everybody, SessionConfig::default()).await?;
+    let mut cluster =
+        TestCluster::start(3, |config| config.machine("ledger", Ledger::default)).await?;
+    let ledger = cluster
+        .host(1)
+        .create::<Ledger>("main", LogSpec::default())
+        .await?;
     for round in 1..=9 {
-        let balance = pay(&session, "alice", 10).await?;
-        assert_eq!(balance, round * 10);
+        assert_eq!(ledger.propose("pay alice 10").await?.reply?, round * 10);
     }
-    let nonsense = members[&first].propose("steal alice 90".into()).await?;
-    println!("a command that makes no sense: {:?}", nonsense.reply);
+    let nonsense = ledger.propose("steal alice 90").await?.reply;
+    println!("a command that makes no sense: {nonsense:?}");
 
-    let stopped = hosts.remove(&first).ok_or("the leader is a member")?;
-    stopped.stop().await;
-    let gone = Instant::now();
-    let balance = pay(&session, "alice", 10).await?;
-    let outage = gone.elapsed();
-    println!("member {first} stopped; {outage:.0?} later alice has {balance}");
+    let health = cluster.host(1).until_settled().await?;
+    let leader = health.logs[0].leader.ok_or("no leader")?.get();
+    cluster.stop(leader).await;
+    // If a host does not answer, the client asks the next. The command counts once.
+    let balance = ledger.propose("pay alice 10").await?.reply?;
+    println!("without host {leader}, the leader, alice has {balance}");
 
-    members.insert(first, start(first, dir.path(), &mut hosts).await?);
-    let back = &members[&first];
-    let read = back.read(ReadLevel::Linearizable, |ledger, stamp| {
-        (ledger.accounts.get("alice").copied(), stamp.applied)
-    });
-    let (balance, applied) = read.await?;
-    println!("member {first} is back at position {applied} and reads {balance:?}");
+    let ledger = cluster.restart(leader).await?.log::<Ledger>("main").await?;
+    let balance = ledger.query(&"alice".to_owned()).await?.reply;
+    println!("host {leader} is back and reads {balance:?}");
     assert_eq!(balance, Some(100));
-
-    // Members at equal positions have equal states.
-    let settled = Instant::now() + Duration::from_secs(10);
-    let digests = loop {
-        let mut digests = Vec::new();
-        for member in members.values() {
-            digests.push(member.digest().await?);
-        }
-        if digests
-            .iter()
-            .all(|digest| digest.applied == digests[0].applied)
-        {
-            break digests;
-        }
-        assert!(Instant::now() < settled, "the members do not come together");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    };
-    assert!(digests.iter().all(|digest| *digest == digests[0]));
-    println!(
-        "all members at position {}, digest {:016x}",
-        digests[0].applied, digests[0].digest
-    );
-
-    for host in hosts.values() {
-        host.stop().await;
-    }
+    cluster.shutdown().await;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Runs three logs with three protocols on three hosts, and adds a fourth host.
+//! Runs three logs with three protocols on three `Host`s, the layer below a `Cluster`, and adds a
+//! fourth host by hand.
 //!
 //! `cargo run --example hosts`
 

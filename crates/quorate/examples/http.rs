@@ -1,4 +1,4 @@
-//! Serves replicated counters over HTTP with axum. Any host answers any request.
+//! Serves replicated counters over HTTP with axum, with a log for each tenant. Any host answers any request.
 //!
 //! `cargo run --example http`
 
@@ -8,9 +8,10 @@ use std::error::Error;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::get;
-use quorate::{ApplyContext, Client, ClientError, Cluster, ClusterConfig, LogSpec, NodeId};
-use quorate::{Queryable, ReadLevel, RequestError, TypedStateMachine};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, put};
+use quorate::{ApplyContext, Cluster, ClusterConfig, ClusterError, LogSpec, NodeId};
+use quorate::{ErrorKind, Queryable, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -39,27 +40,45 @@ impl Queryable for Counters {
     }
 }
 
-type Answer = Result<String, (StatusCode, String)>;
+/// Error that tells the caller whether it may repeat its request.
+struct Failure(ClusterError);
 
-/// Tells the caller if it may repeat the request.
-fn failed(error: &ClientError) -> (StatusCode, String) {
-    let status = match error {
-        // The counter may have grown, or has, so a repetition could count twice.
-        ClientError::Request(RequestError::Unknown) => StatusCode::GATEWAY_TIMEOUT,
-        ClientError::Answer(_) => StatusCode::INTERNAL_SERVER_ERROR,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    (status, error.to_string())
+impl<E: Into<ClusterError>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
 }
 
-async fn show(State(log): State<Client<Counters>>, Path(name): Path<String>) -> Answer {
-    let read = log.read(ReadLevel::Linearizable, &name).await;
-    Ok(read.map_err(|error| failed(&error))?.reply.to_string())
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let status = match self.0.kind() {
+            ErrorKind::NotFound => StatusCode::NOT_FOUND,
+            _ if self.0.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
+            // The counter may have grown, so a repetition could count twice.
+            _ if self.0.may_have_applied() => StatusCode::GATEWAY_TIMEOUT,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        (status, self.0.to_string()).into_response()
+    }
 }
 
-async fn count(State(log): State<Client<Counters>>, Path(name): Path<String>) -> Answer {
-    let applied = log.execute(&name).await;
-    Ok(applied.map_err(|error| failed(&error))?.reply.to_string())
+type Answer = Result<String, Failure>;
+
+async fn add_tenant(cluster: State<Cluster>, Path(tenant): Path<String>) -> Answer {
+    cluster
+        .create::<Counters>(&tenant, LogSpec::default())
+        .await?;
+    Ok("done".to_owned())
+}
+
+async fn show(cluster: State<Cluster>, Path((tenant, name)): Path<(String, String)>) -> Answer {
+    let counters = cluster.log::<Counters>(&tenant).await?;
+    Ok(counters.query(&name).await?.reply.to_string())
+}
+
+async fn count(cluster: State<Cluster>, Path((tenant, name)): Path<(String, String)>) -> Answer {
+    let counters = cluster.log::<Counters>(&tenant).await?;
+    Ok(counters.execute(&name).await?.reply.to_string())
 }
 
 /// Sends one request, as `curl` does, and returns the body of the answer.
@@ -85,19 +104,19 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     // One host, to stay short. A real cluster has three seeds, and runs this program on each.
     let config = ClusterConfig::new(NodeId(1), dir.path(), [(NodeId(1), "127.0.0.1:0")]);
     let cluster = Cluster::start(config.machine("counters", Counters::default)).await?;
-    let log = cluster
-        .create::<Counters>("pages", LogSpec::default())
-        .await?;
 
-    let routes = Router::new().route("/counters/{name}", get(show).post(count));
+    let routes = Router::new()
+        .route("/{tenant}", put(add_tenant))
+        .route("/{tenant}/{name}", get(show).post(count));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    let server = axum::serve(listener, routes.with_state(log));
+    let server = axum::serve(listener, routes.with_state(cluster.clone()));
     let server = tokio::spawn(server.into_future());
 
-    request(&address, "POST", "/counters/visits").await?;
-    request(&address, "POST", "/counters/visits").await?;
-    assert_eq!(request(&address, "GET", "/counters/visits").await?, "2");
+    request(&address, "PUT", "/acme").await?;
+    request(&address, "POST", "/acme/visits").await?;
+    request(&address, "POST", "/acme/visits").await?;
+    assert_eq!(request(&address, "GET", "/acme/visits").await?, "2");
     server.abort();
     cluster.shutdown().await;
     Ok(())

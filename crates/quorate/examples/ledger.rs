@@ -49,7 +49,6 @@ async fn answer(cluster: &Cluster, line: &str) -> Result<String, Box<dyn Error>>
             let (amount, spec) = (amount.parse()?, LogSpec::new("paxos/auto".parse()?));
             let ledger = cluster.create::<Ledger>(tenant, spec).await?;
             let balance = ledger.execute(&amount).await?.reply;
-            ledger.close().await?;
             return Ok(format!("{tenant} has {balance}"));
         }
         _ => return Err("type TENANT AMOUNT, drop TENANT, remove HOST, or health".into()),

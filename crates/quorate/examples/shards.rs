@@ -1,4 +1,5 @@
 //! Spreads accounts over three logs, and moves one of the logs from host 1 to a new host.
+//! It shows how a program places logs on `Host`s by hand. A `Cluster` does that by itself.
 //!
 //! `cargo run --example shards`
 

@@ -7,6 +7,15 @@
 //! Write a [`TypedStateMachine`], and start a `Cluster` on each host. It founds, joins and repairs by
 //! itself, and places the copies of each log. `docs/tutorial.md` does that step by step.
 //!
+//! | to | use |
+//! |---|---|
+//! | write a state machine | [`TypedStateMachine`], `Queryable`, [`ApplyContext`] |
+//! | start a host | `Cluster`, `ClusterConfig`, [`NodeId`] |
+//! | create a log | `LogSpec` |
+//! | write, read and watch it | `Client`, [`ReadLevel`], `ClientError` |
+//! | do that from another process | `ClusterClient` |
+//! | test your program | `TestCluster` |
+//!
 //! # Example: a replicated counter
 //!
 //! This program runs three hosts in one process, and stops one of them:
@@ -19,9 +28,9 @@
 //!
 //! | start with | if | examples |
 //! |---|---|---|
-//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `heal` |
-//! | `Host`, with `HostConfig::repair` | you place logs and change their members, or write a [`StateMachine`] on bytes | `hosts`, `shards`, `members`, `embed`, `client`, `jobs`, `new_cluster` |
-//! | `Node::start` | you write a protocol, or keep the state in a database | `protocol`, `on_disk` |
+//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `heal` |
+//! | `node::Host`, with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
+//! | `node::Node::start` | you write a protocol, or keep the state in a database | `protocol`, `on_disk` |
 //!
 //! `Node::start` repairs nothing, and **a majority of empty directories founds a second cluster**.
 //! `docs/limits.md` lists what can lose data.
@@ -44,8 +53,9 @@
 //! | use a key-value state machine | `kv` | `kv-store` | `quorate-kv` |
 //! | serve it to Redis clients | `kv::server` | `kv-server` | `quorate-kv` |
 //!
-//! `node` and `policy`, and with it all protocols, are enabled by default. The names that a program
-//! needs stand at the root. This crate only re-exports the others, which can also be used directly.
+//! `node` and `policy`, and with it all protocols, are enabled by default. Further names, such as
+//! [`core::StateMachine`], [`core::ErrorKind`], `node::Health` or `node::Watch`, are documented in these
+//! modules, and can also be imported from the root. This crate only re-exports the others, which can also be used directly.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "policy")]
@@ -68,27 +78,40 @@ pub use quorate_replication as replication;
 #[cfg(feature = "node")]
 pub use quorate_transport as transport;
 
+pub use quorate_core::{ApplyContext, NodeId, ReadLevel, TypedStateMachine};
+#[cfg(feature = "node")]
+pub use quorate_node::{Client, ClientError, ClusterClient, Queryable};
+#[cfg(feature = "policy")]
+pub use quorate_node::{Cluster, ClusterConfig, LogSpec, TestCluster};
+
+// These are promised like all others. They are only kept off the first page.
+#[doc(hidden)]
 pub use quorate_core::{
-    ApplyContext, Change, ClusterId, DiskState, Durability, Encoding, MalformedSnapshot, Member,
-    NodeId, Policy, Position, ReadLevel, ReadOptions, RequestError, Restorer, RoleKind,
-    SnapshotSource, StateMachine, Timestamp, TypedStateMachine, decode_command, encode_command,
+    Change, ClusterId, DiskState, Durability, Encoding, EncodingError, ErrorKind,
+    MalformedSnapshot, Member, Policy, Position, ReadOptions, RequestError, Restorer, RoleKind,
+    SnapshotSource, StateMachine, Timestamp, decode_command, encode_command,
 };
 #[cfg(feature = "node")]
+#[doc(hidden)]
 pub use quorate_node::{
-    Applied, Client, ClientConfig, ClientError, ClusterClient, Feed, FeedCursor, FeedEntry,
-    FeedError, Host, HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig,
-    Queryable, Session, SessionConfig, StopReason, serve_clients,
+    Applied, ClientConfig, ClusterMachine, Feed, FeedCursor, FeedEntry, FeedError, Host,
+    HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig, Session,
+    SessionConfig, StopReason, Watch, serve_clients,
 };
 #[cfg(feature = "policy")]
+#[doc(hidden)]
 pub use quorate_node::{
-    Cluster, ClusterConfig, ClusterEnd, ClusterError, CopyHealth, CopyStanding, Health, HostHealth,
-    LogHealth, LogSpec,
+    ClusterEnd, ClusterError, CopyHealth, CopyStanding, Health, HostHealth, LogContext, LogHealth,
 };
 #[cfg(feature = "paxos")]
+#[doc(hidden)]
 pub use quorate_paxos::{Paxos, PaxosConfig};
 #[cfg(feature = "primary-backup")]
+#[doc(hidden)]
 pub use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 #[cfg(feature = "raft")]
+#[doc(hidden)]
 pub use quorate_raft::{Raft, RaftConfig};
 #[cfg(feature = "tls")]
+#[doc(hidden)]
 pub use quorate_transport::{ClientTls, TlsFiles};

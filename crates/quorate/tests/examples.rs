@@ -38,7 +38,7 @@ fn a_client_that_is_no_member_calls_a_cluster() {
 }
 
 #[test]
-fn a_job_queue_survives_a_kill_and_an_upgrade() {
+fn a_job_queue_survives_an_upgrade_a_lost_disk_and_a_move() {
     jobs::main().unwrap();
 }
 

@@ -10,6 +10,7 @@ mod spec;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::order::{Order, Outcome};
 pub use self::spec::LogSpec;
+use self::versions::Versions;
 
 /// Number of a log. It is never used again.
 #[derive(
@@ -116,6 +118,8 @@ pub struct Catalog {
     /// `true` from [`Order::Upgrade`] on. Until then, each order has exactly the effect that it has
     /// in programs that know only version 1.
     pub is_upgraded: bool,
+    /// Versions of the kinds of state machine.
+    pub(crate) versions: BTreeMap<String, Versions>,
 }
 
 /// Addresses and zone of a host, as it reports them.
@@ -311,6 +315,7 @@ impl Default for Catalog {
             voters: 3,
             is_inherited: false,
             is_upgraded: false,
+            versions: BTreeMap::new(),
         }
     }
 }

@@ -115,13 +115,21 @@ pub enum Order {
     },
     /// Drops a log that begins from a backup, unless it was released.
     CancelRestore(LogId),
+    /// Asks for this version of a kind of machine, in place of one that is not in force yet.
+    WantVersion(String, u16),
+    /// Puts a version of a kind in force, if that is still wanted.
+    SwitchVersion(String, u16),
 }
 
 impl Order {
     /// Returns the first version of the catalog that knows this order.
     pub const fn version(&self) -> u16 {
         match self {
-            Self::Upgrade | Self::CreateReplacement { .. } | Self::CancelRestore(_) => 2,
+            Self::Upgrade
+            | Self::CreateReplacement { .. }
+            | Self::CancelRestore(_)
+            | Self::WantVersion(..)
+            | Self::SwitchVersion(..) => 2,
             _ => 1,
         }
     }
@@ -232,6 +240,8 @@ impl Catalog {
                 unreachable!("they make a number")
             }
             Order::Upgrade => self.is_upgraded = true,
+            Order::WantVersion(kind, version) => self.want_version(kind, version)?,
+            Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::Drop(id) => self.drop_log(id)?,
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {

@@ -8,10 +8,21 @@ use quorate_core::NodeId;
 use super::order::Checked;
 use super::{Catalog, HostState, Log, LogId, LogSpec, Order};
 
+/// End of the name of a log that is restored to replace another.
+const RESTORING: &str = " (restoring)";
+
 impl Log {
     /// Returns the name of a log while it is restored to replace the log `name`.
     pub fn name_of_replacement(name: &str) -> String {
-        format!("{name} (restoring)")
+        format!("{name}{RESTORING}")
+    }
+
+    /// Returns the name under which it serves.
+    pub(crate) fn final_name(&self) -> &str {
+        let name = self
+            .replaces
+            .and_then(|_| self.name.strip_suffix(RESTORING));
+        name.unwrap_or(&self.name)
     }
 
     /// Returns the host that has the backup of a new log, until that log serves.

@@ -12,7 +12,7 @@ use quorate_core::NodeId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Catalog, Change, HostEntry, Log, LogId};
+use super::{Catalog, Change, HostEntry, Log, LogId, Versions};
 
 /// Fields of the catalog. postcard writes nothing for `()`, which stands for an absent field.
 #[derive(Serialize, Deserialize)]
@@ -37,7 +37,7 @@ enum Version {
     Second(Additions),
 }
 
-/// Fields that version 2 adds to logs and changes.
+/// Fields that version 2 adds.
 #[derive(Default, Serialize, Deserialize)]
 struct Additions {
     /// Logs with [`Log::has_default_copies`].
@@ -46,11 +46,15 @@ struct Additions {
     replacements: Vec<(LogId, LogId)>,
     /// Changes with [`Change::evens`].
     evening: Vec<u32>,
+    versions: BTreeMap<String, Versions>,
 }
 
 impl Additions {
     fn of(catalog: &Catalog) -> Self {
-        let mut this = Self::default();
+        let mut this = Self {
+            versions: catalog.versions.clone(),
+            ..Self::default()
+        };
         for (id, log) in catalog.all_logs() {
             this.default_copies
                 .extend(log.has_default_copies.then_some(id));
@@ -65,6 +69,7 @@ impl Additions {
 
     /// Returns `None` if the catalog lacks one of the logs or changes.
     fn add_to(self, catalog: &mut Catalog) -> Option<()> {
+        catalog.versions = self.versions;
         for id in self.default_copies {
             Arc::make_mut(catalog.logs.get_mut(&id)?).has_default_copies = true;
         }
@@ -115,6 +120,7 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             voters: self.voters,
             is_inherited: is_inherited || matches!(version, Some(Version::Inherited)),
             is_upgraded: matches!(version, Some(Version::Second(_))),
+            versions: BTreeMap::new(),
         };
         if let Some(Version::Second(additions)) = version {
             additions.add_to(&mut catalog)?;

@@ -65,7 +65,9 @@ impl Kept {
         let pause = match task {
             Task::Open(_) if self.failed_since.is_some() => REOPEN_AFTER,
             Task::SetAside => REOPEN_AFTER,
-            Task::Remove | Task::Found | Task::Transfer(_) | Task::Promote => LINGER,
+            Task::Remove | Task::Found | Task::Transfer(_) | Task::Promote | Task::Switch(_) => {
+                LINGER
+            }
             Task::Touch => Duration::ZERO,
             Task::Open(_) | Task::Close | Task::Reconfigure(_) => TICK.0,
         };
@@ -399,6 +401,7 @@ fn foreign_history(log: &Log, state: &LogState) -> Option<(u64, u64)> {
 /// Returns the settings with which a host joins a log, or opens its copy.
 fn opening_of(log: &Log) -> Opening {
     Opening {
+        name: log.final_name().to_owned(),
         kind: log.kind.clone(),
         policy: log.policy,
         voters: log.founders.clone(),

@@ -26,6 +26,8 @@ pub(super) struct Joining {
     founds: bool,
     /// Voters of the catalog, as a member has named them to this host.
     pub(super) invitation: Option<BTreeMap<NodeId, String>>,
+    /// Member that has last called this host removed. A sole seed knows no other to ask for its id.
+    pub(super) caller: Option<NodeId>,
     /// Serial number of the latest catalog from which an invitation has come.
     invited_at: u64,
     /// `true` once this host has had the files of any log.
@@ -80,6 +82,7 @@ impl Keeper {
         };
         self.joining.founds |= founds;
         let opening = Opening {
+            name: "catalog".to_owned(),
             kind: String::new(),
             policy: Policy::default(),
             voters,
@@ -107,7 +110,7 @@ impl Keeper {
 
     /// Seeds may have lost their disks, so they give the hosts of a cluster time to call them.
     fn may_found(&self) -> bool {
-        let has_listened = self.now().since(self.began) >= LISTENING;
+        let has_listened = self.now().since(self.began) >= LISTENING || self.settings.is_for_tests;
         has_listened && !self.founders().is_empty() && self.missing_seeds().is_empty()
     }
 
@@ -115,8 +118,14 @@ impl Keeper {
     /// enough, or hears a host that has. Until then, its directory and its quorum may be older copies.
     pub(super) fn has_listened(&self) -> bool {
         self.joining.founds
+            || self.settings.is_for_tests
             || self.now().since(self.began) >= LISTENING
             || self.heard.reports().any(|it| it.is_confirmed)
+    }
+
+    /// Returns `true` while reports are repeated in each turn, because the first find no connection.
+    pub(super) const fn is_founding_for_a_test(&self) -> bool {
+        self.settings.is_for_tests && !self.is_confirmed()
     }
 
     /// Returns a host that has a later catalog than this one.
@@ -258,7 +267,7 @@ impl Keeper {
         })
     }
 
-    pub(super) fn on_call(&mut self, call: Call) {
+    pub(super) fn on_call(&mut self, from: NodeId, call: Call) {
         self.joining.knows_of_a_cluster = true;
         match call.verdict {
             Verdict::Member(voters) => {
@@ -267,7 +276,7 @@ impl Keeper {
             }
             Verdict::Waiting(why) => self.joining.refusal = Some(why),
             // A removed seed is called before its request has arrived.
-            Verdict::Removed if self.reuses_id() => {}
+            Verdict::Removed if self.reuses_id() => self.joining.caller = Some(from),
             // A caller that is behind may speak of the former host with this id.
             Verdict::Removed if call.serial >= self.catalog.serial.max(self.joining.invited_at) => {
                 if !self.actions.iter().any(|it| matches!(it, Action::End)) {

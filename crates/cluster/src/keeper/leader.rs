@@ -87,6 +87,18 @@ impl Keeper {
             }
         }
         self.copies.entry(id).or_default().duty = Some(duty);
+        self.switch_version(id, log, state);
+    }
+
+    /// Switches a log to the version that is in force for its kind.
+    fn switch_version(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        let version = self.catalog.version_of(&log.kind);
+        // To an older program, or during a replay, a state may only seem to need the switch.
+        let can_tell = self.settings.versions.get(&log.kind) >= Some(&version)
+            && self.copies[&id].progress.applies;
+        if state.version < version && can_tell {
+            self.give(id, Task::Switch(version));
+        }
     }
 
     /// Passes on the lead of a copy that is of no use. A primary would keep it for good.

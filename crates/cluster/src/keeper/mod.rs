@@ -35,7 +35,7 @@ use self::joining::Joining;
 pub(crate) use self::progress::Tracker;
 use self::refusals::Refusals;
 use self::reports::Sent;
-use crate::catalog::{Catalog, CopyId, Order};
+use crate::catalog::{Catalog, CopyId, HostRecord, Order};
 use crate::driver::{Action, Local, LogState, Task};
 use crate::heard::Heard;
 use crate::planner::{Forecast, Planner};
@@ -45,6 +45,8 @@ use crate::view::{Health, View};
 
 /// Longest time between two turns while there is work, and while there is none.
 const TICK: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
+/// Time between two turns with [`Settings::is_for_tests`].
+const TEST_TICK: Duration = Duration::from_millis(15);
 /// Number of copies beyond which an idle host takes only the turns that its reports need, because
 /// each turn looks at all copies.
 const MANY_COPIES: usize = 256;
@@ -204,12 +206,20 @@ impl Keeper {
 
     /// Returns the longest time until the next turn.
     pub const fn pause(&self) -> Duration {
-        if self.is_busy {
-            TICK.0
+        if self.is_busy || self.settings.is_for_tests {
+            self.busy_pause()
         } else if self.copy_count > MANY_COPIES {
             TICK.1.saturating_mul(2)
         } else {
             TICK.1
+        }
+    }
+
+    const fn busy_pause(&self) -> Duration {
+        if self.settings.is_for_tests {
+            TEST_TICK
+        } else {
+            TICK.0
         }
     }
 
@@ -257,9 +267,31 @@ impl Keeper {
     /// Returns the address of a host for clients. What it reports counts more than the catalog,
     /// which cannot change without a quorum.
     pub fn client_address(&self, host: NodeId) -> Option<&str> {
-        let reported = self.heard.report(host).map(|it| &it.record);
-        let record = reported.or_else(|| Some(&self.catalog.hosts.get(&host)?.record))?;
-        Some(record.client_address.as_str()).filter(|it| !it.is_empty())
+        Some(self.record_of(host)?.client_address.as_str()).filter(|it| !it.is_empty())
+    }
+
+    /// Returns the address of a host for other hosts, if its program takes their calls there.
+    #[doc(hidden)]
+    pub fn address_for_calls(&self, host: NodeId) -> Option<&str> {
+        let takes_calls = self.catalog.is_upgraded || self.heard.is_current(host);
+        Some(self.record_of(host)?.address.as_str()).filter(|_| takes_calls)
+    }
+
+    fn record_of(&self, host: NodeId) -> Option<&HostRecord> {
+        let reported = self.heard.report(host).map(|report| &report.record);
+        reported.or_else(|| Some(&self.catalog.hosts.get(&host)?.record))
+    }
+
+    /// Returns `true` if this host has heard of drops or moves that its catalog lacks.
+    #[doc(hidden)]
+    pub fn has_older_catalog(&self) -> bool {
+        self.obeys() > self.catalog.serial
+    }
+
+    /// Returns `true` if no host keeps this version of a kind of machine from coming into force.
+    #[doc(hidden)]
+    pub fn all_hosts_have(&self, kind: &str, version: u16) -> bool {
+        self.look().hosts_without(kind, version).is_empty()
     }
 
     /// Returns `true` once a quorum has confirmed the catalog since this start.

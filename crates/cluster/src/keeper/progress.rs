@@ -203,6 +203,7 @@ impl Keeper {
             epoch: status.epoch,
             committed: tracker.commit_index(state).map(CommitIndex),
             is_blocked: waited >= STALL,
+            version: state.version,
         })
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_core::{Instant, NodeId, Position};
 
+use super::Keeper;
 use super::copies::Kept;
-use super::{Keeper, TICK};
 use crate::catalog::{CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
 use crate::report::{Condition, CopyReport, Details, Message, Report};
@@ -50,7 +50,7 @@ impl Keeper {
             Some(Message::Relay(number, theirs)) => {
                 self.on_report(now, number, &theirs, false);
             }
-            Some(Message::Call(call)) => self.on_call(call),
+            Some(Message::Call(call)) => self.on_call(from, call),
             Some(Message::Later(serial, copies)) => {
                 let is_member = self
                     .heard
@@ -123,7 +123,11 @@ impl Keeper {
         if let Some((at, last)) = &self.sent.last {
             let has_news = *last != own;
             self.is_busy |= has_news;
-            let pause = if has_news { TICK.0 } else { REPORT_EVERY };
+            let pause = if has_news || self.is_founding_for_a_test() {
+                self.busy_pause()
+            } else {
+                REPORT_EVERY
+            };
             // A host that has ended takes no further turn.
             if now.since(*at) < pause && last.phase() == own.phase() {
                 return;
@@ -180,7 +184,7 @@ impl Keeper {
         if !self.is_confirmed() {
             // All hosts that it knows may have been replaced since it has last run.
             let voters = self.joining.invitation.iter().flat_map(BTreeMap::keys);
-            members.extend(seeds.chain(voters.copied()));
+            members.extend(seeds.chain(voters.copied()).chain(self.joining.caller));
         }
         // A refused host under the id of a member gets no report either.
         let is_refused = |id: &NodeId| {
@@ -247,6 +251,8 @@ impl Keeper {
                 noted_stops: self.noted_stops(),
                 reuses_id: self.reuses_id(),
                 refusals: self.reported_refusals(local),
+                versions: self.settings.versions.clone(),
+                timing: self.settings.timing,
             }),
         }
     }

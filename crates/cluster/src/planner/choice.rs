@@ -51,8 +51,11 @@ impl View<'_> {
         failures: &Failures,
     ) -> Result<Vec<NodeId>, String> {
         let mut named = log.wanted_hosts.clone();
-        let stays =
-            |it: &NodeId| self.catalog.state_of(*it) == HostState::Active && !self.is_dead(*it);
+        // The brake does not hold this back, because such a log has no data that would have to move.
+        let stays = |host: &NodeId| {
+            self.catalog.state_of(*host) == HostState::Active
+                && self.heard.silent_for(*host) < self.settings.replace_after.max(SILENCE)
+        };
         let is_fixed = log.is_pinned || (!self.catalog.is_managed && log.history.is_some());
         if named.is_empty() && is_fixed && log.hosts.iter().all(stays) {
             named.clone_from(&log.hosts);

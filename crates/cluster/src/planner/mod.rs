@@ -9,7 +9,7 @@
 //! | `needs.rs` | the next move of one log, or the reason for which it has to wait |
 //! | `balance.rs` | moves and leaders that even out the hosts |
 //! | `restores.rs` | when a restored log serves, or is given up |
-//! | `upgrade.rs` | when the catalog gets its next version |
+//! | `upgrade.rs` | when the catalog or a kind of machine gets its next version |
 //! | `forecast.rs` | the same choices, for an order that has to name them at once |
 
 mod balance;
@@ -131,6 +131,7 @@ impl Planner {
         }
         // It precedes the first hosts, so that a new cluster takes no order in version 1.
         orders.extend(upgrade::is_due(view, members).then_some(Order::Upgrade));
+        upgrade::switch_machines(view, orders);
         self.watch(view, orders);
         self.restores.cancel_overdue(view, orders);
         keep_hosts(view, members, orders);

@@ -25,6 +25,8 @@ pub enum Goal {
     Leader,
     /// It has no copy on a host that is much fuller than another.
     Balance,
+    /// It is switched to the version that is in force for its kind.
+    Version,
 }
 
 impl fmt::Display for Goal {
@@ -37,6 +39,7 @@ impl fmt::Display for Goal {
             Self::Zones => "zones",
             Self::Leader => "leader",
             Self::Balance => "balance",
+            Self::Version => "version",
         })
     }
 }

@@ -6,6 +6,7 @@ use std::fmt::{self, Write};
 use quorate_core::{NodeId, Policy};
 
 use super::View;
+use super::programs::list;
 use super::standing::CopyHealth;
 use crate::catalog::{ChangeState, CopyId, HostState, Log, LogId, sorted};
 use crate::planner::{Goal, Need, Plan, UnmetGoal};
@@ -137,12 +138,17 @@ impl Health {
             catalog: log((LogId::CATALOG, &view.own_log)),
             logs: logs.map(log).collect(),
             hosts: catalog.members().map(host).collect(),
-            notes: Vec::from_iter(catalog.note_on_single_copies()),
+            notes: catalog
+                .note_on_single_copies()
+                .into_iter()
+                .chain(view.notes_on_programs())
+                .collect(),
             problems: waiting
                 .chain(refusals(view))
                 .chain(full)
                 .chain(cut_off)
                 .chain(failed)
+                .chain(view.outdated_programs())
                 .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect(),
@@ -328,6 +334,11 @@ impl LogHealth {
         if log.history.is_some() {
             this.unmet.extend(placement(view, plan, copy, log));
         }
+        let version = view.catalog.version_of(&log.kind);
+        if matches!(view.lead(copy, log), Some((_, Some(lead))) if lead.version < version) {
+            this.unmet
+                .push(Goal::Version.unmet(format!("it has yet to switch to version {version}")));
+        }
         let preferred = log
             .leader
             .filter(|_| view.catalog.is_managed && this.unmet.is_empty());
@@ -408,15 +419,9 @@ fn refusals(view: &View<'_>) -> Vec<String> {
     let mut reporters = BTreeMap::<_, Vec<_>>::new();
     for report in view.heard.reports() {
         for why in report.details.iter().flat_map(|details| &details.refusals) {
-            reporters
-                .entry(why)
-                .or_default()
-                .push(report.id.to_string());
+            reporters.entry(why).or_default().push(report.id);
         }
     }
-    let line = |(why, hosts): (_, Vec<String>)| {
-        let noun = if hosts.len() == 1 { "host" } else { "hosts" };
-        format!("on {noun} {}: {why}", hosts.join(" "))
-    };
-    reporters.into_iter().map(line).collect()
+    let line = |(why, hosts): (_, Vec<_>)| Some(format!("on {}: {why}", list(&hosts)?));
+    reporters.into_iter().filter_map(line).collect()
 }

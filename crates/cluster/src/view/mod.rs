@@ -10,11 +10,13 @@
 //! | `stop.rs` | whether a host may stop |
 //! | `readiness.rs` | whether a host is back |
 //! | `availability.rs` | where the requests for a log go |
+//! | `programs.rs` | which hosts lack a version, or have other settings |
 //! | `first_log.rs` | the health of a server whose cluster has no catalog |
 
 mod availability;
 mod first_log;
 mod health;
+mod programs;
 mod readiness;
 mod service;
 mod standing;
@@ -170,7 +172,11 @@ impl<'a> View<'a> {
 
     /// Returns `true` if a host is usable, and its program knows the state machine of a log.
     pub(crate) fn can_take(&self, host: NodeId, log: &Log) -> bool {
-        let knows = |it: &Report| log.kind.is_empty() || it.kinds.contains(&log.kind);
+        let version = self.catalog.version_of(&log.kind);
+        let knows = |report: &Report| {
+            log.kind.is_empty()
+                || (report.kinds.contains(&log.kind) && !report.lacks_version(&log.kind, version))
+        };
         self.is_usable(host) && self.heard.report(host).is_some_and(knows)
     }
 

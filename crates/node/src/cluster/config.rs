@@ -6,16 +6,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, HostRecord, Settings};
+use quorate_cluster::{Catalog, HostRecord, Settings, Timing};
 use quorate_core::NodeId;
 use quorate_transport::check_loopback;
 use tokio::net::TcpListener;
 
 use super::ClusterError;
-use super::typed::Machine;
+use super::files::load_catalog;
+use super::kind::{Kind, Kinds, LogContext};
 use crate::host::HostConfig;
-use crate::remote::route::CLUSTER;
-use crate::remote::{ClientConfig, ClusterClient, PortConfig, Queryable};
+use crate::host::policy::{DEFAULT_TIMING, raft_config};
+use crate::remote::hosts::CLUSTER;
+use crate::remote::{ClientConfig, ClusterClient, ClusterMachine, PortConfig};
 use crate::runtime::blocking;
 use crate::{SessionConfig, StartError};
 
@@ -28,7 +30,8 @@ const NO_ADDRESS: &str = "127.0.0.1:0";
 pub struct ClusterConfig {
     pub(super) host: HostConfig,
     pub(super) settings: Settings,
-    pub(super) machines: BTreeMap<String, Machine>,
+    pub(super) kinds: Kinds,
+    pub(super) timing: Timing,
     pub(super) port: PortConfig,
     /// Settings with which this host calls the others.
     pub(super) client: ClientConfig,
@@ -57,7 +60,8 @@ impl ClusterConfig {
         Self {
             host,
             settings: Settings::new(id, record, seeds),
-            machines: BTreeMap::new(),
+            kinds: Kinds::default(),
+            timing: DEFAULT_TIMING,
             port: PortConfig::default(),
             client: ClusterClient::config::<String>([]),
             listen_on: None,
@@ -74,14 +78,49 @@ impl ClusterConfig {
     /// Adds a kind of state machine. `empty` creates the state before the first command.
     ///
     /// The catalog stores the name `kind` with each log, so it must never change.
-    pub fn machine<S: Queryable>(
-        mut self,
+    pub fn machine<S: ClusterMachine>(
+        self,
         kind: impl Into<String>,
         empty: impl Fn() -> S + Send + Sync + 'static,
     ) -> Self {
-        let kind = kind.into();
-        self.settings.kinds.insert(kind.clone());
-        self.machines.insert(kind, Machine::new(empty));
+        self.machine_with(kind, move |_| empty())
+    }
+
+    /// Does the same with a factory that learns the name of its log. It must make the same state on
+    /// all hosts, and may be called several times.
+    ///
+    /// A machine from a snapshot gets an empty one in
+    /// [`on_replace`](quorate_core::StateMachine::on_replace), and can take from that what is no
+    /// part of its state.
+    pub fn machine_with<S: ClusterMachine>(
+        self,
+        kind: impl Into<String>,
+        empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
+    ) -> Self {
+        self.with_kind(kind.into(), Kind::new(empty))
+    }
+
+    fn with_kind(mut self, name: String, kind: Kind) -> Self {
+        self.settings.kinds.insert(name.clone());
+        self.settings.versions.insert(name.clone(), kind.version);
+        self.kinds.0.insert(name, kind);
+        self
+    }
+
+    /// Sets the time without a leader after which a voter stands for election, from 30 ms to an hour.
+    /// It should span several round trips. Default: 300 ms.
+    pub const fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.timing.election_timeout = timeout;
+        self
+    }
+
+    /// Lets the leaders of Raft and Multi-Paxos answer [`Lease`](quorate_core::ReadLevel::Lease) reads
+    /// without a round trip. Default: no leases, so that such reads ask a quorum.
+    ///
+    /// **A lease read can be stale** if the clocks of two hosts drift apart by more than `drift_ppm`
+    /// parts per million, or while this setting or the election timeout differs between hosts.
+    pub const fn leases(mut self, drift_ppm: u32) -> Self {
+        self.timing.lease_drift_ppm = Some(drift_ppm);
         self
     }
 
@@ -92,8 +131,8 @@ impl ClusterConfig {
         self
     }
 
-    /// Sets the address for clients, `host:port`. Other hosts use it, too, for logs of which they
-    /// have no copy. Default: a free port beside the [address](Self::address) for hosts.
+    /// Sets the address for clients, `host:port`. Default: a free port beside the
+    /// [address](Self::address) for hosts, which the host takes again after a restart if it can.
     ///
     /// Without TLS, whoever reaches it may read and write all logs.
     pub fn client_address(mut self, address: impl Into<String>) -> Self {
@@ -157,7 +196,8 @@ impl ClusterConfig {
         self
     }
 
-    /// Sets the limits of the port for clients. If it names no TLS, that of the hosts stays.
+    /// Sets the limits of the port for clients. With TLS of its own, clients can have another
+    /// authority than hosts. Otherwise that of the hosts stays.
     pub fn port(mut self, port: PortConfig) -> Self {
         #[cfg(feature = "tls")]
         let port = PortConfig {
@@ -184,7 +224,9 @@ impl ClusterConfig {
 
         let authorities = authorities.into();
         self.client.tls = Some(ClientTls::open(&authorities, Some(&files))?);
-        self.port.tls = Some(ServerTls::open(files.clone(), Some(authorities.clone()))?);
+        if self.port.tls.is_none() {
+            self.port.tls = Some(ServerTls::open(files.clone(), Some(authorities.clone()))?);
+        }
         self.host.node.network = Network::Tls(PeerTls::open(files, authorities)?);
         self.settings.trusts_peers = true;
         Ok(self)
@@ -194,6 +236,8 @@ impl ClusterConfig {
     pub(super) async fn bind(&mut self) -> Result<TcpListener, ClusterError> {
         self.check().map_err(ClusterError::Config)?;
         self.check_loopback().await?;
+        self.settings.timing = Some(self.timing);
+        let former_port = self.former_client_port().await?;
         let record = &mut self.settings.record;
         if record.client_address.is_empty() {
             record.client_address = with_port(&record.address, 0);
@@ -207,7 +251,7 @@ impl ClusterConfig {
             self.host.node.advertise.clone_from(&record.address);
         }
         let address = listen(&record.client_address);
-        let bound = TcpListener::bind(&address).await;
+        let bound = bind_again(&address, former_port).await;
         let bound = bound.and_then(|it| Ok((it.local_addr()?.port(), it)));
         let (port, listener) = bound.map_err(|source| {
             StartError::Bind(quorate_transport::BindError::Listen { address, source })
@@ -215,6 +259,20 @@ impl ClusterConfig {
         record.client_address = with_port(&record.client_address, port);
         self.client.members = vec![record.client_address.clone()];
         Ok(listener)
+    }
+
+    /// Returns the port for clients that the stored catalog has for this host.
+    fn former_client_port(&self) -> impl Future<Output = Result<Option<u16>, StartError>> + use<> {
+        let dir = self.host.node.data_dir.clone();
+        let id = self.settings.id;
+        blocking(move || {
+            let stored = load_catalog::<Catalog>(&dir);
+            Ok::<_, StartError>(
+                stored.and_then(|(_, catalog)| {
+                    port_of(&catalog.hosts.get(&id)?.record.client_address)
+                }),
+            )
+        })
     }
 
     /// Fails if the host would listen on loopback by accident, out of the reach of a seed.
@@ -244,13 +302,32 @@ impl ClusterConfig {
                 "name 1 to {} seeds, with ids from 1 on",
                 Catalog::COPIES_MAX
             ));
-        } else if self.machines.contains_key("") {
+        } else if self.kinds.0.contains_key("") {
             return Err("give each kind of machine a name".to_owned());
         }
+        if !(30..=3_600_000).contains(&self.timing.election_timeout.as_millis()) {
+            return Err("choose an election timeout from 30 ms to an hour".to_owned());
+        }
+        let mut raft = raft_config(&[NodeId(1)], self.timing);
+        raft.id = NodeId(1);
+        raft.validate().map_err(|error| error.to_string())?;
         let client = Some(&record.client_address).filter(|it| !it.is_empty());
         let mut addresses = seeds.values().chain([&record.address]).chain(client);
         addresses.try_for_each(|it| check_address(it))
     }
+}
+
+/// Listens on `address`. In place of port 0, it tries the `former` port, which clients may know.
+async fn bind_again(address: &str, former: Option<u16>) -> std::io::Result<TcpListener> {
+    if let Some(port) = former.filter(|_| port_of(address) == Some(0)) {
+        match TcpListener::bind(with_port(address, port)).await {
+            Ok(listener) => return Ok(listener),
+            Err(error) => {
+                tracing::warn!(port, %error, "the port for clients changes: set `client_address`")
+            }
+        }
+    }
+    TcpListener::bind(address).await
 }
 
 /// Notes the socket on which the host listens for others.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_cluster::{LogState, Peer, Task};
-use quorate_core::{SessionId, StateMachine};
+use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
 use quorate_host::HistoryId;
 
 use crate::readiness::Probed;
@@ -23,6 +23,8 @@ pub(super) trait AnyNode: Probed {
     /// Gives it an order. The keeper sees the outcome in its state.
     fn perform(&self, task: Task) -> BoxFuture<'_, ()>;
     fn make_primary(&self, force: bool) -> BoxFuture<'_, Result<(), OrderError>>;
+    /// Replaces both snapshots that it keeps.
+    fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>>;
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
@@ -39,6 +41,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.snapshot_bytes = status.snapshot.map_or(0, |it| it.bytes);
         state.fetch = self.snapshot_fetch();
         state.applied = status.applied;
+        state.version = self.handle.version.load(Ordering::Relaxed);
         state.applying_for = run.applying.lasted();
         let troubles = self.handle.storage.borrow().troubles;
         state.snapshot_failure = troubles.snapshot;
@@ -75,7 +78,8 @@ impl<S: StateMachine> AnyNode for Node<S> {
                 Task::Reconfigure(change) => drop(self.reconfigure(change).await),
                 Task::Transfer(to) => drop(self.transfer(Some(to)).await),
                 Task::Promote => drop(self.promote(None, false).await),
-                Task::Touch => drop(self.close_session(SessionId::ZERO).await),
+                Task::Touch => drop(touch(self).await),
+                Task::Switch(version) => switch(self, version).await,
                 task => unreachable!("{task:?} is no order to a log"),
             }
             // The status follows the answer, at the end of that iteration of the event loop.
@@ -87,8 +91,41 @@ impl<S: StateMachine> AnyNode for Node<S> {
         Box::pin(async move { self.promote(None, force).await.map(drop) })
     }
 
+    fn rewrite_snapshots(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            for _ in 0..2 {
+                // Without a further entry, the last snapshot would count as the new one.
+                touch(self).await.map_err(|error| error.to_string())?;
+                self.snapshot().await.map_err(|error| error.to_string())?;
+            }
+            Ok(())
+        })
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.stop())
+    }
+}
+
+/// Commits and applies an entry without effect: it closes a session that does not exist.
+pub(super) async fn touch<S: StateMachine>(node: &Node<S>) -> Result<(), RequestError> {
+    match node.close_session(SessionId::ZERO).await {
+        Err(RequestError::Session(_)) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// Proposes the switch to `version`, if the machine is typed and has a former one in force.
+///
+/// Unlike [`Node::switch_version`], it does not wait for a member that is down: the catalog has decided.
+async fn switch<S: StateMachine>(node: &Node<S>, version: u16) {
+    let is_due = node.read(ReadLevel::Local, move |machine, _| {
+        machine.version_in_use() < version
+            && machine.switch_in(&Encoding::switch_to(version)).is_some()
+    });
+    if is_due.await == Ok(true) {
+        // It has no reply. The keeper sees the version in the state.
+        let _ = node.propose_checked(Encoding::switch_to(version)).await;
     }
 }
 

@@ -43,10 +43,12 @@ type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 pub struct Driver<P: Program> {
     /// The program.
     pub program: P,
-    id: NodeId,
+    pub(super) id: NodeId,
     keeper: Keeper,
     pub(super) local: Local,
     pub(super) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
+    /// Names of the logs whose copies were opened, for log lines after the catalog has dropped them.
+    names: BTreeMap<CopyId, String>,
     host: Host,
     mailbox: Mailbox,
     /// Log that has the catalog.
@@ -147,6 +149,7 @@ impl<P: Program> Driver<P> {
             keeper: Keeper::new(settings, mailbox.clocks.now(), run, placement),
             local,
             open: BTreeMap::new(),
+            names: BTreeMap::new(),
             host,
             mailbox,
             log: None,
@@ -453,6 +456,8 @@ impl<P: Program> Driver<P> {
 
     fn open_copy(&mut self, id: CopyId, opening: Opening) {
         let is_stored = opening.policy.durability != Durability::Memory;
+        let log = opening.name.clone();
+        self.names.insert(id, log.clone());
         let open = self.program.open(self.host.clone(), id, opening);
         self.spawn(open, move |this, opened| {
             let copy = this.local.copies.entry(id).or_default();
@@ -468,7 +473,7 @@ impl<P: Program> Driver<P> {
                 Err(error) => {
                     let why = error.to_string();
                     if copy.failure.as_ref() != Some(&why) {
-                        tracing::error!(copy = %id, "cannot open the copy of a log: {why}");
+                        tracing::error!(log, copy = %id, "cannot open the copy of a log: {why}");
                     }
                     copy.failure = Some(why);
                 }
@@ -491,13 +496,15 @@ impl<P: Program> Driver<P> {
         self.spawn(work, move |this, removed| {
             match removed {
                 Ok(()) => {
-                    tracing::info!(copy = %id, "the copy of a log was deleted");
+                    let log = this.names.remove(&id);
+                    tracing::info!(log, copy = %id, "the copy of a log was deleted");
                     this.open.remove(&id);
                     this.local.copies.remove(&id);
                 }
                 Err(HostError::Stopped) => {}
                 Err(error) => {
-                    tracing::error!(copy = %id, %error, "cannot delete the copy of a log");
+                    let log = this.names.get(&id);
+                    tracing::error!(log, copy = %id, %error, "cannot delete the copy of a log");
                     this.local.copies.entry(id).or_default().failure = Some(error.to_string());
                 }
             }

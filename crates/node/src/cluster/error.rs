@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use quorate_core::ErrorKind;
+
 use crate::{ClientError, HostError, OrderError, StartError, StopReason};
 
 /// Error of a call of a [`Cluster`](crate::Cluster).
@@ -45,6 +47,36 @@ pub enum ClusterError {
     /// The directory or a port of this host cannot be used.
     #[error(transparent)]
     Host(#[from] HostError),
+}
+
+impl ClusterError {
+    /// Returns its kind.
+    pub const fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_) | Self::Refused(_) | Self::Promotion(_) => ErrorKind::Refused,
+            Self::NotFound(_) => ErrorKind::NotFound,
+            Self::TimedOut(_) => ErrorKind::Unavailable,
+            Self::Unknown => ErrorKind::Unknown,
+            Self::Stopped => ErrorKind::Stopped,
+            Self::Backup { .. } | Self::Host(_) => ErrorKind::Io,
+            Self::Log(error) => error.kind(),
+        }
+    }
+
+    /// Returns `true` if the order may have taken effect, or may still do so.
+    pub const fn may_have_applied(&self) -> bool {
+        match self {
+            Self::Unknown | Self::TimedOut(_) | Self::Stopped | Self::Promotion(_) => true,
+            Self::Log(error) => error.may_have_applied(),
+            _ => false,
+        }
+    }
+
+    /// Returns `true` if the same call may succeed later without anybody's help. Look at the catalog
+    /// before you repeat a drop or a restore.
+    pub const fn is_retryable(&self) -> bool {
+        self.kind().is_retryable()
+    }
 }
 
 impl From<StartError> for ClusterError {

@@ -1,7 +1,7 @@
 //! Files that are written as a whole: the stored catalog, and backups. All calls block.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Take, Write};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -10,9 +10,18 @@ use quorate_core::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::remote::export::PIECE_BYTES;
+
 /// Name of the stored catalog in the directory of a host.
 const CATALOG: &str = "catalog";
 const VERSION: u8 = 1;
+/// Version of a backup whose chunks follow their lengths.
+const WITH_LENGTHS: u8 = 2;
+/// Largest head of a backup, in bytes.
+const HEAD_BYTES_MAX: u64 = 1024;
+
+/// Body of a file. An error ends the writing, and leaves the former file.
+pub(super) type Body<'a> = &'a mut dyn Iterator<Item = io::Result<Bytes>>;
 
 /// Kind of file: these magic bytes, the version, a head in postcard, a body, and the CRC-32C of all.
 #[derive(Debug)]
@@ -32,7 +41,8 @@ impl Format {
     /// # Errors
     /// Those of the file system.
     pub fn write(&self, path: &Path, head: &impl Serialize, body: &[u8]) -> io::Result<()> {
-        self.write_if(path, head, body, || true)
+        let body = &mut std::iter::once(Ok(Bytes::copy_from_slice(body)));
+        self.write_if(path, &(VERSION, head), body, || true)
     }
 
     /// Does the same, but keeps the old file unless the new one `is_wanted` once it is complete.
@@ -40,21 +50,28 @@ impl Format {
         &self,
         path: &Path,
         head: &impl Serialize,
-        body: &[u8],
+        body: Body<'_>,
         is_wanted: impl FnOnce() -> bool,
     ) -> io::Result<()> {
-        let head = postcard::to_extend(&(self.0, VERSION, head), Vec::new());
-        let head = head.map_err(io::Error::other)?;
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), body);
+        let head = postcard::to_extend(&(self.0, head), Vec::new());
+        let head = head.map(Bytes::from).map_err(io::Error::other);
         let mut temp = path.as_os_str().to_owned();
         temp.push(".tmp");
         // It stays open until it is renamed or removed, which keeps other writers out.
         let mut file = open_alone(temp.as_ref())?;
         let replace = || {
             file.set_len(0)?;
-            for part in [&head, body, &checksum.to_le_bytes()] {
-                file.write_all(part)?;
+            let mut checksum = 0;
+            for (count, part) in (1..).zip(std::iter::once(head).chain(body)) {
+                let part = part?;
+                checksum = crc32c::crc32c_append(checksum, &part);
+                file.write_all(&part)?;
+                // One large sync at the end would hold up the journals on this disk.
+                if count % 8 == 0 {
+                    file.sync_data()?;
+                }
             }
+            file.write_all(&checksum.to_le_bytes())?;
             file.sync_all()?;
             if !is_wanted() {
                 return Err(io::Error::other("it was cancelled"));
@@ -75,20 +92,52 @@ impl Format {
     /// # Errors
     /// Those of the file system, and `InvalidData` for any other contents.
     pub fn read<H: DeserializeOwned>(&self, path: &Path) -> io::Result<(H, Bytes)> {
-        let invalid = |why| io::Error::new(ErrorKind::InvalidData, why);
-        let bytes = Bytes::from(fs::read(path)?);
-        let parts = bytes
-            .split_last_chunk()
-            .filter(|(all, _)| all.starts_with(self.0));
-        let (all, checksum) = parts.ok_or_else(|| invalid("it is another kind of file"))?;
-        if crc32c::crc32c(all) != u32::from_le_bytes(*checksum) {
-            return Err(invalid("it is damaged or incomplete"));
-        }
-        let rest = all[self.0.len()..].strip_prefix(&[VERSION]);
-        let decoded = rest.and_then(|rest| postcard::take_from_bytes(rest).ok());
-        let (head, body) = decoded.ok_or_else(|| invalid("a later version has written it"))?;
+        let mut bytes = Vec::new();
+        self.open(path)?.read_to_end(&mut bytes)?;
+        let bytes = Bytes::from(bytes);
+        let decoded = bytes
+            .strip_prefix(&[VERSION])
+            .and_then(|rest| postcard::take_from_bytes(rest).ok());
+        let (head, body) = decoded.ok_or_else(|| invalid(LATER))?;
         Ok((head, bytes.slice_ref(body)))
     }
+
+    /// Checks all of a file, and returns a reader of what lies between the magic and the checksum.
+    fn open(&self, path: &Path) -> io::Result<Take<File>> {
+        let file = File::open(path)?;
+        let length = file
+            .metadata()?
+            .len()
+            .saturating_sub(size_of::<u32>() as u64);
+        let mut reader = file.take(length);
+        let mut part = read_up_to(&mut reader, self.0.len() as u64)?;
+        if part != self.0[..] {
+            return Err(invalid("it is another kind of file"));
+        }
+        let mut checksum = 0;
+        while !part.is_empty() {
+            checksum = crc32c::crc32c_append(checksum, &part);
+            part = read_up_to(&mut reader, PIECE_BYTES as u64)?;
+        }
+        let mut file = reader.into_inner();
+        if read_up_to(&mut file, 4)? != checksum.to_le_bytes()[..] {
+            return Err(invalid("it is damaged or incomplete"));
+        }
+        let begin = file.seek(SeekFrom::Start(self.0.len() as u64))?;
+        Ok(file.take(length - begin))
+    }
+}
+
+const LATER: &str = "a later version has written it";
+
+pub(super) fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, why.into())
+}
+
+fn read_up_to(reader: &mut impl Read, bytes_max: u64) -> io::Result<Bytes> {
+    let mut bytes = Vec::with_capacity(bytes_max as usize);
+    reader.take(bytes_max).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
 }
 
 /// Opens or creates a file for writing. Waits until no other thread or process has it open so.
@@ -152,28 +201,53 @@ pub(super) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> 
     }
 }
 
-/// State of a log at one log index.
+/// Head of the backup of a log. The body is a snapshot, as its
+/// [pieces](crate::remote::export::Pieces).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BackupFile {
     pub(super) kind: String,
     pub(super) position: Position,
-    /// Snapshot of the state machine.
-    pub(super) state: Bytes,
+    pub(super) has_lengths: bool,
 }
 
 impl BackupFile {
     /// Replaces the file at `path`, if the backup still `is_wanted` once it is on the disk.
-    pub(super) fn write(&self, path: &Path, is_wanted: impl FnOnce() -> bool) -> io::Result<()> {
-        BACKUP.write_if(path, &(&self.kind, self.position), &self.state, is_wanted)
+    pub(super) fn write(
+        &self,
+        path: &Path,
+        body: Body<'_>,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> io::Result<()> {
+        let version = if self.has_lengths {
+            WITH_LENGTHS
+        } else {
+            VERSION
+        };
+        BACKUP.write_if(path, &(version, &self.kind, self.position), body, is_wanted)
     }
 
-    pub(super) fn read(path: &Path) -> io::Result<Self> {
-        let ((kind, position), state) = BACKUP.read(path)?;
-        Ok(Self {
+    /// Checks a file, and returns its head and its body.
+    pub(super) fn read(
+        path: &Path,
+    ) -> io::Result<(Self, impl Iterator<Item = io::Result<Bytes>> + use<>)> {
+        let mut reader = BACKUP.open(path)?;
+        let first = read_up_to(&mut reader, HEAD_BYTES_MAX)?;
+        let Ok(((version @ (VERSION | WITH_LENGTHS), kind, position), rest)) =
+            postcard::take_from_bytes(&first)
+        else {
+            return Err(invalid(LATER));
+        };
+        let later = std::iter::repeat_with(move || read_up_to(&mut reader, PIECE_BYTES as u64));
+        let body = std::iter::once(Ok(first.slice_ref(rest))).chain(later);
+        let head = Self {
             kind,
             position,
-            state,
-        })
+            has_lengths: version == WITH_LENGTHS,
+        };
+        Ok((
+            head,
+            body.take_while(|piece| !piece.as_ref().is_ok_and(Bytes::is_empty)),
+        ))
     }
 }
 
@@ -182,6 +256,7 @@ mod tests {
     use quorate_cluster::Catalog;
 
     use super::*;
+    use crate::remote::export::Pieces;
 
     fn sealed(bytes: &[u8]) -> Vec<u8> {
         [bytes, &crc32c::crc32c(bytes).to_le_bytes()].concat()
@@ -207,12 +282,22 @@ mod tests {
         Ok(())
     }
 
-    fn backup_of(bytes: usize) -> BackupFile {
+    fn head(has_lengths: bool) -> BackupFile {
         BackupFile {
-            kind: "k".into(),
-            position: Position(1),
-            state: vec![bytes as u8; bytes].into(),
+            kind: "ab".into(),
+            position: Position(7),
+            has_lengths,
         }
+    }
+
+    fn write(path: &Path, bytes: usize, is_wanted: bool) -> io::Result<()> {
+        let body = &mut std::iter::once(Ok(vec![bytes as u8; bytes].into()));
+        head(false).write(path, body, &|| is_wanted)
+    }
+
+    fn read(path: &Path) -> io::Result<(BackupFile, Vec<u8>)> {
+        let (head, body) = BackupFile::read(path)?;
+        Ok((head, body.collect::<io::Result<Vec<_>>>()?.concat()))
     }
 
     #[test]
@@ -221,9 +306,11 @@ mod tests {
         let path = dir.path().join("backup");
         // A process that was killed has left a longer file.
         fs::write(dir.path().join("backup.tmp"), [0; 99])?;
-        backup_of(1).write(&path, || true)?;
-        assert!(backup_of(2).write(&path, || false).is_err());
-        assert_eq!(BackupFile::read(&path)?, backup_of(1));
+        write(&path, 1, true)?;
+        assert!(write(&path, 2, false).is_err());
+        let cut_off = &mut [Ok("x".into()), Err(invalid("gone"))].into_iter();
+        assert!(head(false).write(&path, cut_off, &|| true).is_err());
+        assert_eq!(read(&path)?.1, [1]);
         assert_eq!(fs::read_dir(dir.path())?.count(), 1);
         Ok(())
     }
@@ -237,10 +324,8 @@ mod tests {
             for writer in 1..=4 {
                 scope.spawn(move || {
                     for _ in 0..10 {
-                        backup_of(writer * 9999)
-                            .write(path, || true)
-                            .expect("it waits for its turn");
-                        BackupFile::read(path).expect("it is whole");
+                        write(path, writer * 9999, true).expect("it waits for its turn");
+                        read(path).expect("it is whole");
                     }
                 });
             }
@@ -251,16 +336,18 @@ mod tests {
     fn a_backup_has_these_bytes_and_a_later_version_is_refused() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("backup");
-        let backup = BackupFile {
-            kind: "ab".into(),
-            position: Position(7),
-            state: "xy".into(),
-        };
-        backup.write(&path, || true)?;
-        assert_eq!(fs::read(&path)?, sealed(b"QRTLOGBK\x01\x02ab\x07xy"));
-        assert_eq!(BackupFile::read(&path)?, backup);
-        fs::write(&path, sealed(b"QRTLOGBK\x02\x02ab\x07xy"))?;
-        let refused = BackupFile::read(&path).map_err(|it| it.to_string());
+        let golden: [(_, &[u8]); 2] = [
+            (false, b"QRTLOGBK\x01\x02ab\x07xy"),
+            (true, b"QRTLOGBK\x02\x02ab\x07\x02\0\0\0\0\0\0\0xy"),
+        ];
+        for (has_lengths, bytes) in golden {
+            let pieces = Pieces::new(Box::new(Some(Bytes::from("xy"))), has_lengths);
+            head(has_lengths).write(&path, &mut pieces.expect("bytes").map(Ok), &|| true)?;
+            assert_eq!(fs::read(&path)?, sealed(bytes));
+            assert_eq!(read(&path)?, (head(has_lengths), bytes[13..].to_vec()));
+        }
+        fs::write(&path, sealed(b"QRTLOGBK\x03\x02ab\x07xy"))?;
+        let refused = read(&path).map_err(|it| it.to_string());
         assert_eq!(refused, Err("a later version has written it".to_owned()));
         Ok(())
     }

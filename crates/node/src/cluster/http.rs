@@ -52,7 +52,7 @@ impl Cluster {
             Route::Ready => http::verdict(self.ready().await),
             Route::OkToStop => http::verdict(self.ok_to_stop().await),
             Route::Health => {
-                let health = self.ask(|driver| driver.keeper().view()).await?;
+                let health = self.view().await?;
                 page::json(self.id(), health).await
             }
             Route::Page => page::html(),
@@ -69,5 +69,36 @@ impl Site for Weak<Handle> {
             };
             answer.unwrap_or_else(|ended| http::unavailable(&ended.to_string()))
         })
+    }
+}
+
+/// TLS of the port for hosts, and of that for clients.
+#[cfg(feature = "tls")]
+#[derive(Clone)]
+pub(super) struct Certificates(
+    pub(super) quorate_transport::Network,
+    pub(super) Option<quorate_transport::ServerTls>,
+);
+
+#[cfg(feature = "tls")]
+impl Certificates {
+    /// Returns their expiries, with the name and the labels that the server gives them.
+    pub(super) async fn metrics(&self) -> String {
+        let Self(hosts, clients) = self.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            let mut all = Vec::new();
+            if let Some(expiry) = clients.map(|tls| tls.expiry()) {
+                all.extend([("tls-cert", expiry.own), ("tls-ca", expiry.authorities)]);
+            }
+            if let quorate_transport::Network::Tls(tls) = hosts {
+                let expiry = tls.expiry();
+                all.extend([
+                    ("peer-tls-cert", expiry.own),
+                    ("peer-tls-ca", expiry.authorities),
+                ]);
+            }
+            crate::certificate_metrics(&all)
+        });
+        read.await.unwrap_or_default()
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! `quorate-cluster` makes all decisions. `driver.rs` carries them out on a [`Host`], for any
 //! `program.rs`. That of `typed.rs` publishes a `view.rs` for clients and for `orders.rs`.
+//!
+//! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
+//! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
 mod backup;
 mod config;
@@ -11,16 +14,19 @@ mod error;
 mod files;
 #[cfg(feature = "metrics")]
 mod http;
+mod kind;
+mod leadership;
+mod lookup;
+mod machine;
 mod orders;
 mod program;
 mod ready;
+mod restore;
+mod testing;
 mod typed;
 mod view;
 
-use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::fmt;
-
 use std::sync::Arc;
 
 use quorate_cluster::{Catalog, CopyId, Health, HostRecord, ServiceTracker};
@@ -34,15 +40,21 @@ pub use self::copy::{OpenCopy, open_copy, state_of};
 pub use self::driver::{Asker, Driver};
 pub use self::error::{ClusterEnd, ClusterError};
 pub use self::files::Format;
+pub use self::kind::LogContext;
 pub use self::program::Program;
+pub use self::testing::TestCluster;
 use self::typed::Typed;
 use self::view::{Front, View};
 use crate::readiness::Readiness;
 use crate::remote::calls::Service;
-use crate::remote::port;
-use crate::remote::route::Hosts;
-use crate::runtime::blocking;
-use crate::{Host, HostError, SessionConfig, StartError, StopReason};
+use crate::remote::hosts::Hosts;
+use crate::remote::logs::Logs;
+use crate::remote::port::{self, Listener};
+use crate::runtime::{BoxFuture, blocking};
+use crate::{Host, HostError, PortConfig, SessionConfig, StartError, StopReason};
+
+/// Work of a call.
+type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 
 /// One host of a cluster of replicated logs, and a handle to the whole cluster.
 ///
@@ -71,10 +83,12 @@ pub struct Cluster(Arc<Handle>);
 struct Handle {
     host: Host,
     record: HostRecord,
-    kinds: BTreeMap<String, TypeId>,
+
     timeouts: SessionConfig,
     front: Arc<Front>,
-    hosts: Arc<Hosts>,
+    logs: Arc<Logs>,
+    #[cfg(all(feature = "metrics", feature = "tls"))]
+    certificates: http::Certificates,
     transport: Transport,
     readiness: Readiness,
     driver: Asker<Typed>,
@@ -92,22 +106,26 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Config`] or [`ClusterError::Host`]. Nothing is left running then.
     pub async fn start(config: ClusterConfig) -> Result<Self, ClusterError> {
+        Self::starting(config).await
+    }
+
+    fn starting(config: ClusterConfig) -> Pending<'static, Self> {
         let span = tracing::info_span!("host", id = %config.settings.id);
-        // Boxed, because the future is large and would enlarge every future around it.
-        Box::pin(Self::begin(config).instrument(span)).await
+        Box::pin(Self::begin(config).instrument(span))
     }
 
     async fn begin(mut config: ClusterConfig) -> Result<Self, ClusterError> {
         let listener = config.bind().await?;
         let timeouts = config.client.timeouts;
+        let network = config.host.node.network.clone();
         let host = Host::start(config.host).await?;
         config::on_listening(&mut config.settings, host.address());
         let (id, record) = (config.settings.id, config.settings.record.clone());
-        let kinds = config.machines.iter();
-        let kinds = kinds.map(|(kind, it)| (kind.clone(), it.type_id)).collect();
+        let kinds = Arc::new(config.kinds);
         let (view, views) = watch::channel(View::default());
         let program = Typed {
-            machines: config.machines,
+            kinds: Arc::clone(&kinds),
+            timing: config.timing,
             timeouts,
             view,
             service: ServiceTracker::new(id),
@@ -127,6 +145,7 @@ impl Cluster {
         let front = Arc::new(Front {
             id,
             view: views,
+            kinds,
             request_bytes_max,
         });
         let service: Arc<dyn Service> = front.clone();
@@ -135,21 +154,22 @@ impl Cluster {
         let handle = Handle {
             host: host.clone(),
             record,
-            kinds,
             timeouts,
             front,
-            hosts: Hosts::new(config.client, Some(&service)),
+            #[cfg(all(feature = "metrics", feature = "tls"))]
+            certificates: http::Certificates(network.clone(), config.port.tls.clone()),
+            logs: Logs::new(Hosts::new(
+                config.client,
+                Some((Arc::clone(&service), network)),
+            )),
             transport: driver.transport(),
             readiness: Readiness::default(),
             driver: driver.asker(),
             stop,
             ended,
         };
-        let run = run(
-            driver,
-            port::serve(service, listener, config.port),
-            stopping,
-        );
+        let ports = serve(service, listener, host.clone(), config.port);
+        let run = run(driver, ports, stopping);
         // A task of its own, so that the logs are also stopped after its panic.
         let running = tokio::spawn(run.in_current_span());
         tokio::spawn(async move {
@@ -184,7 +204,7 @@ impl Cluster {
 
     /// Returns the health of the cluster, as this host sees it. It needs no quorum.
     pub async fn health(&self) -> Health {
-        match self.ask(|driver| driver.keeper().view()).await {
+        match self.view().await {
             Ok(health) => Arc::unwrap_or_clone(health),
             Err(ended) => {
                 let mut health = Health::default();
@@ -213,7 +233,10 @@ impl Cluster {
     /// text format of Prometheus. In the latter, a log is labelled with `log-` and its number.
     #[cfg(feature = "metrics")]
     pub async fn metrics(&self) -> String {
-        self.health().await.metrics() + &self.0.host.metrics().await
+        let text = self.health().await.metrics() + &self.0.host.metrics().await;
+        #[cfg(feature = "tls")]
+        let text = text + &self.0.certificates.metrics().await;
+        text
     }
 
     /// Returns the handle for injecting faults into the links to other hosts, for tests and demos.
@@ -253,6 +276,10 @@ impl Cluster {
         self.stopped().await;
     }
 
+    fn view(&self) -> Pending<'_, Arc<Health>> {
+        Box::pin(self.ask(|driver| driver.keeper().view()))
+    }
+
     /// Runs `look` between two turns of the keeper.
     async fn ask<T: Send + 'static>(
         &self,
@@ -262,7 +289,22 @@ impl Cluster {
     }
 }
 
-/// Runs the keeper and the port for clients, until the host has to end or has stopped as asked.
+/// Answers clients on their port, and other hosts on the port for hosts.
+async fn serve(
+    service: Arc<dyn Service>,
+    clients: tokio::net::TcpListener,
+    host: Host,
+    config: PortConfig,
+) {
+    let mut for_hosts = config.clone();
+    for_hosts.connections_max = config.connections_max.max(4 * Catalog::HOSTS_MAX);
+    tokio::join!(
+        port::serve(Arc::clone(&service), Listener::Clients(clients), config),
+        port::serve(service, Listener::Hosts(host.calls()), for_hosts)
+    );
+}
+
+/// Runs the keeper and the ports for calls, until the host has to end or has stopped as asked.
 async fn run(
     mut driver: Driver<Typed>,
     port: impl Future<Output = ()>,
@@ -298,7 +340,7 @@ async fn prepare(host: &Host) -> Result<(), HostError> {
     }
     let dir = host.dir();
     let cleared = blocking(move || {
-        backup::clear(&dir);
+        restore::clear(&dir);
         Ok::<_, StartError>(())
     });
     Ok(cleared.await?)

@@ -1,102 +1,23 @@
-//! Orders that change the catalog, and lookups in it.
+//! Orders that change the catalog.
 
-use std::any::{TypeId, type_name};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, HostRecord, HostState, Log, LogId, LogSpec, Order};
-use quorate_core::{NodeId, RequestError, SessionId};
+use quorate_cluster::{Catalog, CopyId, HostRecord, HostState, Order, Outcome};
+use quorate_core::{NodeId, RequestError, decode_command};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::config::check_address;
-use super::view::{RETRY_AFTER, View, target_of};
-use super::{Cluster, ClusterError};
+use super::kind::MachineType;
+use super::view::{RETRY_AFTER, View};
+use super::{Cluster, ClusterError, Pending};
+use crate::Queryable;
 use crate::log::typed::encode;
-use crate::remote::Members;
-use crate::remote::messages::Call;
-use crate::{Client, ClientError, Queryable};
 
 /// Longest wait for the turn that follows an order.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates a log, or finds the one with this name, and returns a client once it serves.
-    ///
-    /// All hosts may make the same call at once. A name is any text of 1 to 128 bytes without
-    /// control characters. A log that exists keeps its copies, whatever `spec` says about them.
-    ///
-    /// # Errors
-    /// [`ClusterError::Refused`] if the log exists with another kind or policy, if it would exceed
-    /// a limit, or if there are too few hosts. Otherwise as [`Self::log`].
-    pub async fn create<S: Queryable>(
-        &self,
-        name: &str,
-        spec: LogSpec,
-    ) -> Result<Client<S>, ClusterError> {
-        let (kind, until) = (self.kind_of::<S>()?, self.deadline());
-        let fits =
-            |log: &Log| log.kind == kind && log.policy == spec.policy() && log.replaces.is_none();
-        loop {
-            // A log that exists is also found while the catalog has no quorum.
-            let id = match self.look_up(name, until).await? {
-                Some((id, log)) if fits(&log) => id,
-                _ => LogId::new(
-                    self.order(vec![Order::create(name, &kind, spec.clone())])
-                        .await?,
-                ),
-            };
-            match self.once_it_serves(name, id, Some(self.deadline())).await {
-                Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))
-                    if self.is_replaced(name, id, until).await? => {}
-                outcome => return outcome,
-            }
-        }
-    }
-
-    /// Returns a client of the log that has this name now.
-    ///
-    /// The client stays with that log wherever it moves, and fails with [`ClientError::Gone`] once
-    /// it is dropped. Each has a session of its own, so keep it and clone it. If the catalog has no
-    /// quorum, the name is looked up in the last catalog that this host has seen.
-    ///
-    /// # Errors
-    /// [`ClusterError::NotFound`], [`ClusterError::Refused`] if the log has another state machine,
-    /// or [`ClusterError::TimedOut`].
-    pub async fn log<S: Queryable>(&self, name: &str) -> Result<Client<S>, ClusterError> {
-        let until = self.deadline();
-        loop {
-            let (id, log) = self.find(name).await?;
-            self.check_kind::<S>(&log)?;
-            match self.members(name, id, Some(self.deadline())).await {
-                Err(ClusterError::NotFound(_)) if self.is_replaced(name, id, until).await? => {}
-                members => return members.map(Client::of),
-            }
-        }
-    }
-
-    /// Returns `true` if a later log than `id` has this name now.
-    async fn is_replaced(
-        &self,
-        name: &str,
-        id: LogId,
-        until: Instant,
-    ) -> Result<bool, ClusterError> {
-        let found = self.look_up(name, until).await?;
-        Ok(found.is_some_and(|(present, _)| present > id))
-    }
-
-    pub(super) fn check_kind<S: 'static>(&self, log: &Log) -> Result<(), ClusterError> {
-        let Log { name, kind, .. } = log;
-        if self.0.kinds.get(kind) != Some(&TypeId::of::<S>()) {
-            let asked = type_name::<S>();
-            return Err(ClusterError::Refused(format!(
-                "log {name:?} is a {kind:?}, not a {asked}"
-            )));
-        }
-        Ok(())
-    }
-
     /// Drops a log. Its hosts delete their copies, and the name is free at once.
     ///
     /// Returns once the hosts that are heard serve it no more. Others do so when they return.
@@ -111,16 +32,78 @@ impl Cluster {
     }
 
     /// Waits until no host that is heard serves a log that the catalog has dropped.
-    pub(super) async fn until_drops_are_known(&self) -> Result<(), ClusterError> {
-        let (serial, until) = (self.catalog().serial, self.deadline());
-        let is_known = || self.ask(move |driver| driver.keeper().is_known_everywhere(serial));
-        while !is_known().await? {
-            if until <= Instant::now() {
-                let why =
-                    "the log is dropped, but some host has not confirmed that it serves it no more";
-                return Err(ClusterError::TimedOut(why.to_owned()));
+    pub(super) fn until_drops_are_known(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let (serial, until) = (self.catalog().serial, self.deadline());
+            let is_known = || self.ask(move |driver| driver.keeper().is_known_everywhere(serial));
+            while !is_known().await? {
+                if until <= Instant::now() {
+                    let why = "the log is dropped, but some host may still serve it";
+                    return Err(ClusterError::TimedOut(why.to_owned()));
+                }
+                sleep(RETRY_AFTER).await;
             }
-            sleep(RETRY_AFTER).await;
+            Ok(())
+        })
+    }
+
+    /// Asks for this program's [`VERSION`](quorate_core::TypedStateMachine::VERSION) of `S`. Once all
+    /// hosts have it, the cluster switches all logs of that kind, also those that are created or
+    /// restored later. **That is final**: older programs cannot run those logs any more.
+    ///
+    /// Returns `true` if the version is in force, so that its commands are accepted. Returns `false`
+    /// if the switch waits for a host that is silent or has an older program, which the health
+    /// names. Until the switch, the same call from an older program takes the request back.
+    ///
+    /// # Errors
+    /// As [`Self::drain`].
+    pub async fn switch_version<S: Queryable>(&self) -> Result<bool, ClusterError> {
+        self.switch_to(MachineType::of::<S>(), S::VERSION).await
+    }
+
+    fn switch_to(&self, machine: MachineType, version: u16) -> Pending<'_, bool> {
+        Box::pin(async move {
+            let kinds = self.0.front.kinds.names_of(machine)?;
+            self.until_upgraded().await?;
+            let want = |kind: &&str| Order::WantVersion((*kind).to_owned(), version);
+            self.order(kinds.iter().map(want).collect()).await?;
+            let until = self.deadline();
+            for kind in kinds {
+                while self.catalog().version_of(kind) < version {
+                    let kind = kind.to_owned();
+                    let is_due =
+                        self.ask(move |driver| driver.keeper().all_hosts_have(&kind, version));
+                    if !is_due.await? || until <= Instant::now() {
+                        return Ok(false);
+                    }
+                    sleep(RETRY_AFTER).await;
+                }
+            }
+            // A host that lacks this catalog would refuse the new commands instead of holding them.
+            let _ = timeout_at(Instant::now() + SHOWN_WITHIN, self.until_drops_are_known()).await;
+            Ok(true)
+        })
+    }
+
+    /// Replaces the snapshots of all copies on this host, so that it needs no command or state that
+    /// an earlier program has encoded. That is a step in changing a machine's
+    /// [encoding](quorate_core::TypedStateMachine#serde-attributes).
+    ///
+    /// # Errors
+    /// [`ClusterError::TimedOut`] with the reason, if a copy is not live, cannot commit or cannot
+    /// write. Call it again then.
+    pub async fn rewrite_snapshots(&self) -> Result<(), ClusterError> {
+        self.ready().await.map_err(ClusterError::TimedOut)?;
+        let copies = self.ask(|driver| {
+            let named = driver.open.iter().filter_map(|(id, copy)| {
+                let log = driver.keeper().catalog().log_of(*id)?;
+                Some((log.name.clone(), Arc::clone(&copy.node)))
+            });
+            named.collect::<Vec<_>>()
+        });
+        for (name, copy) in copies.await? {
+            let rewritten = copy.rewrite_snapshots().await;
+            rewritten.map_err(|why| ClusterError::TimedOut(format!("log {name:?}: {why}")))?;
         }
         Ok(())
     }
@@ -214,37 +197,23 @@ impl Cluster {
         Ok(copy.make_primary(force).await?)
     }
 
-    pub(super) fn kind_of<S: 'static>(&self) -> Result<String, ClusterError> {
-        let kind = self
-            .0
-            .kinds
-            .iter()
-            .find(|(_, it)| **it == TypeId::of::<S>());
-        kind.map(|(kind, _)| kind.clone()).ok_or_else(|| {
-            ClusterError::Config(format!(
-                "add {} with `ClusterConfig::machine`",
-                type_name::<S>()
-            ))
-        })
-    }
-
     pub(super) fn deadline(&self) -> Instant {
         crate::runtime::clock::deadline_after(self.0.timeouts.deadline)
     }
 
     /// Returns the error that says what this host and the log `name` wait for.
-    async fn timed_out(&self, name: Option<&str>) -> ClusterError {
+    pub(super) async fn timed_out(&self, name: Option<&str>) -> ClusterError {
         let mut health = self.health().await;
         health.logs.retain(|log| Some(log.name.as_str()) == name);
         ClusterError::TimedOut(if health.is_settled() {
-            "the hosts are slow, or cannot reach each other's ports for clients".to_owned()
+            "the hosts are slow, or cannot call each other".to_owned()
         } else {
             health.to_string().replace('\n', "; ")
         })
     }
 
     /// Waits for a view in which `find` finds something.
-    async fn wait_for<T>(
+    pub(super) async fn wait_for<T>(
         &self,
         name: Option<&str>,
         until: Option<Instant>,
@@ -266,87 +235,24 @@ impl Cluster {
 
     /// Waits a moment for version 2 of the catalog, which follows the update of the last host.
     pub(super) async fn until_upgraded(&self) -> Result<(), ClusterError> {
+        self.wait_for(None, Some(self.deadline()), |view| view.log.clone())
+            .await?;
         let upgraded = self.wait_for(None, None, |view| view.catalog.is_upgraded.then_some(()));
         let upgraded = timeout_at(Instant::now() + SHOWN_WITHIN, upgraded).await;
         upgraded.unwrap_or_else(|_| {
             let why = "some host may run an older program, which does not know this order: update \
-                       and start all hosts, or drop the log before you restore it";
+                       and start all hosts";
             Err(ClusterError::Refused(why.to_owned()))
         })
     }
 
-    pub(super) async fn look_up(
-        &self,
-        name: &str,
-        until: Instant,
-    ) -> Result<Option<(LogId, Arc<Log>)>, ClusterError> {
-        loop {
-            if let Some((catalog, id)) = self.0.front.find(name).await {
-                return Ok(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))));
-            } else if self.0.front.view.has_changed().is_err() {
-                return Err(ClusterError::Stopped);
-            } else if until <= Instant::now() {
-                return Err(self.timed_out(None).await);
-            }
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
-    pub(super) async fn find(&self, name: &str) -> Result<(LogId, Arc<Log>), ClusterError> {
-        let found = self.look_up(name, self.deadline()).await?;
-        found.ok_or_else(|| ClusterError::NotFound(name.to_owned()))
-    }
-
-    /// Waits until a log has its history, and returns the way to it.
-    pub(super) async fn members(
-        &self,
-        name: &str,
-        id: LogId,
-        until: Option<Instant>,
-    ) -> Result<Members, ClusterError> {
-        let is_decided = |it: &Arc<Catalog>| match it.logs.get(&id) {
-            Some(log) => target_of(id, log).is_some(),
-            None => id <= it.last_log,
-        };
-        let catalog = self.wait_for(Some(name), until, |it| {
-            Some(Arc::clone(&it.catalog)).filter(is_decided)
-        });
-        let catalog = catalog.await?;
-        let found = self
-            .0
-            .front
-            .locate(&catalog, Some(id))
-            .ok_or(ClusterError::Stopped)?;
-        self.0
-            .hosts
-            .members(&found)
-            .ok_or_else(|| ClusterError::NotFound(name.to_owned()))
-    }
-
-    /// Returns a client of a log, once that has committed an entry without effect.
-    pub(super) async fn once_it_serves<S: Queryable>(
-        &self,
-        name: &str,
-        id: LogId,
-        until: Option<Instant>,
-    ) -> Result<Client<S>, ClusterError> {
-        let members = self.members(name, id, until).await?;
-        let touch = Call::Close {
-            session: SessionId::ZERO,
-        };
-        match members
-            .ask(touch, Bytes::new(), self.0.timeouts.patience)
-            .await
-        {
-            Ok(_) | Err(ClientError::Request(RequestError::Session(_))) => Ok(Client::of(members)),
-            Err(ClientError::TimedOut) => Err(self.timed_out(Some(name)).await),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     /// Applies orders once, as one entry, and returns the number that the first has made. The
     /// catalog and the health of this host include them afterwards.
-    pub(super) async fn order(&self, orders: Vec<Order>) -> Result<u32, ClusterError> {
+    pub(super) fn order(&self, orders: Vec<Order>) -> Pending<'_, u32> {
+        Box::pin(self.apply_orders(orders))
+    }
+
+    async fn apply_orders(&self, orders: Vec<Order>) -> Result<u32, ClusterError> {
         // Just after the founding, the catalog lacks hosts that the order may count on.
         let log = self.wait_for(None, Some(self.deadline()), |view| {
             let log = view.log.clone()?;
@@ -359,7 +265,7 @@ impl Cluster {
         let log = log.await?;
         let applied = async { log.session.apply(0, encode::<Catalog>(&orders)?).await };
         let outcomes = match applied.await {
-            Ok(applied) => applied.reply,
+            Ok(applied) => applied.reply.encode().unwrap_or_default(),
             Err(RequestError::Unknown) => return Err(ClusterError::Unknown),
             Err(RequestError::NotLeader { .. }) => return Err(self.timed_out(None).await),
             Err(error) => {
@@ -368,10 +274,15 @@ impl Cluster {
                 )));
             }
         };
+        let outcomes: Vec<Outcome> = decode_command(&outcomes).ok_or(ClusterError::Unknown)?;
         let numbers: Result<Vec<_>, _> = outcomes.into_iter().collect();
         let number = numbers.map_err(ClusterError::Refused)?[0];
         let shown = async {
-            let serial = log.node.inspect(|catalog, _| catalog.serial).await.ok()?;
+            let serial = log
+                .node
+                .inspect(|machine, _| machine.downcast::<Catalog>().serial)
+                .await
+                .ok()?;
             let shown = self.wait_for(None, None, |it| (it.catalog.serial >= serial).then_some(()));
             shown.await.ok()
         };

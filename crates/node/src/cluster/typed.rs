@@ -1,63 +1,41 @@
-//! The [`Program`] of a [`Cluster`](crate::Cluster): typed state machines, and a log for the catalog.
+//! The [`Program`] of a [`Cluster`](crate::Cluster): the state machines of a user, and a log for the catalog.
 
-use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{
-    Availability, Catalog, CopyId, LocalLog, LogId, Opening, Order, ServiceTracker,
+    Availability, Catalog, CopyId, LocalLog, LogId, Opening, Order, ServiceTracker, Standing,
+    Timing,
 };
 use quorate_journal::JournalError;
 use tokio::sync::watch;
 
 use super::copy::{OpenCopy, open_copy};
 use super::driver::Driver;
+use super::kind::{Kinds, factory_of_catalog};
+use super::leadership::Fence;
+use super::machine::AnyMachine;
 use super::program::Program;
-use super::view::{CatalogLog, View};
+use super::view::{CatalogLog, Serving, View};
 use crate::log::retries::Retrying;
 use crate::log::typed::encode;
-use crate::remote::Queryable;
-use crate::remote::calls::{Calls, Service};
-use crate::runtime::BoxFuture;
+use crate::remote::calls::{Calls, Presence};
+use crate::remote::messages::Place;
+use crate::runtime::{BoxFuture, blocking};
 use crate::{Host, HostError, LogConfig, SessionConfig};
 
 /// Receiver of the requests for a copy.
 pub(super) enum Receiver {
     Catalog(Arc<CatalogLog>),
-    Clients(Arc<dyn Service>),
+    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>),
 }
 
 type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
 
-/// Kind of state machine that the program knows.
-#[derive(Clone)]
-pub(super) struct Machine {
-    pub(super) type_id: TypeId,
-    open: Arc<dyn Fn(Host, String, Opening) -> Opened + Send + Sync>,
-}
-
-impl Machine {
-    pub(super) fn new<S: Queryable>(empty: impl Fn() -> S + Send + Sync + 'static) -> Self {
-        let empty = Arc::new(empty);
-        let open = move |host, name: String, opening: Opening| -> Opened {
-            let empty = Arc::clone(&empty);
-            let log = LogConfig::with_policy(opening.policy, &opening.voters, move || empty());
-            Box::pin(async move {
-                let node = open_copy(&host, &name, log, opening.founds).await?;
-                let calls = Receiver::Clients(Arc::new(Calls::new(node.clone())));
-                Ok(OpenCopy::new(node, calls))
-            })
-        };
-        Self {
-            type_id: TypeId::of::<S>(),
-            open: Arc::new(open),
-        }
-    }
-}
-
 pub(super) struct Typed {
-    pub(super) machines: BTreeMap<String, Machine>,
+    pub(super) kinds: Arc<Kinds>,
+    pub(super) timing: Timing,
     pub(super) timeouts: SessionConfig,
     pub(super) view: watch::Sender<View>,
     pub(super) service: ServiceTracker,
@@ -87,14 +65,14 @@ fn local_logs(driver: &Driver<Typed>) -> Vec<LocalLog> {
 }
 
 impl Program for Typed {
-    type Machine = Catalog;
+    type Machine = AnyMachine;
     type Catalog = Arc<Catalog>;
     type Copy = Receiver;
 
     const PREFIX: &'static str = "log-";
 
-    fn catalog(machine: &Catalog) -> Option<Arc<Catalog>> {
-        Some(Arc::new(machine.clone()))
+    fn catalog(machine: &AnyMachine) -> Option<Arc<Catalog>> {
+        Some(Arc::new(machine.downcast::<Catalog>().clone()))
     }
 
     fn placement(catalog: &Arc<Catalog>) -> &Arc<Catalog> {
@@ -106,22 +84,44 @@ impl Program for Typed {
     }
 
     fn open(&self, host: Host, id: CopyId, opening: Opening) -> Opened {
-        let (name, timeouts) = (Self::name(id), self.timeouts);
-        if let Some(machine) = self.machines.get(&opening.kind) {
-            return (machine.open)(host, name, opening);
-        }
+        let kinds = Arc::clone(&self.kinds);
+        let Self {
+            timing, timeouts, ..
+        } = *self;
         Box::pin(async move {
-            if id != CopyId::CATALOG {
-                let why = format!("the program knows no machine {:?}", opening.kind);
-                return Err(JournalError::Config(why).into());
-            }
-            let log = LogConfig::with_policy(opening.policy, &opening.voters, Catalog::default);
-            let node = open_copy(&host, &name, log, opening.founds).await?;
-            let log = CatalogLog {
-                node: node.clone(),
-                session: Retrying::new(vec![node.clone()], timeouts),
+            let kind = kinds.0.get(&opening.kind);
+            let factory = match kind {
+                Some(kind) => kind.factory(opening.name.clone()),
+                None if id == CopyId::CATALOG => factory_of_catalog(),
+                None => {
+                    let why = format!("the program knows no machine {:?}", opening.kind);
+                    return Err(JournalError::Config(why).into());
+                }
             };
-            Ok(OpenCopy::new(node, Receiver::Catalog(Arc::new(log))))
+            // On another thread, where a factory may block or panic.
+            let checked = blocking(move || {
+                if (factory.empty)().is_on_disk() {
+                    let why = "a cluster runs no machine with a `DiskState`: use a `Host`";
+                    return Err(JournalError::Config(why.to_owned()));
+                }
+                Ok(factory)
+            });
+            let factory = checked.await?;
+            let empty = Arc::new(move || factory.empty());
+            let mut log = LogConfig::with_timing(opening.policy, &opening.voters, timing, empty);
+            log.label = Some(opening.name);
+            let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
+            let receiver = match kind {
+                Some(kind) => Receiver::Clients(
+                    Arc::new(Calls::new(node.clone(), (kind.codec)())),
+                    Arc::new(Fence::new(node.clone())),
+                ),
+                None => Receiver::Catalog(Arc::new(CatalogLog {
+                    node: node.clone(),
+                    session: Retrying::new(vec![node.clone()], timeouts),
+                })),
+            };
+            Ok(OpenCopy::new(node, receiver))
         })
     }
 
@@ -130,30 +130,59 @@ impl Program for Typed {
         let logs = local_logs(driver).into_iter();
         let now = driver.now();
         let service = driver.program.service.update(now, &health, logs);
-        // A refused client tries the next host. If the log is down, local reads still work here.
-        let is_elsewhere = |id: CopyId| matches!(service.availability(id.log), Availability::At(_));
-        let (keeper, view) = (driver.keeper(), &driver.program.view);
-        let catalog = Arc::clone(keeper.catalog());
-        let state = |id| driver.copies().get(&id)?.log.as_ref();
-        let (mut log, mut serving) = (None, BTreeMap::new());
+        let keeper = driver.keeper();
+        let mut log = None;
+        let mut serving = BTreeMap::new();
         for (id, receiver) in driver.open_copies() {
-            match receiver {
-                Receiver::Catalog(own) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
-                Receiver::Clients(calls) if keeper.serves(id) && !is_elsewhere(id) => {
-                    let history = state(id).and_then(|it| it.history);
-                    serving.extend(history.map(|it| (id, (it, Arc::clone(calls)))));
+            let history = driver
+                .copies()
+                .get(&id)
+                .and_then(|copy| copy.log.as_ref()?.history);
+            match (receiver, history) {
+                (Receiver::Catalog(own), _) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
+                (Receiver::Clients(calls, fence), Some(history)) if keeper.serves(id) => {
+                    let own = health
+                        .log_with_id(id.log)
+                        .and_then(|log| log.copy_on(driver.id));
+                    let is_live = own.is_some_and(|copy| copy.standing == Standing::Live);
+                    let availability = service.availability(id.log);
+                    let presence = match availability {
+                        Availability::Here if is_live => Presence::Live,
+                        // If the log is down, local reads still work here.
+                        Availability::Here | Availability::Down(_) => Presence::Behind,
+                        Availability::At(_) => Presence::Absent,
+                    };
+                    let copy = Serving {
+                        history,
+                        presence,
+                        takes_writes: *availability == Availability::Here,
+                        calls: Arc::clone(calls),
+                        fence: Arc::clone(fence),
+                    };
+                    serving.insert(id, copy);
                 }
                 _ => {}
             }
         }
-        let address = |(id, _)| Some((id, keeper.client_address(id)?.to_owned()));
-        view.send_replace(View {
+        let hosts = keeper.catalog().members().filter_map(|(id, host)| {
+            let place = Place {
+                zone: host.record.zone.clone(),
+                address_for_calls: keeper.address_for_calls(id).map(str::to_owned),
+            };
+            Some((id, (keeper.client_address(id)?.to_owned(), place)))
+        });
+        let views = &driver.program.view;
+        let names = views.borrow().names_in(keeper.catalog());
+        views.send_replace(View {
             cluster: keeper.cluster(),
+            catalog: Arc::clone(keeper.catalog()),
+            names,
+            health,
             log,
             is_leaderless: service.leaderless.contains(&LogId::CATALOG),
-            addresses: catalog.members().filter_map(address).collect(),
+            is_outdated: keeper.has_older_catalog(),
+            hosts: hosts.collect(),
             serving,
-            catalog,
         });
     }
 }

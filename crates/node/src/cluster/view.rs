@@ -1,32 +1,37 @@
 //! Knowledge that the driver publishes after each turn, and the answers to clients that follow from it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::{Catalog, CopyId, Log, LogId};
+use quorate_cluster::{Catalog, CopyId, Health, Log, LogId, Standing};
 use quorate_core::{ClusterId, NodeId, ReadLevel, RequestError};
 use quorate_host::HistoryId;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::kind::Kinds;
+use super::leadership::Fence;
+use super::machine::AnyMachine;
 use crate::Node;
 use crate::log::retries::{NO_ANSWER, Retrying};
-use crate::remote::calls::Service;
-use crate::remote::messages::{Answer, Call, Found, Lookup, Request, Target, write_history};
-use crate::remote::route::CLUSTER;
+use crate::remote::calls::{Calls, Presence, Service};
+use crate::remote::hosts::CLUSTER;
+use crate::remote::messages::{
+    Answer, Call, Details, Found, LogDetails, Lookup, Place, Request, Target, write_history,
+};
 use crate::runtime::BoxFuture;
 
 /// Time for one linearizable read of the catalog. A client waits longer for its answer.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after which a refused request may succeed.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Log of the catalog on this host, with the session for orders.
 pub(super) struct CatalogLog {
-    pub(super) node: Node<Catalog>,
-    pub(super) session: Retrying<Node<Catalog>>,
+    pub(super) node: Node<AnyMachine>,
+    pub(super) session: Retrying<Node<AnyMachine>>,
 }
 
 /// State of a host after a turn of its keeper. It is empty before the first, and after the end.
@@ -35,20 +40,99 @@ pub(super) struct View {
     /// History of the catalog.
     pub(super) cluster: Option<u64>,
     pub(super) catalog: Arc<Catalog>,
+    pub(super) names: Names,
+    pub(super) health: Arc<Health>,
     /// `None` until a quorum has confirmed the catalog.
     pub(super) log: Option<Arc<CatalogLog>>,
     /// `true` if that log is missing, or has had no leader for longer than an election takes.
     pub(super) is_leaderless: bool,
-    /// Addresses for clients.
-    pub(super) addresses: BTreeMap<NodeId, String>,
-    /// Copies that take requests, with their histories.
-    pub(super) serving: BTreeMap<CopyId, (u64, Arc<dyn Service>)>,
+    /// `true` if another host has told of drops or moves that the catalog lacks.
+    pub(super) is_outdated: bool,
+    /// Hosts with their addresses for clients.
+    pub(super) hosts: BTreeMap<NodeId, (String, Place)>,
+    pub(super) serving: BTreeMap<CopyId, Serving>,
+}
+
+/// Index of the logs in one catalog. It is made when it is first needed.
+type Names = Arc<OnceLock<HashMap<String, LogId>>>;
+
+/// Copy that may take requests.
+pub(super) struct Serving {
+    pub(super) history: u64,
+    pub(super) presence: Presence,
+    pub(super) takes_writes: bool,
+    pub(super) calls: Arc<Calls<AnyMachine>>,
+    pub(super) fence: Arc<Fence>,
+}
+
+impl View {
+    /// Returns the index for the next view, which has this catalog.
+    pub(super) fn names_in(&self, catalog: &Arc<Catalog>) -> Names {
+        if Arc::ptr_eq(&self.catalog, catalog) {
+            Arc::clone(&self.names)
+        } else {
+            Names::default()
+        }
+    }
+
+    const fn is_current(&self) -> bool {
+        self.log.is_some() && !self.is_leaderless && !self.is_outdated
+    }
+
+    /// Returns the log with this name, if it serves and this host follows the catalog.
+    ///
+    /// That needs no quorum to be right: a drop returns only once all such hosts know of it.
+    pub(super) fn serving_log(&self, name: &str) -> Option<(Target, &Log)> {
+        let names = self.names.get_or_init(|| {
+            self.catalog
+                .all_logs()
+                .map(|(id, log)| (log.name.clone(), id))
+                .collect()
+        });
+        let id = *names.get(name).filter(|_| self.is_current())?;
+        let log = &self.catalog.logs[&id];
+        // A log in memory begins anew without an order that could wait.
+        let may_be_lost = log.is_in_memory() && !self.health.log_with_id(id)?.serves;
+        Some((target_of(id, log).filter(|_| !may_be_lost)?, log))
+    }
+
+    /// Returns `true` if a log has got its history, or was dropped.
+    pub(super) fn has_decided(&self, id: LogId) -> bool {
+        match self.catalog.logs.get(&id) {
+            Some(log) => target_of(id, log).is_some(),
+            None => id <= self.catalog.last_log,
+        }
+    }
+
+    fn copy(&self, target: Target) -> Option<&Serving> {
+        let copy = self
+            .serving
+            .get(&CopyId::new(LogId::new(target.log), target.birth));
+        copy.filter(|copy| copy.history == target.history.get())
+    }
+
+    /// Returns the addresses of a log's hosts, and the number of those with live copies. These come
+    /// first, and the leader is the first of them.
+    fn hosts_of(&self, id: LogId, log: &Log) -> (Vec<String>, usize) {
+        let health = self.health.log_with_id(id);
+        let leader = health.and_then(|health| health.leader).or(log.leader);
+        let is_live = |host: &NodeId| {
+            let copy = health.and_then(|health| health.copy_on(*host));
+            copy.is_some_and(|copy| copy.standing == Standing::Live)
+        };
+        let mut hosts = log.hosts.clone();
+        hosts.retain(|host| self.hosts.contains_key(host));
+        hosts.sort_by_key(|host| (!is_live(host), Some(*host) != leader));
+        let addresses = hosts.iter().map(|host| self.hosts[host].0.clone());
+        (addresses.collect(), hosts.partition_point(is_live))
+    }
 }
 
 /// Reader of the views of a host. It serves the port for clients.
 pub(super) struct Front {
     pub(super) id: NodeId,
     pub(super) view: watch::Receiver<View>,
+    pub(super) kinds: Arc<Kinds>,
     pub(super) request_bytes_max: u64,
 }
 
@@ -71,7 +155,9 @@ impl Front {
             let id = last.find(name)?.0;
             return Some((last, Some(id)));
         }
-        let read = log?.node.read(ReadLevel::Linearizable, |it, _| it.clone());
+        let read = log?.node.read(ReadLevel::Linearizable, |machine, _| {
+            machine.downcast::<Catalog>().clone()
+        });
         let catalog = timeout(READ_TIMEOUT, read).await.ok()?.ok()?;
         let id = catalog.find(name).map(|(id, _)| id);
         Some((Arc::new(catalog), id))
@@ -80,25 +166,36 @@ impl Front {
     /// Returns the hosts of the cluster and of a log in `catalog`. `None` while either serves nothing.
     pub(super) fn locate(&self, catalog: &Catalog, id: Option<LogId>) -> Option<Found> {
         let view = self.view.borrow();
-        let addresses = |mut hosts: Vec<NodeId>, first| {
-            hosts.sort_by_key(|it| Some(*it) != first);
-            hosts
-                .iter()
-                .filter_map(|it| view.addresses.get(it).cloned())
-                .collect()
-        };
-        let log = match id.and_then(|id| Some((id, catalog.logs.get(&id)?))) {
-            Some((id, log)) => Some((
-                target_of(id, log)?,
-                addresses(log.hosts.clone(), log.leader),
-            )),
-            None => None,
+        let mut all: Vec<_> = view.hosts.iter().collect();
+        all.sort_by_key(|(id, _)| **id != self.id);
+        let (hosts, places) = all.into_iter().map(|(_, host)| host.clone()).unzip();
+        let (log, details) = match id.and_then(|id| Some((id, catalog.logs.get(&id)?))) {
+            Some((id, log)) => {
+                let (hosts, live_copies) = view.hosts_of(id, log);
+                let details = LogDetails {
+                    kind: log.kind.clone(),
+                    type_name: self
+                        .kinds
+                        .0
+                        .get(&log.kind)
+                        .map(|kind| kind.type_name.clone()),
+                    read_level: log.policy.read_level,
+                    live_copies,
+                };
+                (Some((target_of(id, log)?, hosts)), Some(details))
+            }
+            None => (None, None),
         };
         Some(Found {
             cluster: view.cluster?,
             serial: catalog.serial,
-            hosts: addresses(view.addresses.keys().copied().collect(), Some(self.id)),
+            hosts,
             log,
+            details: Some(Details {
+                is_current: view.is_current(),
+                places,
+                log: details,
+            }),
         })
     }
 
@@ -109,7 +206,18 @@ impl Front {
         };
         let (catalog, id) = match lookup {
             Lookup::Hosts => (last, None),
-            Lookup::Name(name) => self.find(&name).await?,
+            Lookup::Name(name) => {
+                let serving = {
+                    let view = self.view.borrow();
+                    view.serving_log(&name).map(|(target, _)| {
+                        (Arc::clone(&view.catalog), Some(LogId::new(target.log)))
+                    })
+                };
+                match serving {
+                    Some(named) => named,
+                    None => self.find(&name).await?,
+                }
+            }
             Lookup::Log(theirs, target) => {
                 let id = LogId::new(target.log);
                 let birth = last.logs.get(&id).map(|it| it.birth);
@@ -126,12 +234,24 @@ impl Front {
         self.locate(&catalog, id)
     }
 
-    fn copy(&self, target: Target) -> Option<Arc<dyn Service>> {
+    /// Returns the copy that takes a call. If there is none, the client tries the next host.
+    fn copy_for(&self, target: Target, call: Call) -> Option<Arc<Calls<AnyMachine>>> {
         let view = self.view.borrow();
-        let (history, calls) = view
-            .serving
-            .get(&CopyId::new(LogId::new(target.log), target.birth))?;
-        (*history == target.history.get()).then(|| Arc::clone(calls))
+        let copy = view.copy(target)?;
+        let has_begun = matches!(
+            call,
+            Call::IsRunning | Call::Piece { .. } | Call::EndExport { .. }
+        );
+        (has_begun || copy.presence != Presence::Absent).then(|| Arc::clone(&copy.calls))
+    }
+
+    /// Returns `true` if the version of a command is in force for its kind, so that its log is about
+    /// to switch.
+    fn is_in_force(&self, target: Target, call: Call) -> bool {
+        let catalog = &self.view.borrow().catalog;
+        let log = catalog.logs.get(&LogId::new(target.log));
+        let in_force = log.map_or(0, |log| catalog.version_of(&log.kind));
+        matches!(call, Call::Apply { version, .. } if (1..=in_force).contains(&version))
     }
 
     async fn call(&self, request: Request) -> Answer {
@@ -143,13 +263,23 @@ impl Front {
         let Some(target) = request.to else {
             let lookup = postcard::from_bytes(&request.body).ok();
             let lookup = lookup.filter(|_| request.call == Call::Find);
-            let found = self.look_up(lookup.ok_or(RequestError::UNDECODABLE)?).await;
-            let body = postcard::to_extend(&found.ok_or(NO_ANSWER)?, Vec::new());
-            return Ok((0, body.expect("numbers and texts always serialize").into()));
+            let found = Box::pin(self.look_up(lookup.ok_or(RequestError::UNDECODABLE)?)).await;
+            return Ok((0, found.ok_or(NO_ANSWER)?.encode()));
         };
-        match self.copy(target).ok_or(NO_ANSWER)?.answer(request).await {
+        let Request { call, body, .. } = request;
+        match self
+            .copy_for(target, call)
+            .ok_or(NO_ANSWER)?
+            .call(call, body)
+            .await
+        {
             // The copy has left this host, and the log goes on elsewhere.
-            Err(RequestError::Stopped) if self.copy(target).is_none() => Err(NO_ANSWER),
+            Err(RequestError::Stopped) if self.copy_for(target, call).is_none() => Err(NO_ANSWER),
+            Err(RequestError::NOT_SWITCHED) if self.is_in_force(target, call) => {
+                Err(RequestError::Overloaded {
+                    retry_after: RETRY_AFTER,
+                })
+            }
             answer => answer,
         }
     }
@@ -172,6 +302,13 @@ impl Service for Front {
 
     fn retry_after(&self) -> Duration {
         RETRY_AFTER
+    }
+
+    fn presence(&self, target: Target) -> Presence {
+        self.view
+            .borrow()
+            .copy(target)
+            .map_or(Presence::Absent, |copy| copy.presence)
     }
 
     fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {

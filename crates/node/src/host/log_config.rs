@@ -19,6 +19,8 @@ pub struct LogConfig<S: StateMachine> {
     program: Program<S>,
     pub(super) supervision: Supervision,
     changes: Vec<Adjust>,
+    /// Name of the log in log lines, if its user knows it by another than the host does.
+    pub(crate) label: Option<String>,
 }
 
 impl<S: StateMachine> LogConfig<S> {
@@ -54,6 +56,7 @@ impl<S: StateMachine> LogConfig<S> {
             program: Program::new::<L>(Box::new(reseeded), empty),
             supervision: Supervision::Host,
             changes: Vec::new(),
+            label: None,
         }
     }
 
@@ -69,6 +72,7 @@ impl<S: StateMachine> LogConfig<S> {
             program: Program::new::<L>(Box::new(config), Arc::new(empty)),
             supervision: Supervision::None,
             changes: Vec::new(),
+            label: None,
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{Configuration, Member, NodeId, StateMachine};
-use quorate_transport::{Frame, Lane, Transport};
+use quorate_transport::{Frame, IncomingCall, Lane, Transport};
 use tokio::sync::mpsc;
 
 use crate::host::route::FOR_HOST;
@@ -42,6 +42,12 @@ impl Host {
     pub(crate) fn dir(&self) -> PathBuf {
         lock(&self.state.config).data_dir.clone()
     }
+
+    /// Returns the connections on which other hosts call.
+    pub(crate) fn calls(&self) -> mpsc::Receiver<IncomingCall> {
+        self.state.port.calls()
+    }
+
     /// Takes connections although no log may be open. Only the first mailbox of a host receives.
     pub(crate) async fn mailbox(&self) -> Result<Mailbox, HostError> {
         let (shared, (sender, received)) = (self.state.shared().await?, mpsc::channel(WAITING_MAX));

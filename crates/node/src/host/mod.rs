@@ -14,7 +14,7 @@ mod named_log;
 mod operations;
 mod own_journal;
 #[cfg(feature = "policy")]
-mod policy;
+pub(crate) mod policy;
 mod registry;
 mod route;
 mod shared;
@@ -391,7 +391,8 @@ impl Host {
         absent: IfAbsent,
     ) -> Result<Node<S>, HostError> {
         let own = name.to_owned();
-        self.call(name, move |state| async move {
+        let label = log.label.clone();
+        self.call(label.as_deref().unwrap_or(name), move |state| async move {
             state.open(&own, log, absent).await
         })
         .await

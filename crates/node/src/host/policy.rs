@@ -1,14 +1,32 @@
 //! Choice of the protocol at run time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use quorate_cluster::Timing;
 use quorate_core::{NodeId, Policy, Protocol, ReplicatedLog, StateMachine};
-use quorate_paxos::{Paxos, PaxosConfig};
+use quorate_paxos::{Lease as PaxosLease, Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-use quorate_raft::{Raft, RaftConfig};
+use quorate_raft::{Lease as RaftLease, Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
 use crate::host::LogConfig;
+
+/// The defaults of Raft and Multi-Paxos.
+pub(crate) const DEFAULT_TIMING: Timing = Timing {
+    election_timeout: Duration::from_millis(300),
+    lease_drift_ppm: None,
+};
+
+pub(crate) fn raft_config(voters: &[NodeId], timing: Timing) -> RaftConfig {
+    let mut config = RaftConfig::for_voters(voters);
+    config.election_timeout = timing.election_timeout;
+    config.heartbeat_interval = config.heartbeat_interval.min(timing.election_timeout / 6);
+    config.lease = timing
+        .lease_drift_ppm
+        .map(|drift_ppm| RaftLease { drift_ppm });
+    config
+}
 
 impl<S: StateMachine> LogConfig<S> {
     /// Chooses the protocol, the replication mode and the durability by a policy, such as
@@ -21,19 +39,33 @@ impl<S: StateMachine> LogConfig<S> {
         voters: &[NodeId],
         empty: impl Fn() -> S + Send + Sync + 'static,
     ) -> Self {
-        let (write_ack, empty) = (policy.write_ack, Arc::new(empty));
+        Self::with_timing(policy, voters, DEFAULT_TIMING, Arc::new(empty))
+    }
+
+    pub(crate) fn with_timing(
+        policy: Policy,
+        voters: &[NodeId],
+        timing: Timing,
+        empty: Arc<dyn Fn() -> S + Send + Sync>,
+    ) -> Self {
+        let raft = raft_config(voters, timing);
         let log = match policy.protocol {
-            Protocol::Raft => {
-                Self::linked::<Raft>(policy, voters, RaftConfig::for_voters(voters), empty)
-            }
+            Protocol::Raft => Self::linked::<Raft>(policy, voters, raft, empty),
             Protocol::Paxos => {
-                Self::linked::<Paxos>(policy, voters, PaxosConfig::for_voters(voters), empty)
+                let config = PaxosConfig {
+                    election_timeout: raft.election_timeout,
+                    heartbeat_interval: raft.heartbeat_interval,
+                    lease: timing
+                        .lease_drift_ppm
+                        .map(|drift_ppm| PaxosLease { drift_ppm }),
+                    ..PaxosConfig::for_voters(voters)
+                };
+                Self::linked::<Paxos>(policy, voters, config, empty)
             }
             Protocol::PrimaryBackup => {
-                let config = PrimaryBackupConfig {
-                    write_ack,
-                    ..PrimaryBackupConfig::for_voters(voters)
-                };
+                let mut config = PrimaryBackupConfig::for_voters(voters);
+                config.write_ack = policy.write_ack;
+                config.patience = config.patience.max(timing.election_timeout);
                 Self::linked::<PrimaryBackup>(policy, voters, config, empty)
             }
         };

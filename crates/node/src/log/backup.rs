@@ -32,37 +32,10 @@ impl<P: SnapshotSource> Backup<P> {
     }
 }
 
-/// Returns all chunks of a prepared snapshot. A chunk may end early, whatever size is allowed.
-pub(crate) fn whole_snapshot(mut snapshot: impl SnapshotSource) -> Bytes {
-    let chunks: Vec<_> = std::iter::from_fn(|| snapshot.next_chunk(usize::MAX)).collect();
-    match &chunks[..] {
-        [only] => only.clone(),
-        all => all.concat().into(),
-    }
-}
-
 impl<P> fmt::Debug for Backup<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Backup")
             .field("position", &self.position)
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Chunks(Vec<&'static str>);
-
-    impl SnapshotSource for Chunks {
-        fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
-            self.0.pop().map(Bytes::from)
-        }
-    }
-
-    #[test]
-    fn snapshot_in_several_chunks_is_not_cut() {
-        assert_eq!(whole_snapshot(Chunks(vec!["c", "b", "a"])), "abc");
     }
 }

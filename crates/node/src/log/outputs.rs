@@ -136,7 +136,10 @@ impl<S: StateMachine> Outputs<S> {
             (Some(Waiter::Open(client)), Answer::Opened(session)) => tell(client, Ok(session)),
             (Some(Waiter::Close(client)), Answer::Closed) => tell(client, Ok(())),
             (Some(Waiter::Read(query)), Answer::Read { state, stamp, time }) => {
+                // A slow query must not cost a leader its role, as a slow command does not.
+                self.io.heartbeats.begin(self.io.clocks.now());
                 query(Ok((state, stamp, time)));
+                self.io.heartbeats.end();
             }
             (Some(write @ Waiter::Write(_)), Answer::Unstorable(_)) => {
                 write.fail(RequestError::UNDECODABLE);

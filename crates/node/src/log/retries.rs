@@ -24,7 +24,14 @@ pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
     },
 };
 /// Pause before the next member is asked, if one cannot serve at the moment.
-const PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+
+/// Kind of a request, for the choice of a member.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
 
 /// A member that takes the requests of a session, in this process or in another one.
 pub(crate) trait Endpoint: Sync {
@@ -33,6 +40,11 @@ pub(crate) trait Endpoint: Sync {
     /// Returns `false` for a place in the list that no member takes at present.
     fn is_present(&self) -> bool {
         true
+    }
+
+    /// Returns the place in the list at which a request begins. Default: where the last has ended.
+    fn first(&self, _: Access) -> Option<usize> {
+        None
     }
 
     fn open(&self, ttl: Duration) -> impl Future<Output = Result<SessionId, RequestError>> + Send;
@@ -115,7 +127,8 @@ impl<E: Endpoint> Retrying<E> {
     }
 
     pub(crate) async fn open(&self) -> Result<(), RequestError> {
-        self.renew(UNOPENED, &mut self.attempts()?).await
+        self.renew(UNOPENED, &mut self.attempts(Access::Write)?)
+            .await
     }
 
     /// Applies a command exactly once.
@@ -124,7 +137,7 @@ impl<E: Endpoint> Retrying<E> {
         version: u16,
         command: Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
-        let mut attempts = self.attempts()?;
+        let mut attempts = self.attempts(Access::Write)?;
         let mut expired = UNOPENED;
         loop {
             self.renew(expired, &mut attempts).await?;
@@ -148,7 +161,7 @@ impl<E: Endpoint> Retrying<E> {
     where
         F: Future<Output = Result<T, RequestError>>,
     {
-        let mut attempts = self.attempts()?;
+        let mut attempts = self.attempts(Access::Read)?;
         attempts.timeout = timeout;
         attempts.repeat(ask).await
     }
@@ -159,7 +172,7 @@ impl<E: Endpoint> Retrying<E> {
             return Ok(());
         }
         match self
-            .attempts()?
+            .attempts(Access::Write)?
             .repeat(|member| member.close(session))
             .await
         {
@@ -189,15 +202,17 @@ impl<E: Endpoint> Retrying<E> {
         Ok(())
     }
 
-    fn attempts(&self) -> Result<Attempts<'_, E>, RequestError> {
-        if self.members.is_empty() {
-            return Err(RequestError::Stopped);
-        }
+    fn attempts(&self, access: Access) -> Result<Attempts<'_, E>, RequestError> {
+        let first = self
+            .members
+            .first()
+            .ok_or(RequestError::Stopped)?
+            .first(access);
         Ok(Attempts {
             of: self,
             until: deadline_after(self.config.deadline),
             timeout: self.config.patience,
-            next: self.preferred.load(Ordering::Relaxed),
+            next: first.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)),
             stopped: 0,
             maybe: false,
         })
@@ -285,7 +300,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 failure
             });
         };
-        let mut later = self.next + 1..members.len();
+        let mut later = (self.next + 1..members.len()).chain(0..=self.next);
         self.next = later.find(|at| members[*at].is_present()).unwrap_or(0);
         sleep(wait).await;
         Ok(())

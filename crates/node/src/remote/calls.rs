@@ -1,32 +1,37 @@
 //! Requests of clients, passed to the member.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ClusterId, Encoding, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, SnapshotSource,
-    StateMachine, decode_command,
+    ClusterId, Position, ReadLevel, ReadOptions, ReadStamp, RequestError, StateMachine,
 };
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::Queryable;
+use super::export::Exports;
+use super::machine::Codec;
 use super::messages::{
-    Answer, Call, Request, WITH_TIMES, write_commands, write_history, write_times,
+    ANSWER_BYTES_MAX, Answer, Call, Request, Target, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS,
+    write_commands, write_history, write_times,
 };
-use super::nesting::is_too_deep;
-use crate::log::backup::whole_snapshot;
-use crate::log::retries::Endpoint;
+use crate::log::retries::{Endpoint, lock};
 use crate::runtime::BoxFuture;
+use crate::runtime::system::random;
 use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
 const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Use of a host's copy to a client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Presence {
+    Live,
+    /// It takes requests, but they may have to wait.
+    Behind,
+    Absent,
+}
 
 /// Receiver of the requests of a port: one member, or a host of a cluster.
 pub(crate) trait Service: Send + Sync {
@@ -36,10 +41,15 @@ pub(crate) trait Service: Send + Sync {
     /// Returns the shortest time after which a rejected request may succeed.
     fn retry_after(&self) -> Duration;
 
+    /// Says whether it has a copy of a log of a cluster.
+    fn presence(&self, _: Target) -> Presence {
+        Presence::Absent
+    }
+
     fn answer(&self, request: Request) -> BoxFuture<'_, Answer>;
 }
 
-impl<S: Queryable> Service for Calls<S> {
+impl<S: StateMachine> Service for Calls<S> {
     fn hello(&self) -> (ClusterId, Bytes) {
         let run = self.node.handle.run();
         let cluster = run.verifier.status.borrow().cluster;
@@ -56,19 +66,25 @@ impl<S: Queryable> Service for Calls<S> {
 }
 
 /// Member that answers calls.
-pub(crate) struct Calls<S: Queryable> {
+pub(crate) struct Calls<S: StateMachine> {
     node: Node<S>,
-    /// Held while the state is copied for a client, so that there is one copy at most.
-    copying: Arc<Semaphore>,
+    codec: Codec<S>,
+    /// The query on which the state machine works now.
+    running: Arc<Mutex<Option<Bytes>>>,
+    exports: Exports,
 }
 
-impl<S: Queryable> Calls<S> {
-    pub(crate) fn new(node: Node<S>) -> Self {
-        let copying = Semaphore::new(1).into();
-        Self { node, copying }
+impl<S: StateMachine> Calls<S> {
+    pub(crate) fn new(node: Node<S>, codec: Codec<S>) -> Self {
+        Self {
+            node,
+            codec,
+            running: Arc::default(),
+            exports: Exports::new(),
+        }
     }
 
-    async fn call(&self, call: Call, body: Bytes) -> Answer {
+    pub(crate) async fn call(&self, call: Call, body: Bytes) -> Answer {
         let node = &self.node;
         match call {
             Call::Hello { .. } | Call::To(_) | Call::Find => Err(RequestError::UNDECODABLE),
@@ -77,49 +93,105 @@ impl<S: Queryable> Calls<S> {
                 node.close_session(session).await?;
                 Ok((0, Bytes::new()))
             }
-            Call::Apply { .. } if is_too_deep::<S::Command>(&body) => {
-                Err(RequestError::UNDECODABLE)
-            }
             Call::Apply { place, version } => {
-                let command = in_own_encoding::<S>(body)?;
+                let command = (self.codec.command)(body)?;
                 let Applied { position, reply } = node.apply(place, version, command).await?;
                 // The client cannot decode an empty body either, and knows that the command was applied.
-                Ok((position.get(), encode(&reply).unwrap_or_default()))
+                Ok((
+                    position.get(),
+                    (self.codec.reply)(&reply).unwrap_or_default(),
+                ))
             }
-            Call::Read { level, after } => self.read(level.after(after), &body).await,
-            Call::State { level, after } => self.state(level.after(after)).await,
-            Call::Feed { from, wait } => self.feed(from, wait.min(FEED_WAIT_MAX), &body).await,
+            Call::Read { level, after } => self.read(level.after(after), body).await,
+            Call::IsRunning => Ok(((*lock(&self.running) == Some(body)).into(), Bytes::new())),
+            // Boxed, so that the future of a command stays small.
+            Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
+            Call::Export { id, level, after } => self.export(id, level.after(after)).await,
+            Call::Piece { id, number } => Ok((0, self.exports.piece(id, number).await?)),
+            Call::EndExport { id } => {
+                self.exports.close(id);
+                Ok((0, Bytes::new()))
+            }
+            Call::Feed { from, wait } if body == WITHOUT_COMMANDS => {
+                Box::pin(self.next_index(from, wait.min(FEED_WAIT_MAX))).await
+            }
+            Call::Feed { from, wait } => {
+                Box::pin(self.feed(from, wait.min(FEED_WAIT_MAX), &body)).await
+            }
         }
     }
 
-    async fn read(&self, options: ReadOptions, query: &[u8]) -> Answer {
-        let query = Some(query).filter(|query| !is_too_deep::<S::Query>(query));
-        let query = query.and_then(decode_command);
-        let query = query.ok_or(RequestError::UNDECODABLE)?;
+    async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
+        let query = (self.codec.query)(&bytes).ok_or(RequestError::UNDECODABLE)?;
+        let running = Arc::clone(&self.running);
         let read = self.node.read(options, move |state, stamp| {
+            *lock(&running) = Some(bytes);
             // A query cannot change the state, so its panic need not end the member.
-            let answer = catch_unwind(AssertUnwindSafe(|| state.query(query)));
+            let answer = catch_unwind(AssertUnwindSafe(|| query(state)));
+            *lock(&running) = None;
             (stamp.applied, answer.ok())
         });
         let (position, answer) = read.await?;
+        let encode = answer.ok_or(RequestError::Stopped)?;
+        Ok((position.get(), encode()?))
+    }
+
+    async fn export(&self, id: u64, options: ReadOptions) -> Answer {
+        let retry_after = self.retry_after();
+        let turn = self
+            .exports
+            .take_turn()
+            .ok_or(RequestError::Overloaded { retry_after })?;
+        let copy = |state: &S, stamp: ReadStamp| (stamp.applied, state.snapshot());
+        let (position, snapshot) = self.node.read(options, copy).await?;
+        let has_lengths = self.codec.needs_its_chunks;
+        self.exports.open(id, turn, Box::new(snapshot), has_lengths);
         Ok((
             position.get(),
-            encode(&answer.ok_or(RequestError::Stopped)?)?,
+            if has_lengths {
+                WITH_LENGTHS
+            } else {
+                Bytes::new()
+            },
         ))
     }
 
+    /// Returns the state in one piece, for older programs. They know only typed machines.
     async fn state(&self, options: ReadOptions) -> Answer {
-        let copying = Arc::clone(&self.copying).try_acquire_owned();
-        let retry_after = self.retry_after();
-        let copying = copying.map_err(|_| RequestError::Overloaded { retry_after })?;
-        let copy = |state: &S, stamp: ReadStamp| (stamp.applied, StateMachine::snapshot(state));
-        let (position, mut snapshot) = self.node.read(options, copy).await?;
-        let encoded = spawn_blocking(move || {
-            let _copying = copying;
-            snapshot.prepare().map_err(|_| RequestError::UNDECODABLE)?;
-            Ok((position.get(), whole_snapshot(snapshot)))
-        });
-        encoded.await.unwrap_or(Err(RequestError::Stopped))
+        if self.codec.needs_its_chunks {
+            return Err(RequestError::UNDECODABLE);
+        }
+        let id = random();
+        let (position, _) = self.export(id, options).await?;
+        let read = async {
+            let mut whole = Vec::new();
+            for number in 0.. {
+                let piece = self.exports.piece(id, number).await?;
+                // The port refuses an answer of that size.
+                if piece.is_empty() || whole.len() > ANSWER_BYTES_MAX as usize {
+                    break;
+                }
+                whole.extend_from_slice(&piece);
+            }
+            Ok((position, whole.into()))
+        };
+        let answer = read.await;
+        self.exports.close(id);
+        answer
+    }
+
+    /// Returns the log index behind the last applied one, once `from` is applied or after `wait`.
+    async fn next_index(&self, from: Position, wait: Duration) -> Answer {
+        let applied = match timeout(wait, self.node.until_applied(from)).await {
+            Ok(applied) => applied?,
+            // A member that is cut off sees no commands either. Its client should ask another one.
+            Err(_) => {
+                self.node
+                    .read(ReadLevel::Bounded(wait), |_, stamp| stamp.applied)
+                    .await?
+            }
+        };
+        Ok((applied.next().get(), Bytes::new()))
     }
 
     async fn feed(&self, from: Position, wait: Duration, body: &[u8]) -> Answer {
@@ -138,22 +210,4 @@ impl<S: Queryable> Calls<S> {
             (found.next().get(), list)
         }))
     }
-}
-
-/// Converts the command of a client that has another encoding. After a change to CBOR, the log must
-/// get no more postcard, which the types may soon be unable to read.
-fn in_own_encoding<S: Queryable>(command: Bytes) -> Result<Bytes, RequestError> {
-    if Encoding::of(&command) == S::ENCODING {
-        return Ok(command);
-    }
-    crate::log::typed::encode::<S>(&decode_command(&command).ok_or(RequestError::UNDECODABLE)?)
-}
-
-fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, RequestError> {
-    Encoding::encode_in_any(value)
-        .map(Bytes::from)
-        .map_err(|error| {
-            tracing::error!(%error, "cannot send an answer to a client");
-            RequestError::UNDECODABLE
-        })
 }

@@ -2,23 +2,20 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::{
-    ClusterId, Encoding, EncodingError, Position, ReadLevel, ReadOptions, RequestError,
-    StateMachine, TypedStateMachine, decode_command,
+    ClusterId, Encoding, Position, ReadOptions, StateMachine, TypedStateMachine, decode_command,
 };
+#[cfg(doc)]
+use quorate_core::{ReadLevel, RequestError};
 use quorate_host::HistoryId;
+use quorate_transport::Caller;
 use serde::de::DeserializeOwned;
 
-use super::Queryable;
-use super::connection::Remote;
-use super::member::Member;
-use super::messages::{Answer, Call, WITH_TIMES, read_page};
-use crate::log::retries::{Endpoint, NO_ANSWER, Retrying};
-use crate::remote::feed::{Feed, FeedCursor, Page};
+use super::feed::{Feed, FeedCursor};
+use super::{ClientError, ClusterMachine, Members, Watch};
 use crate::{Applied, SessionConfig};
 
 /// Addresses, timeouts and encryption of a [`Client`].
@@ -51,59 +48,24 @@ impl ClientConfig {
             tls: None,
         }
     }
-}
 
-/// Error of a [`Client`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ClientError {
-    /// The members have refused the request, which had no effect unless this is
-    /// [`RequestError::Unknown`].
-    #[error(transparent)]
-    Request(#[from] RequestError),
-    /// No member could be reached, so the request had no effect. The text has the reason for each.
-    #[error("no member can be reached: {0}")]
-    Unreachable(String),
-    /// All members serve another log than the client knows, or the same one after a restore or a
-    /// new beginning. The request had no effect.
-    #[error(
-        "this client belongs to history {expected}, but the address serves history {found}: another log is there, or \
-         the log was restored or has begun anew. Correct the addresses, or create a new client"
-    )]
-    OtherHistory {
-        /// History that the client knows.
-        expected: HistoryId,
-        /// History of a member.
-        found: HistoryId,
-    },
-    /// The deadline has passed without an answer, and the request had no effect.
-    #[error(
-        "no member has answered in time: they are slow, have no leader, or lack the log index asked for"
-    )]
-    TimedOut,
-    /// The command or query cannot be encoded, and was not sent.
-    #[error(transparent)]
-    Encoding(#[from] EncodingError),
-    /// The request was carried out at this log index, but its answer cannot be decoded.
-    #[error(
-        "the request was carried out at log index {0}, but this program cannot decode the answer: \
-         install the version that the members run"
-    )]
-    Answer(Position),
-    /// The cluster has no log with this name.
-    #[error("the cluster has no log {0:?}: create it first")]
-    NotFound(String),
-    /// The log was dropped from its cluster, or was in memory and has begun anew. The request had
-    /// no effect.
-    #[error("the log was dropped, or has begun anew: look its name up again")]
-    Gone,
+    #[cfg_attr(not(feature = "tls"), allow(clippy::unused_self, reason = "for TLS"))]
+    pub(super) fn caller(&self) -> Caller {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            return Caller::TlsClient(tls.clone());
+        }
+        Caller::Client
+    }
 }
 
 /// Client of one log: of members that [serve clients](crate::serve_clients), or of a log of a
 /// [cluster](crate::ClusterClient), which it follows from host to host.
 ///
-/// It connects when it is first used, stays with a member that answers, and turns to the next one
-/// after a failure. Clones share the connections and the session. Concurrent commands are applied
+/// It connects when it is first used, and turns to the next member after a failure. In a cluster,
+/// each call begins at the nearest live copy. Otherwise it stays with a member that answers.
+///
+/// Clones share the connections and the session. Concurrent commands are applied
 /// in any order. A command waits while the one 1,024 places before it has no outcome.
 ///
 /// A client belongs to one [history](crate::Node::history) of one log, and sends nothing to members of another.
@@ -123,28 +85,15 @@ pub struct Client<S> {
     machine: PhantomData<fn() -> S>,
 }
 
-/// The part of a client that does not depend on the state machine.
-pub(crate) struct Members {
-    retrying: Retrying<Member>,
-    history: Arc<OnceLock<HistoryId>>,
-}
-
-impl<S: TypedStateMachine> Client<S> {
+impl<S: StateMachine> Client<S> {
     /// Creates a client. It must be used within a tokio runtime.
     pub fn new(config: ClientConfig) -> Self {
-        let config = Arc::new(config);
-        let history = Arc::new(config.history.map_or_else(OnceLock::new, OnceLock::from));
-        let remote = |address: &String| {
-            let remote = Remote::new(address.clone(), Arc::clone(&config), Arc::clone(&history));
-            Member::At(Arc::new(remote))
-        };
-        let retrying = Retrying::new(config.members.iter().map(remote).collect(), config.timeouts);
-        Self::of(Members { retrying, history })
+        Self::of(Members::at(config).into())
     }
 
-    pub(crate) fn of(members: Members) -> Self {
+    pub(crate) const fn of(members: Arc<Members>) -> Self {
         Self {
-            members: Arc::new(members),
+            members,
             machine: PhantomData,
         }
     }
@@ -160,14 +109,38 @@ impl<S: TypedStateMachine> Client<S> {
     /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome
     /// was unknown. After [`ClientError::Answer`], the command was applied. After any other error it
     /// never will be.
-    pub async fn execute(&self, command: &S::Command) -> Result<Applied<S::Reply>, ClientError> {
+    pub async fn execute(
+        &self,
+        command: &S::Command,
+    ) -> Result<Applied<<S as TypedStateMachine>::Reply>, ClientError>
+    where
+        S: TypedStateMachine,
+    {
         let bytes = S::ENCODING.encode(command)?.into();
-        let applied = self
-            .members
-            .retrying
-            .apply(S::version_of(command), bytes)
-            .await;
-        decode(&applied.map_err(|error| self.members.explain(error))?)
+        decode(&self.members.apply(S::version_of(command), bytes).await?)
+    }
+
+    /// Does the same for a machine with its own encoding, which gets these bytes.
+    ///
+    /// # Errors
+    /// As [`Self::execute`].
+    pub async fn propose(
+        &self,
+        command: impl Into<Bytes>,
+    ) -> Result<Applied<S::Reply>, ClientError> {
+        decode(&self.members.apply(0, command.into()).await?)
+    }
+
+    /// Answers a query at the read level of the log's policy. Outside a cluster, that is
+    /// [`ReadLevel::Linearizable`].
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn query(&self, query: &S::Query) -> Result<Applied<S::Answer>, ClientError>
+    where
+        S: ClusterMachine,
+    {
+        self.read(self.members.read_level, query).await
     }
 
     /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
@@ -181,20 +154,36 @@ impl<S: TypedStateMachine> Client<S> {
         query: &S::Query,
     ) -> Result<Applied<S::Answer>, ClientError>
     where
-        S: Queryable,
+        S: ClusterMachine,
     {
-        let ReadOptions { level, after } = sendable(options.into());
-        let (call, query) = (Call::Read { level, after }, Encoding::encode_in_any(query)?);
-        let patience = self.members.retrying.config().patience;
-        decode(&self.members.ask(call, query.into(), patience).await?)
+        let query = Encoding::encode_in_any(query)?.into();
+        decode(&self.members.read(options.into(), query).await?)
     }
 
-    /// Returns a copy of the whole state, which may have up to 128 MiB when encoded.
+    /// Returns the answer to a query as [`Self::query`] does, and again whenever it has changed.
+    pub fn watch(&self, query: &S::Query) -> Watch<S::Answer>
+    where
+        S: ClusterMachine,
+    {
+        let query = Encoding::encode_in_any(query).map(Bytes::from);
+        Watch::new(Arc::clone(&self.members), query.map_err(ClientError::from))
+    }
+
+    /// Returns a copy of the whole state.
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn state(&self, options: impl Into<ReadOptions>) -> Result<Applied<S>, ClientError> {
-        self.members.state(options.into()).await
+    pub async fn state(&self, options: impl Into<ReadOptions>) -> Result<Applied<S>, ClientError>
+    where
+        S: TypedStateMachine,
+    {
+        let Applied { position, reply } = self.members.snapshot(options.into()).await?;
+        if is_later_state(reply.first(), S::VERSION) {
+            return Err(ClientError::Answer(position));
+        }
+        let reply =
+            S::restore(&mut reply.into_iter()).map_err(|_| ClientError::Answer(position))?;
+        Ok(Applied { position, reply })
     }
 
     /// Returns the commands that are applied at `from` or later, from whichever member has them.
@@ -208,146 +197,29 @@ impl<S: TypedStateMachine> Client<S> {
     }
 
     /// Closes the session, so that the members can drop its replies before it expires. A further
-    /// command opens another one.
+    /// command opens another one. In a cluster, it stays open while this process has other clients of
+    /// the log, so there is no need for this call.
     ///
     /// # Errors
     /// [`ClientError`]; the session then expires.
     pub async fn close(self) -> Result<(), ClientError> {
-        let closed = self.members.retrying.close().await;
-        closed.map_err(|error| self.members.explain(error))
+        self.members.close().await
     }
 }
 
-/// Lowers a bound to the largest one that the text of a level can hold.
-fn sendable(mut options: ReadOptions) -> ReadOptions {
-    if let ReadLevel::Bounded(bound) = &mut options.level {
-        *bound = Duration::from_millis(u32::MAX.into()).min(*bound);
-    }
-    options
-}
-
-fn decode<T: DeserializeOwned>(answer: &Applied<Bytes>) -> Result<Applied<T>, ClientError> {
+pub(super) fn decode<T: DeserializeOwned>(
+    answer: &Applied<Bytes>,
+) -> Result<Applied<T>, ClientError> {
     let position = answer.position;
     let reply = decode_command(&answer.reply).ok_or(ClientError::Answer(position))?;
     Ok(Applied { position, reply })
 }
 
-/// Decodes the snapshot of a state.
-pub(crate) fn decode_state<S: TypedStateMachine>(bytes: Bytes) -> Option<S> {
-    // `upgrade` may take a later version for a former one.
-    let version = bytes.first_chunk().copied().map(u16::from_le_bytes);
-    let known = Some(bytes).filter(|_| version <= Some(S::VERSION))?;
-    S::restore(&mut std::iter::once(known)).ok()
-}
-
-impl Members {
-    /// Returns members that belong to `history`, or to no log.
-    pub(super) fn new(
-        members: Vec<Member>,
-        timeouts: SessionConfig,
-        history: Option<HistoryId>,
-    ) -> Self {
-        Self {
-            retrying: Retrying::new(members, timeouts),
-            history: Arc::new(history.map_or_else(OnceLock::new, OnceLock::from)),
-        }
-    }
-
-    pub(crate) fn history(&self) -> Option<HistoryId> {
-        self.history.get().copied()
-    }
-
-    /// Sends a request that changes nothing, and waits `patience` for each member.
-    pub(crate) async fn ask(
-        &self,
-        call: Call,
-        body: Bytes,
-        patience: Duration,
-    ) -> Result<Applied<Bytes>, ClientError> {
-        let answer = self
-            .retrying
-            .read(patience, |member| member.call(call, body.clone()));
-        let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
-        let position = Position(position);
-        Ok(Applied { position, reply })
-    }
-
-    /// Returns the snapshot of the state.
-    pub(crate) async fn state_bytes(
-        &self,
-        options: ReadOptions,
-    ) -> Result<Applied<Bytes>, ClientError> {
-        let ReadOptions { level, after } = sendable(options);
-        // A large state takes longer than a command.
-        let config = self.retrying.config();
-        let patience = config.patience.max(config.deadline / 3);
-        self.ask(Call::State { level, after }, Bytes::new(), patience)
-            .await
-    }
-
-    pub(crate) async fn state<S: TypedStateMachine>(
-        &self,
-        options: ReadOptions,
-    ) -> Result<Applied<S>, ClientError> {
-        let Applied { position, reply } = self.state_bytes(options).await?;
-        let reply = decode_state(reply).ok_or(ClientError::Answer(position))?;
-        Ok(Applied { position, reply })
-    }
-
-    /// Returns the next commands, or `None` if no member that answers has them any more.
-    pub(crate) async fn page(&self, from: Position) -> Result<Option<Page>, ClientError> {
-        let patience = self.retrying.config().patience;
-        let wait = patience / 2;
-        let call = Call::Feed { from, wait };
-        let mut answer = self.ask(call, WITH_TIMES, patience).await?;
-        // Members drop their entries at different times.
-        for member in self.retrying.members().iter().filter(|it| it.is_present()) {
-            if answer.position != Position::ZERO {
-                break;
-            }
-            let other = tokio::time::timeout(patience, member.call(call, WITH_TIMES)).await;
-            let other: Answer = other.unwrap_or(Err(RequestError::Unknown));
-            if let Some((next, list)) = other.ok().filter(|(next, _)| *next > from.get()) {
-                (answer.position, answer.reply) = (Position(next), list);
-            }
-        }
-        let next = answer.position;
-        let page = read_page(next, &answer.reply).ok_or(ClientError::Answer(next))?;
-        Ok((next != Position::ZERO).then_some(page))
-    }
-
-    /// Returns the commands that one member has applied from `from` on, if it answers in time.
-    pub(crate) async fn page_at_once(&self, from: Position) -> Option<Page> {
-        let (wait, patience) = (Duration::ZERO, self.retrying.config().patience);
-        let asked = self.ask(Call::Feed { from, wait }, WITH_TIMES, patience);
-        // An older program may refuse a request that does not wait, and `ask` would repeat it.
-        let answer = tokio::time::timeout(patience, asked).await.ok()?.ok()?;
-        read_page(answer.position, &answer.reply)
-    }
-
-    /// Adds the reasons to an error that comes from failed connections.
-    fn explain(&self, error: RequestError) -> ClientError {
-        let members = self.retrying.members();
-        if matches!(members, [Member::Of(route, _), ..] if route.is_gone())
-            && error != RequestError::Unknown
-        {
-            return ClientError::Gone;
-        }
-        let members: Vec<_> = members.iter().filter_map(Member::remote).collect();
-        let others: Option<Vec<_>> = members.iter().map(|it| it.other_history()).collect();
-        if let Some(other) = others.and_then(|mut all| all.pop())
-            && error != RequestError::Unknown
-        {
-            return other;
-        }
-        let problems: Option<Vec<_>> = members.iter().map(|it| it.problem()).collect();
-        match problems.filter(|_| error != RequestError::Unknown) {
-            Some(_) if members.is_empty() => ClientError::Unreachable("no address is given".into()),
-            Some(problems) => ClientError::Unreachable(problems.join("; ")),
-            None if error == NO_ANSWER => ClientError::TimedOut,
-            None => error.into(),
-        }
-    }
+/// Returns `true` if the snapshot of a typed machine that begins with this chunk is of a later
+/// version than `known`. Its `upgrade` might take that for a former one.
+pub(crate) fn is_later_state(first: Option<&Bytes>, known: u16) -> bool {
+    let version = first.and_then(|chunk| chunk.first_chunk().copied());
+    version.map(u16::from_le_bytes) > Some(known)
 }
 
 impl<S> Clone for Client<S> {

@@ -3,15 +3,19 @@
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_core::TypedStateMachine;
+use quorate_core::StateMachine;
 
+use super::hosts::{CLUSTER, Hosts};
+use super::logs::Logs;
+use super::machine::short_name;
 use super::messages::Lookup;
-use super::route::{CLUSTER, Hosts};
-use super::{Client, ClientConfig, ClientError};
+use super::{Client, ClientConfig, ClientError, Members};
+use crate::runtime::BoxFuture;
 
 /// Finds the logs of a `Cluster` by name, through any of its hosts.
 ///
-/// It learns the addresses of the other hosts, and has to reach them, too. Clones and the clients
+/// It keeps learning the addresses of the other hosts, and has to reach them, too. Reads prefer the
+/// host that has answered first, and then its zone. Keep one for the process: clones and the clients
 /// of all logs share one connection to each host.
 ///
 /// ```no_run
@@ -23,7 +27,7 @@ use super::{Client, ClientConfig, ClientError};
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct ClusterClient(Arc<Hosts>);
+pub struct ClusterClient(Arc<Logs>);
 
 impl ClusterClient {
     /// Connects to the host with this address for clients, without TLS.
@@ -44,25 +48,65 @@ impl ClusterClient {
     /// # Errors
     /// [`ClientError`] if no host has answered by the deadline.
     pub async fn connect_with(config: ClientConfig) -> Result<Self, ClientError> {
-        let hosts = Hosts::new(config, None);
-        hosts.learn(&hosts.find(&Lookup::Hosts, 0).await?);
-        Ok(Self(hosts))
+        Self::begin(config).await
     }
 
-    /// Returns a client of the log that has this name now. Its state machine must be `S`.
+    fn begin(config: ClientConfig) -> BoxFuture<'static, Result<Self, ClientError>> {
+        Box::pin(async {
+            let hosts = Hosts::new(config, None);
+            hosts.learn(&hosts.find(&Lookup::Hosts).await?);
+            Ok(Self(Logs::new(hosts)))
+        })
+    }
+
+    /// Returns a client of the log that has this name now. It takes one round trip to a host, and all
+    /// clients of a log share a session, so you can call it for each request.
     ///
     /// The client stays with that log wherever it moves, and fails with [`ClientError::Gone`] once
-    /// it is dropped. Each has a session of its own, so keep it and clone it. If the catalog has no
-    /// quorum, a host answers from the last catalog that it has seen.
+    /// it is dropped. If the catalog has no quorum, the newest catalog within reach answers.
     ///
     /// # Errors
-    /// [`ClientError::NotFound`], or another [`ClientError`] if no host can tell.
-    pub async fn log<S: TypedStateMachine>(&self, name: &str) -> Result<Client<S>, ClientError> {
-        let found = self.0.find(&Lookup::Name(name.to_owned()), 0).await?;
-        let members = self.0.members(&found);
-        members
-            .map(Client::of)
-            .ok_or_else(|| ClientError::NotFound(name.to_owned()))
+    /// [`ClientError::OtherMachine`] unless `S`, without its modules, has the name of the type on the
+    /// hosts, or that of the kind. [`ClientError::NotFound`], or another [`ClientError`] if no host
+    /// can tell.
+    pub async fn log<S: StateMachine>(&self, name: &str) -> Result<Client<S>, ClientError> {
+        self.members(name, &short_name::<S>()).await.map(Client::of)
+    }
+
+    /// Does the same for a type with another name than on the hosts. The log must have this `kind`,
+    /// as the hosts have named it in `ClusterConfig::machine`.
+    ///
+    /// # Errors
+    /// As [`Self::log`].
+    pub async fn log_of_kind<S: StateMachine>(
+        &self,
+        name: &str,
+        kind: &str,
+    ) -> Result<Client<S>, ClientError> {
+        self.members(name, kind).await.map(Client::of)
+    }
+
+    fn members<'a>(
+        &'a self,
+        name: &'a str,
+        asked: &'a str,
+    ) -> BoxFuture<'a, Result<Arc<Members>, ClientError>> {
+        Box::pin(async move {
+            let found = self.0.hosts.find(&Lookup::Name(name.to_owned())).await?;
+            // Older hosts do not tell the kind.
+            if let Some(log) = found.log_details()
+                && log.type_name.as_deref() != Some(asked)
+                && !log.kind.eq_ignore_ascii_case(asked)
+            {
+                return Err(ClientError::OtherMachine {
+                    kind: log.kind.clone(),
+                    asked: asked.to_owned(),
+                });
+            }
+            self.0
+                .client_for(&found)
+                .ok_or_else(|| ClientError::NotFound(name.to_owned()))
+        })
     }
 }
 

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::RequestError;
 use quorate_host::HistoryId;
-use quorate_transport::{ChannelReader, ChannelWriter, Frame, Resolver, channel};
-use tokio::net::TcpStream;
+use quorate_transport::{Caller, ChannelDialler, ChannelReader, ChannelWriter, Frame};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -30,9 +30,9 @@ pub(crate) struct Remote {
     pub(super) local: Option<Arc<dyn Service>>,
     config: Arc<ClientConfig>,
     /// History to which the client belongs. The first member that names one decides it.
-    history: Arc<OnceLock<HistoryId>>,
+    pub(super) history: Arc<OnceLock<HistoryId>>,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
-    resolver: tokio::sync::Mutex<Resolver>,
+    dialler: tokio::sync::Mutex<ChannelDialler>,
     /// Reason why the last attempt to connect failed. `None` if it did not.
     problem: Mutex<Option<io::Error>>,
 }
@@ -65,18 +65,14 @@ impl Drop for Waiting<'_> {
 }
 
 impl Remote {
-    pub(super) fn new(
-        address: String,
-        config: Arc<ClientConfig>,
-        history: Arc<OnceLock<HistoryId>>,
-    ) -> Self {
+    pub(super) fn new(address: String, caller: Caller, config: Arc<ClientConfig>) -> Self {
         Self {
             address,
             local: None,
             config,
-            history,
+            history: Arc::default(),
             connection: tokio::sync::Mutex::default(),
-            resolver: tokio::sync::Mutex::default(),
+            dialler: ChannelDialler::new(caller).into(),
             problem: Mutex::default(),
         }
     }
@@ -113,7 +109,7 @@ impl Remote {
         }
         // The caller gives up after all of this time, and could not tell that nothing was sent.
         let patience = self.config.timeouts.patience / 4 * 3;
-        let dialled = timeout(patience, Box::pin(self.dial())).await;
+        let dialled = timeout(patience, Box::pin(self.dial(patience))).await;
         let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let mut problem = lock(&self.problem);
         *problem = None;
@@ -125,8 +121,10 @@ impl Remote {
         }
     }
 
-    async fn dial(&self) -> io::Result<Connection> {
-        let mut connection = Connection::new(self.connect().await?);
+    async fn dial(&self, limit: Duration) -> io::Result<Connection> {
+        let mut dialler = self.dialler.lock().await;
+        let channel = dialler.dial(&self.address, limit, ANSWER_BYTES_MAX + HEAD_BYTES_MAX);
+        let mut connection = Connection::new(channel.await?);
         let cluster = self.config.cluster;
         let hello = Request {
             to: None,
@@ -152,21 +150,6 @@ impl Remote {
         }
         connection.limit = limit;
         Ok(connection)
-    }
-
-    async fn connect(&self) -> io::Result<(ChannelReader, ChannelWriter)> {
-        let sockets = self.resolver.lock().await.resolve(&self.address).await?;
-        let stream = TcpStream::connect(&sockets[..]).await?;
-        stream.set_nodelay(true)?;
-        let bytes_max = ANSWER_BYTES_MAX + HEAD_BYTES_MAX;
-        #[cfg(feature = "tls")]
-        if let Some(tls) = &self.config.tls {
-            return Ok(channel(
-                tls.connect(&self.address, stream).await?,
-                bytes_max,
-            ));
-        }
-        Ok(channel(stream, bytes_max))
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_core::Stream;
 use quorate_core::{
     AppliedCommands, Position, ReadLevel, RequestError, StateMachine, Timestamp, TypedStateMachine,
     decode_command,
@@ -16,7 +19,8 @@ use tokio::time::sleep;
 
 use crate::log::request::Request;
 use crate::remote::{ClientError, Members};
-use crate::{Applied, Node};
+use crate::runtime::Background;
+use crate::{Applied, Client, Node};
 
 /// Applied commands from a log index on: in order, and each once.
 ///
@@ -29,6 +33,9 @@ use crate::{Applied, Node};
 /// A log that loses acknowledged writes, in memory or in a promotion, gives their indexes to other
 /// commands. A feed that has returned a lost one fails with [`FeedError::Lost`] once the log is
 /// that long again, unless the member has dropped the entry just before the feed's position.
+///
+/// As a [`Stream`], it ends after an error that asking again does not mend, until
+/// [`Feed::skip_to_state`] is called.
 ///
 /// ```no_run
 /// # use quorate_core::{Position, TypedStateMachine};
@@ -52,6 +59,11 @@ pub struct Feed<S: StateMachine> {
     page: Page,
     /// History of the cursor that this feed continues.
     history: Option<HistoryId>,
+    /// `true` if the last request has found no entry in time.
+    is_idle: bool,
+    /// Request of the stream for the next page.
+    request: Background<Result<Option<Page>, FeedError>>,
+    has_ended: bool,
 }
 
 /// Place in the feed of one [history](Node::history) of one log. Store it with serde.
@@ -84,6 +96,59 @@ impl FeedCursor {
 enum Source<S: StateMachine> {
     Member(Node<S>),
     Client(Arc<Members>),
+}
+
+impl<S: StateMachine> Source<S> {
+    fn history(&self) -> Option<HistoryId> {
+        match self {
+            Self::Member(node) => node.history().id,
+            Self::Client(members) => members.history(),
+        }
+    }
+
+    /// Runs `request` between two checks of the history, because a client learns it only with its
+    /// first answer.
+    async fn checked<T>(
+        &self,
+        expected: Option<HistoryId>,
+        request: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, FeedError> {
+        if let (Self::Member(node), Some(_)) = (self, expected) {
+            // By then it has a history. Another one may never reach the index of the cursor.
+            node.until_applied(Position(1)).await?;
+        }
+        let check = || match expected.zip(self.history()) {
+            Some((expected, found)) if expected != found => {
+                Err(FeedError::OtherHistory { expected, found })
+            }
+            _ => Ok(()),
+        };
+        check()?;
+        let answer = request.await;
+        check().and(answer)
+    }
+
+    /// Returns the request for the page that begins at `from`.
+    fn page(
+        &self,
+        history: Option<HistoryId>,
+        from: Position,
+        is_idle: bool,
+    ) -> impl Future<Output = Result<Option<Page>, FeedError>> + use<S> {
+        let source = match self {
+            Self::Member(node) => Self::Member(node.clone()),
+            Self::Client(members) => Self::Client(Arc::clone(members)),
+        };
+        async move {
+            let page = async {
+                Ok(match &source {
+                    Self::Client(members) => Arc::clone(members).next_page(from, is_idle).await?,
+                    Self::Member(node) => node.applied_commands(from).await?.as_ref().map(Page::of),
+                })
+            };
+            source.checked(history, page).await
+        }
+    }
 }
 
 /// Commands that a feed has not returned yet.
@@ -178,6 +243,9 @@ impl<S: StateMachine> Feed<S> {
             source,
             page: Page::before(cursor.position, cursor.time_before),
             history: cursor.history,
+            is_idle: false,
+            request: Background::default(),
+            has_ended: false,
         }
     }
 
@@ -188,41 +256,10 @@ impl<S: StateMachine> Feed<S> {
     /// Returns the place from which a new feed would continue this one.
     pub fn cursor(&self) -> FeedCursor {
         FeedCursor {
-            history: self.history.or_else(|| self.found_history()),
+            history: self.history.or_else(|| self.source.history()),
             position: self.position(),
             time_before: self.page.time_before(self.position()),
         }
-    }
-
-    fn found_history(&self) -> Option<HistoryId> {
-        match &self.source {
-            Source::Member(node) => node.history().id,
-            Source::Client(members) => members.history(),
-        }
-    }
-
-    /// Fails if the source is known to have another history than the cursor.
-    fn check_history(&self) -> Result<(), FeedError> {
-        match self.history.zip(self.found_history()) {
-            Some((expected, found)) if expected != found => {
-                Err(FeedError::OtherHistory { expected, found })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Runs `request` between two checks of the history, because a client learns it only with its first answer.
-    async fn checked<T>(
-        &self,
-        request: impl Future<Output = Result<T, FeedError>>,
-    ) -> Result<T, FeedError> {
-        if let (Source::Member(node), Some(_)) = (&self.source, self.history) {
-            // By then it has a history. Another one may never reach the index of the cursor.
-            node.until_applied(Position(1)).await?;
-        }
-        self.check_history()?;
-        let answer = request.await;
-        self.check_history().and(answer)
     }
 
     /// Returns the log index of the next command. [`Feed::cursor`] also says to which history it belongs.
@@ -241,23 +278,34 @@ impl<S: StateMachine> Feed<S> {
             if let Some((position, command)) = self.page.commands.pop_front() {
                 return Ok(FeedEntry { position, command });
             }
-            let from = self.page.next;
-            let page = self.checked(async {
-                Ok(match &self.source {
-                    Source::Client(members) => members.page(from).await?,
-                    Source::Member(node) => {
-                        node.applied_commands(from).await?.as_ref().map(Page::of)
-                    }
-                })
-            });
-            let page = page.await?;
-            self.continue_with(page.ok_or(FeedError::Dropped(from))?)?;
+            self.request = Background::default();
+            let page = self
+                .source
+                .page(self.history, self.page.next, self.is_idle)
+                .await?;
+            self.continue_with(page)?;
+        }
+    }
+
+    fn poll_bytes(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<FeedEntry<Bytes>, FeedError>> {
+        loop {
+            if let Some((position, command)) = self.page.commands.pop_front() {
+                return Poll::Ready(Ok(FeedEntry { position, command }));
+            }
+            let begin = || self.source.page(self.history, self.page.next, self.is_idle);
+            let page = ready!(self.request.poll(context, begin))??;
+            self.continue_with(page)?;
         }
     }
 
     /// Takes the next page, unless it follows another entry than the one that this feed has read.
-    fn continue_with(&mut self, mut page: Page) -> Result<(), FeedError> {
+    fn continue_with(&mut self, page: Option<Page>) -> Result<(), FeedError> {
         let from = self.page.next;
+        let mut page = page.ok_or(FeedError::Dropped(from))?;
+        self.is_idle = page.next == from;
         let (read, found) = (self.page.time_before(from), page.time_before(from));
         if found == Timestamp::ZERO {
             // A page without entries must not make the feed forget what it has read.
@@ -296,7 +344,12 @@ impl<S: TypedStateMachine> Feed<S> {
     /// # Errors
     /// [`FeedError`].
     pub async fn next(&mut self) -> Result<FeedEntry<S::Command>, FeedError> {
-        let FeedEntry { position, command } = self.next_bytes().await?;
+        self.next_bytes().await.and_then(Self::decode)
+    }
+
+    fn decode(
+        FeedEntry { position, command }: FeedEntry<Bytes>,
+    ) -> Result<FeedEntry<S::Command>, FeedError> {
         let command = decode_command(&command).ok_or(FeedError::Undecodable(position))?;
         Ok(FeedEntry { position, command })
     }
@@ -308,9 +361,9 @@ impl<S: TypedStateMachine> Feed<S> {
     /// [`FeedError`]; the feed then stays where it was.
     pub async fn skip_to_state(&mut self) -> Result<S, FeedError> {
         let options = ReadLevel::Local.after(Position(self.position().get() - 1));
-        let copy = self.checked(async {
+        let copy = self.source.checked(self.history, async {
             Ok(match &self.source {
-                Source::Client(members) => members.state(options).await?,
+                Source::Client(members) => Client::of(Arc::clone(members)).state(options).await?,
                 Source::Member(node) => {
                     let copy = node.read(options, |state, stamp| Applied {
                         position: stamp.applied,
@@ -323,7 +376,27 @@ impl<S: TypedStateMachine> Feed<S> {
         let Applied { position, reply } = copy.await?;
         let next = position.next();
         self.page = Page::before(next, self.time_before(next).await);
+        self.request = Background::default();
+        self.has_ended = false;
         Ok(reply)
+    }
+}
+
+impl<S: TypedStateMachine> Stream for Feed<S> {
+    type Item = Result<FeedEntry<S::Command>, FeedError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let entry = ready!(self.poll_bytes(context));
+        self.has_ended = match &entry {
+            Ok(_) => false,
+            Err(FeedError::Member(error)) => !error.is_retryable(),
+            Err(FeedError::Client(error)) => !error.is_retryable(),
+            Err(_) => true,
+        };
+        Poll::Ready(Some(entry.and_then(Self::decode)))
     }
 }
 
@@ -341,16 +414,24 @@ impl<S: StateMachine> Node<S> {
         Feed::new(Source::Member(self.clone()), cursor)
     }
 
-    /// Waits until the entry at `position` is applied.
-    async fn until_applied(&self, position: Position) -> Result<(), RequestError> {
+    /// Waits until the entry at `position` is applied. Returns the last log index that is.
+    pub(super) async fn until_applied(&self, position: Position) -> Result<Position, RequestError> {
         let mut status = self.status();
-        let applied = async { status.wait_for(|now| now.applied >= position).await.is_ok() };
-        let is_applied = tokio::select! {
-            biased;
-            is_applied = applied => is_applied,
-            _ = self.until_halted() => false,
+        let applied = async {
+            Some(
+                status
+                    .wait_for(|now| now.applied >= position)
+                    .await
+                    .ok()?
+                    .applied,
+            )
         };
-        is_applied.then_some(()).ok_or(RequestError::Stopped)
+        let applied = tokio::select! {
+            biased;
+            applied = applied => applied,
+            _ = self.until_halted() => None,
+        };
+        applied.ok_or(RequestError::Stopped)
     }
 
     /// Waits until the entry at `from` is applied, and returns a page that begins there. `None` if

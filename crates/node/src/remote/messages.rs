@@ -20,6 +20,12 @@ pub(super) const ANSWER_BYTES_MAX: u32 = 128 << 20;
 /// Body of a [`Call::Feed`] that asks for the log times, too. Older programs ignore it.
 pub(super) const WITH_TIMES: Bytes = Bytes::from_static(&[1]);
 
+/// Body of a [`Call::Feed`] that asks only for the index behind the last applied one. Older programs
+/// ignore it.
+pub(super) const WITHOUT_COMMANDS: Bytes = Bytes::from_static(&[2]);
+/// Answer to a [`Call::Export`] whose pieces have the lengths of the chunks.
+pub(super) const WITH_LENGTHS: Bytes = Bytes::from_static(&[1]);
+
 /// Request of a client. New ones go to the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Call {
@@ -41,16 +47,30 @@ pub(crate) enum Call {
     /// The answer is the log index of the state and its snapshot.
     State { level: ReadLevel, after: Position },
     /// The answer is the log index to continue at, or zero if `from` was dropped, and a list of
-    /// commands. It comes at the latest after `wait`. The body is empty or [`WITH_TIMES`].
+    /// commands. It comes at the latest after `wait`. The body is empty, [`WITH_TIMES`] or
+    /// [`WITHOUT_COMMANDS`].
     Feed { from: Position, wait: Duration },
     /// Another call follows, which is for this log of a cluster.
     To(Target),
     /// The body is a [`Lookup`]. The answer is zero and a [`Found`].
     Find,
+    /// The body is a query. The answer is one if the state machine works on it now, and else zero.
+    IsRunning,
+    /// Takes a snapshot under an id that the client has drawn. The answer is its log index, with an
+    /// empty body or [`WITH_LENGTHS`].
+    Export {
+        id: u64,
+        level: ReadLevel,
+        after: Position,
+    },
+    /// The answer is zero and a piece of that snapshot, which is empty behind the last.
+    Piece { id: u64, number: u64 },
+    /// Frees that snapshot. The answer is zero.
+    EndExport { id: u64 },
 }
 
 /// One history of one log of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Target {
     pub(crate) log: u32,
     /// Number of the foundings of the log before this one.
@@ -80,6 +100,63 @@ pub(crate) struct Found {
     pub(crate) hosts: Vec<String>,
     /// The log and its hosts, of which the first should lead. `None` if there is no such log.
     pub(crate) log: Option<(Target, Vec<String>)>,
+    /// `None` from an older host. It travels behind the rest, where older clients ignore it.
+    #[serde(skip)]
+    pub(crate) details: Option<Details>,
+}
+
+/// Part of a [`Found`] that older programs do not know.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Details {
+    /// `false` if the host hears no leader of the catalog, so that others may have a later one.
+    pub(crate) is_current: bool,
+    /// One for each of [`Found::hosts`].
+    pub(crate) places: Vec<Place>,
+    pub(crate) log: Option<LogDetails>,
+}
+
+/// Place of a host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) zone: String,
+    /// Its address for hosts, if it takes their calls there.
+    pub(crate) address_for_calls: Option<String>,
+}
+
+/// Facts about the log in a [`Found`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LogDetails {
+    pub(crate) kind: String,
+    /// Name of the type of its state machine, if the program of the host has that kind.
+    pub(crate) type_name: Option<String>,
+    pub(crate) read_level: ReadLevel,
+    /// Number of its hosts with live copies. They come first.
+    pub(crate) live_copies: usize,
+}
+
+impl Found {
+    #[cfg(any(test, feature = "policy"))]
+    pub(crate) fn encode(&self) -> Bytes {
+        quorate_core::encode_command(&(self, &self.details))
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut found, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        found.details = postcard::from_bytes(rest).unwrap_or_default();
+        Some(found)
+    }
+
+    pub(crate) fn log_details(&self) -> Option<&LogDetails> {
+        self.details.as_ref()?.log.as_ref()
+    }
+
+    /// Returns `false` if another host may have a later catalog, or know the type of the log.
+    pub(super) fn is_complete(&self) -> bool {
+        self.details
+            .as_ref()
+            .is_some_and(|details| details.is_current)
+            && self.log_details().is_none_or(|log| log.type_name.is_some())
+    }
 }
 
 /// Request as a port has received it.
@@ -223,16 +300,31 @@ mod tests {
         );
         let hosts = vec!["a".to_owned()];
         let log = Some((target, hosts.clone()));
+        let details = Details {
+            is_current: true,
+            places: vec![Place {
+                zone: "z".into(),
+                address_for_calls: Some("b".into()),
+            }],
+            log: Some(LogDetails {
+                kind: "k".into(),
+                type_name: Some("K".into()),
+                read_level: ReadLevel::Local,
+                live_copies: 1,
+            }),
+        };
         let found = Found {
+            details: Some(details),
             cluster: 9,
             serial: 7,
             hosts,
             log,
         };
-        assert_eq!(
-            postcard::to_extend(&found, Vec::new())?,
-            b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a"
-        );
+        let older = b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a";
+        let details = b"\x01\x01\x01\x01z\x01\x01b\x01\x01k\x01\x01K\x05local\x01";
+        assert_eq!(found.encode(), [&older[..], details].concat());
+        assert!(Found::decode(older).is_some_and(|found| !found.is_complete()));
+        assert!(Found::decode(&found.encode()).is_some_and(|found| found.is_complete()));
         Ok(())
     }
 
@@ -242,7 +334,18 @@ mod tests {
         let (cluster, session, at) = (ClusterId(7), SessionId(8), Position(9));
         let (level, after, time) = (ReadLevel::Local, at, Duration::new(1, 2));
         let (place, version) = ((session, 3, 2), 1);
-        let calls: [(Call, &[u8]); 7] = [
+        let calls: [(Call, &[u8]); 11] = [
+            (Call::IsRunning, b"\x05\x09"),
+            (
+                Call::Export {
+                    id: 1,
+                    level,
+                    after,
+                },
+                b"\x05\x0a\x01\x05local\x09",
+            ),
+            (Call::Piece { id: 1, number: 2 }, b"\x05\x0b\x01\x02"),
+            (Call::EndExport { id: 1 }, b"\x05\x0c\x01"),
             (Call::Hello { cluster }, b"\x05\x00\x07"),
             (Call::Open { ttl: time }, b"\x05\x01\x01\x02"),
             (Call::Close { session }, b"\x05\x02\x08"),

@@ -1,40 +1,39 @@
 //! Clients in other processes, and the port on which a member serves them.
 //!
-//! 1. [`Client`] numbers a command, and `retries` repeats it through one member after another.
+//! 1. [`Client`] encodes a command, and `members` repeats it through one member after another.
 //! 2. `connection` sends it as one of the `messages`, on a [channel](quorate_transport::channel).
-//! 3. `port` checks the `limits` and the `nesting`, and `calls` passes it to the member's [`Node`](crate::Node).
+//! 3. `port` checks the `limits`, and `calls` passes it to the member's [`Node`](crate::Node).
 //!
-//! In a cluster, `route` knows the hosts of a log, and each request names the log.
+//! In a cluster, `hosts` finds a log, `route` follows it, and each request names it. Only `client`
+//! and `machine` are compiled for each state machine.
 
 pub(crate) mod calls;
-pub(crate) mod client;
+mod client;
 mod cluster_client;
 mod connection;
+pub(crate) mod download;
+mod error;
+pub(crate) mod export;
 pub(crate) mod feed;
+pub(crate) mod hosts;
 mod limits;
+pub(crate) mod logs;
+pub(crate) mod machine;
 mod member;
+mod members;
 pub(crate) mod messages;
 mod nesting;
 pub(crate) mod port;
-pub(crate) mod route;
+mod route;
+mod waits;
+mod watch;
 
-use quorate_core::TypedStateMachine;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-pub(crate) use self::client::Members;
-pub use self::client::{Client, ClientConfig, ClientError};
+#[cfg(feature = "policy")]
+pub(crate) use self::client::is_later_state;
+pub use self::client::{Client, ClientConfig};
 pub use self::cluster_client::ClusterClient;
+pub use self::error::ClientError;
+pub use self::machine::{ClusterMachine, Queryable};
+pub(crate) use self::members::Members;
 pub use self::port::{PortConfig, serve_clients};
-
-/// A state machine that answers the reads of a [`Client`], which cannot send a closure.
-pub trait Queryable: TypedStateMachine {
-    /// Question of a client. While clients and members run different programs, change it only by
-    /// new variants at the end.
-    type Query: Serialize + DeserializeOwned + Send + 'static;
-    /// Answer to a query. The same rule holds.
-    type Answer: Serialize + DeserializeOwned + Send + 'static;
-
-    /// Answers a query. It runs on the event loop of the member, so it should be short.
-    fn query(&self, query: Self::Query) -> Self::Answer;
-}
+pub use self::watch::Watch;

@@ -1,25 +1,28 @@
 //! Port on which a member accepts clients, and their connections.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::RequestError;
-use quorate_transport::{ChannelReader, ChannelWriter, Frame, channel};
+use quorate_transport::{ChannelReader, ChannelWriter, Frame, IncomingCall, channel};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Queryable;
 use super::calls::{Calls, Service};
 use super::limits::RateLimit;
+use super::machine::{ClusterMachine, Codec};
 use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, frame, split};
 use crate::Node;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
 const PENDING_MAX: usize = 1024;
+/// Largest number of further requests on a connection that only wait for a log to change.
+const WAITING_MAX: usize = 16 << 10;
 /// Memory for the requests and answers of all connections, in bytes.
 const BUFFERED_BYTES_MAX: u32 = 2 * ANSWER_BYTES_MAX;
 /// Share of that memory for one connection. A single larger message counts as half of it.
@@ -67,17 +70,46 @@ impl Default for PortConfig {
 /// request may take 256 KiB of stack, and with CBOR also 256 levels. Inside untagged, internally
 /// tagged and flattened types, which serde decodes from a buffer, only the levels count. So such a
 /// type must not contain itself without a level between, as `struct A(Option<Box<A>>)` does.
-pub async fn serve_clients<S: Queryable>(node: Node<S>, listener: TcpListener, config: PortConfig) {
+pub async fn serve_clients<S: ClusterMachine>(
+    node: Node<S>,
+    listener: TcpListener,
+    config: PortConfig,
+) {
     tokio::select! {
         _ = node.stopped() => {}
-        () = serve(Arc::new(Calls::new(node.clone())), listener, config) => {}
+        () = serve(Arc::new(Calls::new(node.clone(), Codec::plain())), Listener::Clients(listener), config) => {}
+    }
+}
+
+/// Source of connections.
+pub(crate) enum Listener {
+    Clients(TcpListener),
+    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for clusters"))]
+    Hosts(mpsc::Receiver<IncomingCall>),
+}
+
+/// Connection before its handshake.
+enum Incoming {
+    Client(TcpStream),
+    Host(IncomingCall),
+}
+
+impl Listener {
+    async fn accept(&mut self) -> Option<(Incoming, Option<SocketAddr>)> {
+        match self {
+            Self::Clients(listener) => {
+                let (stream, client) = listener.accept().await.ok()?;
+                Some((Incoming::Client(stream), Some(client)))
+            }
+            Self::Hosts(calls) => Some((Incoming::Host(calls.recv().await?), None)),
+        }
     }
 }
 
 /// Passes the requests of clients to `service`, until the future is dropped.
 pub(crate) async fn serve(
     service: Arc<dyn Service>,
-    listener: TcpListener,
+    mut listener: Listener,
     mut config: PortConfig,
 ) {
     config.request_bytes_max = config.request_bytes_max.clamp(1, ANSWER_BYTES_MAX);
@@ -89,7 +121,7 @@ pub(crate) async fn serve(
     });
     let mut connections = JoinSet::new();
     loop {
-        let Ok((stream, client)) = listener.accept().await else {
+        let Some((stream, client)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
@@ -101,7 +133,7 @@ pub(crate) async fn serve(
             });
             connections.spawn(async move {
                 if let Err(error) = connection.serve(stream).await {
-                    tracing::debug!(%client, %error, "connection of a client ended");
+                    tracing::debug!(?client, %error, "connection of a client ended");
                 }
             });
         }
@@ -148,7 +180,7 @@ impl AsRef<Frame> for Outgoing {
 }
 
 impl Connection {
-    async fn serve(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
+    async fn serve(self: Arc<Self>, stream: Incoming) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
         let (answers, queue) = mpsc::channel(PENDING_MAX);
         tokio::select! {
@@ -158,13 +190,13 @@ impl Connection {
         }
     }
 
-    #[cfg_attr(
-        not(feature = "tls"),
-        allow(clippy::unused_async, reason = "TLS waits")
-    )]
-    async fn open(&self, stream: TcpStream) -> io::Result<(ChannelReader, ChannelWriter)> {
-        stream.set_nodelay(true)?;
+    async fn open(&self, incoming: Incoming) -> io::Result<(ChannelReader, ChannelWriter)> {
         let bytes_max = self.port.config.request_bytes_max + HEAD_BYTES_MAX;
+        let stream = match incoming {
+            Incoming::Client(stream) => stream,
+            Incoming::Host(call) => return call.open(bytes_max).await,
+        };
+        stream.set_nodelay(true)?;
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.port.config.tls {
             return Ok(channel(tls.accept(stream).await?, bytes_max));
@@ -201,24 +233,44 @@ impl Connection {
     ) -> io::Result<()> {
         timeout(HELLO_MAX, self.greet(&mut reader, &answers)).await??;
         let mut requests = JoinSet::new();
+        let mut waiting = JoinSet::new();
         loop {
             let slot = answers.clone().reserve_owned().await;
             let slot = slot.map_err(io::Error::other)?;
             let payload = reader.recv().await?;
             let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
-            let accepted = self.accept(request.and_then(Request::read));
+            let mut accepted = self.accept(request.and_then(Request::read));
+            while requests
+                .try_join_next()
+                .or_else(|| waiting.try_join_next())
+                .is_some()
+            {}
+            if matches!(&accepted, Ok((request, _)) if matches!(request.call, Call::Feed { .. })) {
+                if waiting.len() < WAITING_MAX {
+                    // While it waits, it leaves its place in the queue to commands.
+                    let answers = slot.release();
+                    let answer = Arc::clone(self).answer(id, accepted);
+                    waiting.spawn(async move { drop(answers.send(answer.await).await) });
+                    continue;
+                }
+                accepted = Err(self.port.overloaded(Duration::ZERO));
+            }
             let this = Arc::clone(self);
-            while requests.try_join_next().is_some() {}
-            requests.spawn(async move {
-                let outgoing = match accepted {
-                    Ok((request, _memory)) => {
-                        let call = Some(request.call);
-                        this.outgoing(id, call, this.port.service.answer(request).await)
-                    }
-                    Err(error) => this.outgoing(id, None, Err(error)),
-                };
-                slot.send(outgoing);
-            });
+            requests.spawn(async move { drop(slot.send(this.answer(id, accepted).await)) });
+        }
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        id: u64,
+        accepted: Result<(Request, Memory), RequestError>,
+    ) -> Outgoing {
+        match accepted {
+            Ok((request, _memory)) => {
+                let call = Some(request.call);
+                self.outgoing(id, call, self.port.service.answer(request).await)
+            }
+            Err(error) => self.outgoing(id, None, Err(error)),
         }
     }
 

@@ -1,136 +1,159 @@
 //! Way of a client to a log of a cluster, which may move.
 //!
 //! Each request names the number and the history of its log, so a wrong host only refuses it. After
-//! a failure, the client asks one host after another where the log is, while it goes on trying.
+//! a failure, and now and then, the client asks where the log is, while it goes on trying.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, RequestError};
-use tokio::time::sleep;
+use quorate_core::{ErrorKind, RequestError};
+use tokio::time::{Instant, sleep};
 
-use super::calls::Service;
+use super::calls::Presence;
 use super::connection::Remote;
-use super::member::Member;
+use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
-use super::{ClientConfig, ClientError, Members};
-use crate::log::retries::{NO_ANSWER, lock};
+use crate::log::retries::{Access, NO_ANSWER, lock};
 
-/// Number that the hosts of all clusters give. The history of its catalog tells a cluster apart.
-pub(crate) const CLUSTER: ClusterId = ClusterId(0x636c_7573);
-/// Largest number of hosts of a log that a client asks.
-const HOSTS_MAX: usize = 16;
+/// Largest number of hosts that a client asks: those of a log, and the one in its process.
+pub(super) const STOPS_MAX: usize = 17;
 /// Shortest time between two questions for the hosts of one log.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
-
-/// Hosts of a cluster, as a client knows them. All its logs share one connection to each.
-pub(crate) struct Hosts {
-    config: Arc<ClientConfig>,
-    /// Hosts of the last answer, and those that the client was given.
-    known: Mutex<Vec<Arc<Remote>>>,
-}
+/// Time for which calls begin elsewhere after a host has failed one.
+const AVOID_FOR: Duration = Duration::from_secs(5);
 
 /// Present hosts of one log.
 pub(super) struct Route {
     all: Arc<Hosts>,
     cluster: u64,
-    target: Target,
-    /// Serial number of a catalog, and the hosts of the log in it.
-    hosts: Mutex<(u64, Vec<Arc<Remote>>)>,
-    /// Set after a failure, until a lookup begins.
-    is_in_doubt: AtomicBool,
+    pub(super) target: Target,
+    stops: Mutex<Stops>,
     is_looking: AtomicBool,
-    lookups: AtomicUsize,
     is_gone: AtomicBool,
 }
 
-impl Hosts {
-    /// Begins with the addresses in `config`. `local` answers for them if they are of this process.
-    pub(crate) fn new(mut config: ClientConfig, local: Option<&Arc<dyn Service>>) -> Arc<Self> {
-        config.cluster = CLUSTER;
-        let config = Arc::new(config);
-        let known = config.members.iter().map(|address| {
-            let mut remote = Remote::new(address.clone(), Arc::clone(&config), Arc::default());
-            remote.local = local.cloned();
-            Arc::new(remote)
-        });
-        let known = Mutex::new(known.collect());
-        Arc::new(Self { config, known })
-    }
-
-    /// Asks the hosts until one answers, from the one at `first` on.
-    pub(super) async fn find(&self, lookup: &Lookup, first: usize) -> Result<Found, ClientError> {
-        let mut hosts: Vec<_> = lock(&self.known).iter().cloned().map(Member::At).collect();
-        let first = first.checked_rem(hosts.len()).unwrap_or(0);
-        hosts.rotate_left(first);
-        let body = postcard::to_extend(lookup, Vec::new()).expect("texts always serialize");
-        let timeouts = self.config.timeouts;
-        let hosts = Members::new(hosts, timeouts, None);
-        let answer = hosts
-            .ask(Call::Find, body.into(), timeouts.patience)
-            .await?;
-        postcard::from_bytes(&answer.reply).map_err(|_| ClientError::Answer(answer.position))
-    }
-
-    /// Notes the hosts in an answer, and returns those of its log. One in this process comes first.
-    pub(super) fn learn(&self, found: &Found) -> Vec<Arc<Remote>> {
-        let mut known = lock(&self.known);
-        let former = std::mem::take(&mut *known);
-        for address in found.hosts.iter().chain(&self.config.members) {
-            let has_it = |remote: &&Arc<Remote>| remote.address == *address;
-            let new = || Remote::new(address.clone(), Arc::clone(&self.config), Arc::default());
-            if !known.iter().any(|it| has_it(&it)) {
-                known.push(
-                    former
-                        .iter()
-                        .find(has_it)
-                        .map_or_else(|| new().into(), Arc::clone),
-                );
-            }
-        }
-        let addresses = found.log.iter().flat_map(|(_, hosts)| hosts);
-        let hosts = addresses.filter_map(|address| known.iter().find(|it| it.address == *address));
-        let mut hosts: Vec<_> = hosts.cloned().collect();
-        hosts.sort_by_key(|it| it.local.is_none());
-        hosts
-    }
-
-    /// Returns the members of the log in an answer, if it has one.
-    pub(crate) fn members(self: &Arc<Self>, found: &Found) -> Option<Members> {
-        let target = found.log.as_ref()?.0;
-        let route = Arc::new(Route {
-            all: Arc::clone(self),
-            cluster: found.cluster,
-            target,
-            hosts: Mutex::new((found.serial, self.learn(found))),
-            is_in_doubt: AtomicBool::new(false),
-            is_looking: AtomicBool::new(false),
-            lookups: AtomicUsize::new(0),
-            is_gone: AtomicBool::new(false),
-        });
-        let members = (0..HOSTS_MAX).map(|place| Member::Of(Arc::clone(&route), place));
-        Some(Members::new(
-            members.collect(),
-            self.config.timeouts,
-            Some(target.history),
-        ))
-    }
+struct Stops {
+    /// Serial number of the catalog that has named them.
+    serial: u64,
+    /// Time from which on the next call begins a lookup.
+    stale_at: Instant,
+    /// The host in this process, which may get a copy at any time, then the leader, then the others.
+    list: Vec<Stop>,
 }
 
-/// Puts a route in doubt when it is dropped, which also happens if a host does not answer in time.
-struct Attempt<'a>(Option<&'a AtomicBool>);
+struct Stop {
+    host: Arc<Remote>,
+    distance: Distance,
+    is_live: bool,
+    failed_at: Option<Instant>,
+}
+
+/// Counts as a failure when it is dropped, which also happens if a host does not answer in time.
+struct Attempt<'a> {
+    route: &'a Route,
+    host: &'a Arc<Remote>,
+    has_failed: bool,
+}
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        self.0.inspect(|it| it.store(true, Ordering::Relaxed));
+        if self.has_failed {
+            let mut stops = lock(&self.route.stops);
+            stops.stale_at = Instant::now();
+            let mut list = stops.list.iter_mut();
+            if let Some(stop) = list.find(|stop| Arc::ptr_eq(&stop.host, self.host)) {
+                stop.failed_at = Some(Instant::now());
+            }
+        }
     }
 }
 
 impl Route {
+    pub(super) fn new(all: Arc<Hosts>, found: &Found, target: Target) -> Self {
+        let this = Self {
+            all,
+            cluster: found.cluster,
+            target,
+            stops: Mutex::new(Stops {
+                serial: 0,
+                stale_at: Instant::now() + LOOKUP_PAUSE,
+                list: Vec::new(),
+            }),
+            is_looking: AtomicBool::new(false),
+            is_gone: AtomicBool::new(false),
+        };
+        this.learn(found);
+        this
+    }
+
+    /// Takes the hosts in an answer, unless that is older than the last.
+    pub(super) fn learn(&self, found: &Found) {
+        let Some((_, addresses)) = &found.log else {
+            return self.is_gone.store(true, Ordering::Relaxed);
+        };
+        let hosts = self.all.learn(found);
+        let live_copies = found
+            .log_details()
+            .map_or(usize::MAX, |log| log.live_copies);
+        let named = addresses.iter().enumerate().filter_map(|(place, address)| {
+            let (host, distance) = &hosts[found.hosts.iter().position(|host| host == address)?];
+            host.local
+                .is_none()
+                .then_some((host, *distance, place < live_copies))
+        });
+        let local = self
+            .all
+            .local()
+            .map(|host| (host, Distance::SameProcess, true));
+        let mut stops = lock(&self.stops);
+        let list = local
+            .into_iter()
+            .chain(named)
+            .map(|(host, distance, is_live)| {
+                let former = stops.list.iter().find(|stop| Arc::ptr_eq(&stop.host, host));
+                Stop {
+                    host: Arc::clone(host),
+                    distance,
+                    is_live,
+                    failed_at: former.and_then(|stop| stop.failed_at),
+                }
+            });
+        if found.serial >= stops.serial {
+            stops.list = list.take(STOPS_MAX).collect();
+            stops.serial = found.serial;
+        }
+    }
+
+    fn presence(&self, stop: &Stop) -> Presence {
+        match &stop.host.local {
+            Some(local) => local.presence(self.target),
+            None if stop.is_live => Presence::Live,
+            None => Presence::Behind,
+        }
+    }
+
+    /// Returns the place of the nearest live copy that has not just failed.
+    pub(super) fn first(&self, access: Access) -> usize {
+        let stops = lock(&self.stops);
+        let best = stops.list.iter().enumerate().min_by_key(|(_, stop)| {
+            let presence = self.presence(stop);
+            let failure = stop.failed_at.filter(|at| at.elapsed() < AVOID_FOR);
+            let distance = match (access, stop.distance) {
+                // A write has to reach the leader anyway, which comes first within the zone.
+                (Access::Write, Distance::Home) => Distance::SameZone,
+                (_, distance) => distance,
+            };
+            (presence == Presence::Absent, failure, presence, distance)
+        });
+        best.map_or(0, |(place, _)| place)
+    }
+
     pub(super) fn host(&self, place: usize) -> Option<Arc<Remote>> {
-        lock(&self.hosts).1.get(place).cloned()
+        let stops = lock(&self.stops);
+        let stop = stops.list.get(place)?;
+        (self.presence(stop) != Presence::Absent).then(|| Arc::clone(&stop.host))
     }
 
     /// Returns `true` once a host has said that the log was dropped, or has begun anew.
@@ -141,17 +164,28 @@ impl Route {
     pub(super) async fn call(self: &Arc<Self>, place: usize, call: Call, body: Bytes) -> Answer {
         if self.is_gone() {
             return Err(RequestError::Stopped);
-        } else if self.is_in_doubt.load(Ordering::Relaxed)
-            && !self.is_looking.swap(true, Ordering::Relaxed)
-        {
+        }
+        let (host, is_stale) = {
+            let stops = lock(&self.stops);
+            let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
+            (host, stops.stale_at <= Instant::now())
+        };
+        if is_stale && !self.is_looking.swap(true, Ordering::Relaxed) {
             Arc::clone(self).begin_lookup();
         }
-        let (mut attempt, to) = (Attempt(Some(&self.is_in_doubt)), Some(self.target));
-        let host = self.host(place).ok_or(NO_ANSWER)?;
+        let host = host.ok_or(NO_ANSWER)?;
+        let mut attempt = Attempt {
+            route: self,
+            host: &host,
+            // Programs drop their idle feeds all the time.
+            has_failed: !matches!(call, Call::Feed { .. }),
+        };
+        let to = Some(self.target);
         let answer = host.call(Request { to, call, body }).await;
-        if matches!(answer, Ok(_) | Err(RequestError::Overloaded { .. })) {
-            attempt.0 = None;
-        }
+        attempt.has_failed = answer.as_ref().is_err_and(|error| {
+            use ErrorKind::{DiskFull, Stopped, Unavailable, Unknown};
+            matches!(error.kind(), Unavailable | Unknown | Stopped | DiskFull)
+        });
         answer
     }
 
@@ -160,17 +194,9 @@ impl Route {
     }
 
     async fn look_up(self: Arc<Self>) {
-        self.is_in_doubt.store(false, Ordering::Relaxed);
-        // Each lookup begins at another host, because one that is cut off has an old catalog.
-        let first = self.lookups.fetch_add(1, Ordering::Relaxed);
-        let lookup = Lookup::Log(self.cluster, self.target);
-        if let Ok(found) = self.all.find(&lookup, first).await {
-            let mut hosts = lock(&self.hosts);
-            if found.log.is_none() {
-                self.is_gone.store(true, Ordering::Relaxed);
-            } else if found.serial >= hosts.0 {
-                *hosts = (found.serial, self.all.learn(&found));
-            }
+        lock(&self.stops).stale_at = Instant::now() + REFRESH_EVERY;
+        if let Ok(found) = self.all.find(&Lookup::Log(self.cluster, self.target)).await {
+            self.learn(&found);
         }
         sleep(LOOKUP_PAUSE).await;
         self.is_looking.store(false, Ordering::Relaxed);

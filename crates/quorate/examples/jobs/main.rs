@@ -8,18 +8,16 @@ mod queue_v1;
 
 use std::time::Duration;
 
-use quorate::{ClusterId, Host, HostConfig, LogConfig, NodeId, PortConfig, Queryable};
-use quorate::{Raft, RaftConfig, RoleKind, serve_clients};
+use quorate::{Cluster, ClusterConfig, LogSpec, NodeId, Queryable};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Runs the member that `JOBS_MEMBER` describes as `VERSION ID PORT DIRECTORY`, or else the operator.
+/// Runs the host that `JOBS_HOST` describes as `VERSION ID PORT DIRECTORY`, or else the operator.
 #[tokio::main]
 pub async fn main() -> Result {
-    let member = std::env::var("JOBS_MEMBER").unwrap_or_default();
-    match member.splitn(4, ' ').collect::<Vec<_>>()[..] {
+    let host = std::env::var("JOBS_HOST").unwrap_or_default();
+    match host.splitn(4, ' ').collect::<Vec<_>>()[..] {
         ["1", id, port, dir] => {
             run::<queue_v1::Queue>(id, port, dir, queue_v1::Command::Sweep).await
         }
@@ -29,33 +27,49 @@ pub async fn main() -> Result {
 }
 
 async fn run<Q: Queryable + Default>(id: &str, port: &str, dir: &str, sweep: Q::Command) -> Result {
-    let (id, port) = (NodeId(id.parse()?), port.parse::<u64>()?);
-    let address = |id: NodeId| format!("127.0.0.1:{}", port + id.0);
-    let config = HostConfig::new(ClusterId(1), id, dir).listen(address(id));
-    let peers = VOTERS.map(|id| (id, address(id)));
-    let host = Host::start(config.peers(peers).repair(true)).await?;
-    let log = LogConfig::new::<Raft>(RaftConfig::for_voters(&VOTERS), Q::default);
-    let node = host.found("jobs", log).await?;
-    let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{}", port + 3 + id.0)).await?;
-    tokio::spawn(serve_clients(node.clone(), listener, PortConfig::default()));
-    let mut orders = BufReader::new(stdin()).lines();
-    let mut timer = tokio::time::interval(Duration::from_millis(100));
-    loop {
-        tokio::select! {
-            // Only the leader sweeps. After a failure, the next tick does.
-            _ = timer.tick() => if node.leadership().borrow().role == RoleKind::Leader {
-                tokio::spawn(node.execute(&sweep));
-            },
-            order = orders.next_line() => match order?.as_deref() {
-                Some("switch") => println!("switch: {:?}", node.switch_version().await),
-                _ => break,
-            },
-            halted = node.until_halted() => match halted {
-                Some(halted) => return Err(halted.into()),
-                None => return Err(node.stopped().await.into()),
-            },
-        }
+    let id: u64 = id.parse()?;
+    let port: u64 = port.parse()?;
+    let address = |offset| format!("127.0.0.1:{}", port + offset);
+    let seeds = [1, 2, 3].map(|seed| (NodeId(seed), address(seed)));
+    let config = ClusterConfig::new(NodeId(id), dir, seeds)
+        .address(address(id))
+        .client_address(address(id + 4))
+        .machine("queue", Q::default);
+    let cluster = Cluster::start(config).await?;
+    cluster.create::<Q>("jobs", LogSpec::default()).await?;
+    tokio::select! {
+        ended = sweep_as_leader::<Q>(&cluster, sweep) => ended?,
+        ended = take_orders::<Q>(&cluster) => ended?,
     }
-    host.stop().await;
+    cluster.shutdown().await;
+    Ok(())
+}
+
+/// Returns abandoned jobs to the queue. Two sweepers would do no harm, so this needs no fence.
+async fn sweep_as_leader<Q: Queryable>(cluster: &Cluster, sweep: Q::Command) -> Result {
+    let jobs = cluster.log::<Q>("jobs").await?;
+    let mut leadership = cluster.leadership("jobs").await?;
+    loop {
+        leadership.wait_for(Option::is_some).await?;
+        if let Err(error) = jobs.execute(&sweep).await {
+            eprintln!("cannot sweep: {error}");
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Answers each line of the operator once the cluster has settled.
+async fn take_orders<Q: Queryable>(cluster: &Cluster) -> Result {
+    let mut orders = BufReader::new(stdin()).lines();
+    while let Some(order) = orders.next_line().await? {
+        let mut is_done = true;
+        match order.as_str() {
+            "switch" => is_done = cluster.switch_version::<Q>().await?,
+            "move" => cluster.move_to("jobs", &[4, 2, 3].map(NodeId)).await?,
+            _ => {}
+        }
+        cluster.until_settled().await?;
+        println!("done: {is_done}");
+    }
     Ok(())
 }

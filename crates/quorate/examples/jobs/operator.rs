@@ -1,151 +1,160 @@
-//! The fourth process: it starts, kills and upgrades the members, puts jobs, and has a worker.
+//! The operator's process: it starts, kills and upgrades the hosts, while it puts jobs and does them.
 
-use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{self, Child, Stdio};
+use std::time::Duration;
 
-use quorate::{Client, ClientConfig, ClientError, ClusterId, Position, ReadLevel};
-use quorate::{RequestError, TypedStateMachine};
-use tokio::sync::mpsc;
+use quorate::{Client, ClusterClient, ErrorKind};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinSet, block_in_place};
 
 use super::Result;
 use super::queue::{Command, Queue};
 
-/// Processes of the members. Each ends when its standard input is closed.
-struct Cluster {
-    members: [Option<Child>; 3],
-    /// The members listen on the six ports above this one.
+/// Processes of the hosts. Each ends when its standard input is closed.
+struct Hosts {
+    running: [Option<Child>; 4],
+    /// The hosts listen on the eight ports above this one.
     port: u16,
     dir: tempfile::TempDir,
 }
 
-impl Cluster {
+impl Hosts {
     fn new() -> Result<Self> {
-        // Below the ports that the system hands out, so that nobody takes one while its member is down.
-        let mut ports = (20_000 + process::id() as u16 % 1000 * 7..30_000).step_by(7);
+        // Below the ports that the system hands out, so that nobody takes one while its host is down.
+        let mut ports = (20_000 + process::id() as u16 % 1000 * 9..30_000).step_by(9);
         let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let port = ports.find(|port| (1..=6).all(|above| is_free(port + above)));
+        let port = ports.find(|port| (1..=8).all(|above| is_free(port + above)));
         Ok(Self {
-            members: [None, None, None],
+            running: Default::default(),
             port: port.ok_or("no free ports")?,
             dir: tempfile::tempdir()?,
         })
     }
 
-    /// Starts this program as a member, after a kill of the former process.
-    fn start(&mut self, id: u16, version: u16) -> Result {
+    /// Starts this program as a host, after a kill of the former process.
+    fn start(&mut self, id: usize, version: u16) -> Result {
         self.kill(id)?;
         let dir = self.dir.path().join(id.to_string());
-        let member = format!("{version} {id} {} {}", self.port, dir.display());
+        let host = format!("{version} {id} {} {}", self.port, dir.display());
         let mut program = process::Command::new(std::env::current_exe()?);
         if cfg!(test) {
-            program.args(["--exact", "a_job_queue_survives_a_kill_and_an_upgrade"]);
+            program.args(["--nocapture", "--quiet", "a_job_queue_survives"]);
         }
-        program.env("JOBS_MEMBER", member).stdin(Stdio::piped());
-        self.members[usize::from(id - 1)] = Some(program.stdout(Stdio::null()).spawn()?);
+        program.env("JOBS_HOST", host).stdin(Stdio::piped());
+        self.running[id - 1] = Some(program.stdout(Stdio::piped()).spawn()?);
         Ok(())
     }
 
-    fn kill(&mut self, id: u16) -> Result {
-        if let Some(mut member) = self.members[usize::from(id - 1)].take() {
-            member.kill()?;
-            member.wait()?;
+    fn kill(&mut self, id: usize) -> Result {
+        if let Some(mut host) = self.running[id - 1].take() {
+            host.kill()?;
+            host.wait()?;
         }
         Ok(())
     }
 
-    fn order_switch(&mut self) -> Result {
-        let orders = self.members[0].as_mut().and_then(|one| one.stdin.as_mut());
-        Ok(writeln!(orders.ok_or("member 1 is down")?, "switch")?)
-    }
-
-    fn client(&self, members: &[u16]) -> Client<Queue> {
-        let address = |id| format!("127.0.0.1:{}", self.port + 3 + id);
-        Client::new(ClientConfig::new(ClusterId(1), members.iter().map(address)))
+    /// Gives a host an order, and waits until the cluster has settled.
+    fn order(&mut self, id: usize, order: &str) -> Result<bool> {
+        let host = self.running[id - 1].as_mut().ok_or("the host is down")?;
+        writeln!(host.stdin.as_mut().ok_or("no input")?, "{order}")?;
+        let lines = BufReader::new(host.stdout.as_mut().ok_or("no output")?).lines();
+        let mut lines = lines.map_while(std::io::Result::ok);
+        let answer =
+            block_in_place(|| lines.find_map(|line| line.strip_prefix("done: ")?.parse().ok()));
+        Ok(answer.ok_or("the host has ended")?)
     }
 }
 
-impl Drop for Cluster {
+impl Drop for Hosts {
     fn drop(&mut self) {
-        for id in 1..=3 {
+        for id in 1..=4 {
             let _ = self.kill(id);
         }
     }
 }
 
-/// Waits on the feed for jobs, and reports each one that it has done.
-async fn work(client: Client<Queue>, done: mpsc::Sender<u64>) -> Result {
-    let mut feed = client.feed(Position(1));
+/// Puts jobs until it is told to stop, and returns their numbers.
+async fn produce(jobs: Client<Queue>, mut stop: oneshot::Receiver<()>) -> Result<Vec<u64>> {
+    let mut put = Vec::new();
+    while tokio::time::timeout(Duration::from_millis(20), &mut stop)
+        .await
+        .is_err()
+    {
+        put.extend(jobs.execute(&Command::Put).await?.reply);
+    }
+    Ok(put)
+}
+
+/// Sleeps until a job waits, and reports each one that it has completed.
+async fn work(jobs: Client<Queue>, done: mpsc::UnboundedSender<u64>) -> Result {
     loop {
-        if let Command::Put | Command::Sweep = feed.next().await?.command {
-            while let Some(job) = client.execute(&Command::Take).await?.reply {
-                if let Some(job) = client.execute(&Command::Done(job)).await?.reply {
-                    done.send(job).await?;
-                }
+        let mut waiting = jobs.watch(&());
+        while waiting.next().await?.reply == 0 {}
+        while let Some(job) = jobs.execute(&Command::Take).await?.reply {
+            if let Some(job) = jobs.execute(&Command::Done(job)).await?.reply {
+                done.send(job)?;
             }
         }
     }
 }
 
-/// Puts five jobs, and waits until the worker has done them and those in `open`, each once.
-async fn put_jobs(
-    client: &Client<Queue>,
-    mut open: BTreeSet<u64>,
-    done: &mut mpsc::Receiver<u64>,
-) -> Result {
-    for _ in 0..5 {
-        open.extend(client.execute(&Command::Put).await?.reply);
+async fn upgrade(hosts: &mut Hosts, jobs: &Client<Queue>) -> Result {
+    for id in 1..=3 {
+        let early = jobs.execute(&Command::Cancel(0)).await;
+        assert_eq!(early.map_err(|error| error.kind()), Err(ErrorKind::Version));
+        hosts.start(id, 2)?;
+        hosts.order(id, "wait")?;
+        let is_switched = hosts.order(id, "switch")?;
+        assert_eq!(is_switched, id == 3, "the switch waits for the last host");
+        println!("host {id} was killed, and runs version 2");
     }
-    while !open.is_empty() {
-        let job = done.recv().await.ok_or("the worker has failed")?;
-        assert!(open.remove(&job), "job {job} was put or done twice");
-    }
+    jobs.execute(&Command::Cancel(0)).await?;
+    println!("the new command is applied");
     Ok(())
 }
 
 /// Runs the example.
 pub(crate) async fn run() -> Result {
-    let mut cluster = Cluster::new()?;
-    (1..=3).try_for_each(|id| cluster.start(id, 1))?;
-    let client = cluster.client(&[1, 2, 3]);
+    let mut hosts = Hosts::new()?;
+    (1..=3).try_for_each(|id| hosts.start(id, 1))?;
+    hosts.order(1, "wait")?;
+    let cluster = ClusterClient::connect(format!("127.0.0.1:{}", hosts.port + 5)).await?;
+    let jobs = cluster.log::<Queue>("jobs").await?;
 
-    client.execute(&Command::Put).await?;
-    let abandoned = client.execute(&Command::Take).await?.reply;
-    let (report, mut done) = mpsc::channel(16);
-    let worker = tokio::spawn(work(client.clone(), report));
-    put_jobs(&client, abandoned.into_iter().collect(), &mut done).await?;
-    println!("the worker has done 6 jobs, also an abandoned one that the leader swept back");
+    // Nobody does this job until the leader has swept it back.
+    jobs.execute(&Command::Put).await?;
+    let mut put = Vec::from_iter(jobs.execute(&Command::Take).await?.reply);
+    let (stop, stopped) = oneshot::channel();
+    let producer = tokio::spawn(produce(jobs.clone(), stopped));
+    let (report, mut reports) = mpsc::unbounded_channel();
+    let mut workers: JoinSet<_> = (0..3).map(|_| work(jobs.clone(), report.clone())).collect();
 
-    cluster.kill(1)?;
-    put_jobs(&client, BTreeSet::new(), &mut done).await?;
-    println!("5 more after member 1 was killed");
+    upgrade(&mut hosts, &jobs).await?;
 
-    for id in 1..=3 {
-        cluster.start(id, 2)?;
-        put_jobs(&client, BTreeSet::new(), &mut done).await?;
-        let early = client.execute(&Command::Cancel(0)).await;
-        assert_eq!(early, Err(RequestError::NOT_SWITCHED.into()));
-        println!("5 more with version 2 on member {id}; the new command is still rejected");
+    hosts.kill(2)?;
+    std::fs::remove_dir_all(hosts.dir.path().join("2"))?;
+    hosts.start(2, 2)?;
+    hosts.order(2, "wait")?;
+    println!("host 2 has lost its disk, and has its copy back");
+
+    hosts.start(4, 2)?;
+    hosts.order(4, "move")?;
+    hosts.kill(1)?;
+    println!("the log has moved from host 1 to a new host");
+
+    drop(stop);
+    put.extend(producer.await??);
+    let mut done = Vec::new();
+    while done.len() < put.len() {
+        tokio::select! {
+            job = tokio::time::timeout(Duration::from_secs(60), reports.recv()) => done.extend(job?),
+            Some(failed) = workers.join_next() => failed??,
+        }
     }
-
-    // The order fails as long as a member is not back, so it is repeated.
-    while let Err(error) = client.execute(&Command::Cancel(0)).await {
-        assert_eq!(error, ClientError::from(RequestError::NOT_SWITCHED));
-        cluster.order_switch()?;
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    put_jobs(&client, BTreeSet::new(), &mut done).await?;
-    println!("5 more after the switch; the new command is applied");
-
-    worker.abort();
-    assert_eq!(client.read(ReadLevel::Lease, &()).await?.reply, 0);
-    let state = client.state(ReadLevel::Linearizable).await?.reply;
-    for id in 1..=3 {
-        let other = cluster.client(&[id]).state(ReadLevel::Linearizable).await?;
-        assert_eq!(other.reply, state);
-    }
-    assert!(state.version_in_force() == 2 && state.takes >= Some(5));
-    println!("all members agree: {state:?}");
+    done.sort_unstable();
+    assert_eq!(done, put);
+    println!("each of {} jobs was completed once", put.len());
     Ok(())
 }

@@ -32,6 +32,7 @@ impl TypedStateMachine for Queue {
 
     const VERSION: u16 = 2;
     const ENCODING: Encoding = Encoding::Cbor;
+    const COMPARED: bool = true;
 
     fn apply(&mut self, at: ApplyContext, command: Command) -> Option<u64> {
         let (job, lease) = match command {
@@ -68,10 +69,10 @@ impl TypedStateMachine for Queue {
 
 impl Queryable for Queue {
     type Query = ();
-    /// Number of jobs that are not done.
+    /// Number of jobs that wait for a worker.
     type Answer = usize;
 
     fn query(&self, (): ()) -> usize {
-        self.jobs.len()
+        self.jobs.values().filter(|lease| lease.is_none()).count()
     }
 }

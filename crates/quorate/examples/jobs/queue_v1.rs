@@ -23,6 +23,7 @@ impl TypedStateMachine for Queue {
     type Reply = Option<u64>;
 
     const ENCODING: Encoding = Encoding::Cbor;
+    const COMPARED: bool = true;
 
     fn apply(&mut self, at: ApplyContext, command: Command) -> Option<u64> {
         let (job, lease) = match command {
@@ -47,6 +48,6 @@ impl Queryable for Queue {
     type Answer = usize;
 
     fn query(&self, (): ()) -> usize {
-        self.jobs.len()
+        self.jobs.values().filter(|lease| lease.is_none()).count()
     }
 }

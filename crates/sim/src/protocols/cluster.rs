@@ -47,6 +47,7 @@ const RARE: &[&str] = &[
     "a host got another address",
     "a host was in a crash loop",
     "a keeper promoted a backup",
+    "a keeper switched the version of a log",
     "a log got other founders",
     "a log in memory was founded again",
     "a log was moved",

@@ -192,6 +192,16 @@ fn version_2_has_these_bytes() {
     assert_eq!(encode_command(&orders), golden[..]);
 
     let mut catalog = with_replacement();
+    let versions = [
+        Order::WantVersion("k".into(), 2),
+        Order::SwitchVersion("k".into(), 2),
+        Order::WantVersion("k".into(), 3),
+    ];
+    assert_eq!(
+        encode_command(&versions),
+        "\x1a\x01k\x02\x1b\x01k\x02\x1a\x01k\x03"
+    );
+    catalog.accept(versions);
     catalog.accept([evening(0)]);
     let older = encode_command(&Catalog {
         is_upgraded: false,
@@ -199,7 +209,7 @@ fn version_2_has_these_bytes() {
     });
     let golden = [
         &older[..older.len() - 1],
-        b"\x02\x01\x02\x01\x02\x01\x01\x01",
+        b"\x02\x01\x02\x01\x02\x01\x01\x01\x01\x01k\x03\x02",
     ]
     .concat();
     assert_eq!(encode_command(&catalog), golden);
@@ -227,4 +237,16 @@ fn snapshot_names_the_version_in_force_and_keeps_all_fields() {
             Some(catalog)
         );
     }
+}
+
+#[test]
+fn a_wanted_version_can_be_taken_back_until_it_is_in_force() {
+    let mut catalog = with_replacement();
+    let want = |version| Order::WantVersion("k".into(), version);
+    let switch = |version| Order::SwitchVersion("k".into(), version);
+    catalog.accept([want(2), want(1)]);
+    assert!(catalog.order(switch(2)).is_err());
+    catalog.accept([want(2), switch(2), want(1)]);
+    assert!(catalog.order(switch(1)).is_err());
+    assert_eq!(catalog.version_of("k"), 2);
 }

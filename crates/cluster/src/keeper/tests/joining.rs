@@ -66,12 +66,15 @@ fn a_removed_id_goes_to_a_host_that_asks_and_is_trusted_once_no_log_lists_it() {
 fn a_host_under_a_removed_id_ends_only_for_a_later_removal() {
     let mut keeper = empty(|settings| settings.reuses_id = true);
     let mut ends = |serial, verdict| {
-        keeper.on_call(Call {
-            cluster: CLUSTER,
-            name_hash: None,
-            serial,
-            verdict,
-        });
+        keeper.on_call(
+            NodeId(2),
+            Call {
+                cluster: CLUSTER,
+                name_hash: None,
+                serial,
+                verdict,
+            },
+        );
         matches!(keeper.actions[..], [Action::End])
     };
     assert!(!ends(5, Verdict::Removed));

@@ -2,9 +2,11 @@
 
 mod admission;
 mod backups;
+mod clients;
 mod failures;
 #[cfg(feature = "metrics")]
 mod http;
+mod machines;
 mod moves;
 mod names;
 mod stops;
@@ -160,6 +162,21 @@ impl std::ops::Index<u64> for Hosts {
     fn index(&self, id: u64) -> &Cluster {
         &self.running[&id]
     }
+}
+
+/// Waits for something that has to happen.
+async fn soon<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, work).await.expect("in time")
+}
+
+/// Repeats a check until it holds.
+async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+    soon(async {
+        while !holds().await {
+            sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
 }
 
 fn spec(policy: &str) -> LogSpec {

@@ -145,6 +145,11 @@ impl World<'_> {
                 Ok(())
             }
             Task::Reconfigure(change) => self.check_step(at, change),
+            Task::Switch(version) => {
+                self.trace.mark("a keeper switched the version of a log");
+                let cluster = self.cluster_mut();
+                cluster.versions.on_switch(at.log, *version, &cluster.truth)
+            }
             Task::Promote => {
                 let (holds, invariant) = (
                     facts.policy.write_ack == WriteAck::Quorum,
@@ -273,6 +278,7 @@ impl World<'_> {
             return Ok(());
         }
         self.check_restores(former, &truth)?;
+        self.cluster().versions.check_catalog(former, &truth)?;
         for (id, host) in &truth.hosts {
             let lacks_name = self.cluster().lacks_name(index(*id));
             let place = &mut self.cluster_mut().places[index(*id)];

@@ -56,6 +56,7 @@ impl World<'_> {
     pub(super) fn show_copy(&mut self, at: At) {
         let copy = self.cluster().logs[at.log].copy;
         let is_in_memory = self.is_in_memory(at.log);
+        let version = self.cluster().versions.of_log(at.log);
         let (now, host) = (self.now, &mut self.hosts[at.host]);
         let (slot, driver) = (&mut host.slots[at.log], host.driver.as_mut());
         let Some((running, driver)) = slot.running.as_ref().zip(driver) else {
@@ -73,6 +74,7 @@ impl World<'_> {
         let local = host.clock.monotonic(now);
         (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
         state.applying_for = slot.copy.machine.hangs_for(now).unwrap_or_default();
+        state.version = version;
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;
         let is_live = state.history.is_some() && has_data && !state.is_returning;
         let is_new = is_live && slot.copy.live_since.is_none();
@@ -133,7 +135,7 @@ impl World<'_> {
                 };
                 return self.ask(at, awaited, promote);
             }
-            Task::Touch => return self.touch(at, awaited),
+            Task::Touch | Task::Switch(_) => return self.touch(at, awaited),
             task => unreachable!("no keeper asks for {task:?}"),
         }
         Ok(())

@@ -93,6 +93,8 @@ impl World<'_> {
             (!cluster.has_name, cluster.replace_after);
         let has_name = cluster.has_name && !cluster.lacks_name(member);
         settings.cluster_name = has_name.then(|| "simulated".to_owned());
+        let version = self.cluster_mut().versions.on_start(id(member));
+        settings.versions.insert(KIND.to_owned(), version);
         let is_empty = self.hosts[host].catalog.is_none();
         self.cluster_mut().places[member]
             .reuse
@@ -119,7 +121,18 @@ impl World<'_> {
     /// Returns `true` unless the keeper of a host knows no address of a member, or a former one.
     pub(in crate::world) fn is_linked(&self, host: usize, member: usize) -> bool {
         self.hosts[host].driver.as_ref().is_none_or(|driver| {
-            driver.links.get(&id(member)) == Some(&self.cluster().places[member].address)
+            // Without an address, the transport dials the one that the member has announced.
+            let own = self.hosts[host].member;
+            let is_called = || {
+                let other = self.hosts[self.places[member]].driver.as_ref();
+                other.is_some_and(|other| {
+                    other.links.get(&id(own)) == Some(&self.cluster().places[own].address)
+                })
+            };
+            driver.links.get(&id(member)).is_some_and(|address| {
+                *address == self.cluster().places[member].address
+                    || (address.is_empty() && is_called())
+            })
         })
     }
 

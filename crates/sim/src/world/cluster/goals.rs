@@ -260,6 +260,9 @@ impl World<'_> {
         }
         let leader = self.check_members(index, &log.hosts, &log.hosts)?;
         let truth = &self.cluster().truth;
+        if self.cluster().versions.of_log(index) < truth.version_of(&log.kind) {
+            return Err("is not switched".to_owned());
+        }
         let leads = |host: &NodeId| Some(truth.zone_of(*host)) == log.leader_zone.as_deref();
         let hosts = if log.is_pinned {
             log.hosts.clone()

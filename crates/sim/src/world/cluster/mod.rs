@@ -24,6 +24,7 @@ mod reuse;
 mod scenes;
 mod stalls;
 mod stops;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,6 +71,7 @@ pub(crate) struct Managed<'a> {
     /// Hosts with copies of disks.
     images: Vec<usize>,
     restores: Restores,
+    versions: versions::Versions,
     /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
     script: Script,
@@ -135,6 +137,8 @@ impl<'a> Managed<'a> {
         } else {
             4 << rng.below(3)
         };
+        let mut versions = versions::Versions::default();
+        versions.outdated = (plan.seed % 2 == 0).then_some(id(0));
         let this = Self {
             protocol_of,
             ledger,
@@ -151,6 +155,7 @@ impl<'a> Managed<'a> {
             requests: 0,
             images: Vec::new(),
             restores: Restores::default(),
+            versions,
             slow: Duration::ZERO,
             script: Script::default(),
             probe: Probe::default(),

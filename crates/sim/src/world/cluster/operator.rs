@@ -228,6 +228,7 @@ impl World<'_> {
             12 if rng.one_in(2) => Order::Host(host, HostState::Removed),
             12 => Order::Voters([1, 3, 3, 5][rng.below(4) as usize]),
             13 => Order::Host(host, HostState::Active),
+            14 if rng.one_in(2) => self.cluster_mut().versions.order(),
             _ => {
                 let member = rng.below(self.places.len() as u64) as usize;
                 let is_running = !self.cluster().places[member].is_off;

@@ -47,7 +47,7 @@ impl Stall {
         ];
         let replaced = Cue::Stall(Self::IsReplaced(host, log));
         let mut cues = Vec::new();
-        match rng.below(5) {
+        match rng.below(7) {
             0 => cues.extend([hang(&host)].into_iter().chain(named).chain([replaced])),
             1 => {
                 cues.push(Cue::Stall(Self::Begin(host, log, never)));
@@ -58,7 +58,8 @@ impl Stall {
                 wait(7),
                 Cue::Probe,
             ])),
-            3 => cues.push(Cue::Stall(Self::CrashLoop(host, log))),
+            // In most clusters, no other host could take the copy, and this ends at once.
+            3..=5 => cues.push(Cue::Stall(Self::CrashLoop(host, log))),
             _ => {
                 let mut new = world.usable();
                 new.retain(|host| !entry.hosts.contains(host));

@@ -1,0 +1,97 @@
+//! Differences between the programs and the settings of the hosts.
+
+use std::collections::BTreeMap;
+
+use quorate_core::{NodeId, ReadLevel};
+
+use super::View;
+use crate::report::Report;
+
+impl Report {
+    /// Returns `true` if its program has a kind of machine, but not this version of it.
+    pub(crate) fn lacks_version(&self, kind: &str, version: u16) -> bool {
+        let own = self
+            .details
+            .as_ref()
+            .and_then(|details| details.versions.get(kind));
+        self.kinds.contains(kind) && own.copied().unwrap_or(0) < version
+    }
+}
+
+impl View<'_> {
+    /// Returns the hosts that keep a version from coming into force. A silent host may return with
+    /// any program.
+    pub(crate) fn hosts_without(&self, kind: &str, version: u16) -> Vec<NodeId> {
+        let lacks = |host: &NodeId| {
+            let report = self.heard.report(*host);
+            report.is_none_or(|report| report.lacks_version(kind, version))
+        };
+        self.catalog
+            .members()
+            .map(|(host, _)| host)
+            .filter(lacks)
+            .collect()
+    }
+
+    /// Names the running hosts that lack a version which is in force.
+    pub(super) fn outdated_programs(&self) -> impl Iterator<Item = String> {
+        self.catalog.versions.iter().filter_map(|(kind, versions)| {
+            let version = versions.in_force;
+            let mut hosts = self.hosts_without(kind, version);
+            hosts.retain(|host| self.heard.report(*host).is_some());
+            let hosts = list(&hosts)?;
+            Some(format!(
+                "version {version} of {kind:?} is in force: install it on {hosts}"
+            ))
+        })
+    }
+
+    /// Returns advice that leaves the cluster ok, because all of it is usual in a rolling update.
+    pub(super) fn notes_on_programs(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (kind, versions) in &self.catalog.versions {
+            let version = versions.wanted;
+            if version > versions.in_force
+                && let Some(hosts) = list(&self.hosts_without(kind, version))
+            {
+                notes.push(format!(
+                    "the switch of {kind:?} to version {version} waits until that runs on {hosts}"
+                ));
+            }
+        }
+        let mut timings = BTreeMap::<_, Vec<_>>::new();
+        let mut without_leases = Vec::new();
+        for report in self.heard.reports() {
+            if let Some(timing) = report.details.as_ref().and_then(|details| details.timing) {
+                timings.entry(timing).or_default().push(report.id);
+                without_leases.extend(timing.lease_drift_ppm.is_none().then_some(report.id));
+            }
+        }
+        if timings.len() > 1 {
+            let each = timings
+                .iter()
+                .filter_map(|(timing, hosts)| Some(format!("{timing} on {}", list(hosts)?)));
+            let each = each.collect::<Vec<_>>().join("; ");
+            notes.push(format!(
+                "the settings differ, and have to be equal for safe lease reads: {each}"
+            ));
+        }
+        let mut logs = self.catalog.all_logs();
+        if let Some((_, log)) = logs.find(|(_, log)| log.policy.read_level == ReadLevel::Lease)
+            && let Some(hosts) = list(&without_leases)
+        {
+            notes.push(format!(
+                "log {:?} has the read level `lease`, but its reads ask a quorum: set `leases` on {hosts}",
+                log.name
+            ));
+        }
+        notes
+    }
+}
+
+/// Returns words such as "hosts 2 3", unless there are no hosts.
+pub(super) fn list(hosts: &[NodeId]) -> Option<String> {
+    let noun = if hosts.len() == 1 { "host" } else { "hosts" };
+    let ids: Vec<_> = hosts.iter().map(ToString::to_string).collect();
+    (!ids.is_empty()).then(|| format!("{noun} {}", ids.join(" ")))
+}

@@ -1,0 +1,124 @@
+//! Kinds of state machine that a program has given its host.
+
+use std::any::{TypeId, type_name};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_cluster::Catalog;
+use quorate_core::{MalformedSnapshot, StateMachine};
+
+use super::ClusterError;
+use super::machine::{AnyMachine, AnyReply, Boxed, Chunks, Erased, Factory};
+use crate::ClusterMachine;
+use crate::remote::machine::{Codec, decode_query, short_name};
+
+/// The log for which a factory makes a state machine.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LogContext {
+    /// Name by which programs find the log. It is the same on all hosts.
+    pub name: String,
+}
+
+/// One kind, without its type.
+pub(super) struct Kind {
+    type_id: TypeId,
+    /// Name of the type, by which clients in other processes check it.
+    pub(super) type_name: String,
+    pub(super) version: u16,
+    pub(super) codec: fn() -> Codec<AnyMachine>,
+    empty: Arc<dyn Fn(&LogContext) -> Boxed + Send + Sync>,
+    restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
+}
+
+impl Kind {
+    pub(super) fn new<S: ClusterMachine>(
+        empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            type_id: TypeId::of::<S>(),
+            type_name: short_name::<S>(),
+            version: S::LATEST_VERSION,
+            codec: || Codec {
+                command: S::accept_command,
+                reply: AnyReply::encode,
+                query: |query| decode_query(query, AnyMachine::downcast::<S>),
+                needs_its_chunks: S::NEEDS_ITS_CHUNKS,
+            },
+            empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
+            restore: restore::<S>,
+        }
+    }
+
+    /// Returns the factory for the log with this name.
+    pub(super) fn factory(&self, name: String) -> Arc<Factory> {
+        let empty = Arc::clone(&self.empty);
+        let log = LogContext { name };
+        Arc::new(Factory {
+            empty: Box::new(move || empty(&log)),
+            restore: self.restore,
+        })
+    }
+}
+
+fn restore<S: StateMachine>(chunks: Chunks<'_>) -> Result<Boxed, MalformedSnapshot> {
+    Ok(Box::new(Erased(S::restore(chunks)?)))
+}
+
+pub(super) fn factory_of_catalog() -> Arc<Factory> {
+    Arc::new(Factory {
+        empty: Box::new(|| Box::new(Erased(Catalog::default()))),
+        restore: restore::<Catalog>,
+    })
+}
+
+/// Type of state machine that a call has named.
+#[derive(Clone, Copy)]
+pub(super) struct MachineType {
+    id: TypeId,
+    name: &'static str,
+}
+
+impl MachineType {
+    pub(super) fn of<S: 'static>() -> Self {
+        Self {
+            id: TypeId::of::<S>(),
+            name: type_name::<S>(),
+        }
+    }
+}
+
+/// All kinds of a host, by their names.
+#[derive(Default)]
+pub(super) struct Kinds(pub(super) BTreeMap<String, Kind>);
+
+impl Kinds {
+    /// Returns the names of the kinds that have this type, at least one.
+    pub(super) fn names_of(&self, machine: MachineType) -> Result<Vec<&str>, ClusterError> {
+        let kinds = self.0.iter().filter(|(_, kind)| kind.type_id == machine.id);
+        let names: Vec<_> = kinds.map(|(name, _)| name.as_str()).collect();
+        if names.is_empty() {
+            let why = format!("add {} with `ClusterConfig::machine`", machine.name);
+            return Err(ClusterError::Config(why));
+        }
+        Ok(names)
+    }
+
+    /// Fails unless the `kind` of the log `name` has this type.
+    pub(super) fn check(
+        &self,
+        name: &str,
+        kind: &str,
+        machine: MachineType,
+    ) -> Result<(), ClusterError> {
+        if self
+            .0
+            .get(kind)
+            .is_some_and(|kind| kind.type_id == machine.id)
+        {
+            return Ok(());
+        }
+        let why = format!("log {name:?} is a {kind:?}, not a {}", machine.name);
+        Err(ClusterError::Refused(why))
+    }
+}

@@ -1,0 +1,142 @@
+//! Whether this host leads a log, for work that one host at a time should do.
+
+use std::sync::Arc;
+
+use quorate_cluster::{CopyId, LogId};
+use quorate_core::{Epoch, Position, RoleKind};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{sleep, timeout};
+
+use super::copy::touch;
+use super::machine::AnyMachine;
+use super::view::{READ_TIMEOUT, RETRY_AFTER, View};
+use super::{Cluster, ClusterError};
+use crate::{Leadership, Node};
+
+impl Cluster {
+    /// Returns a channel that has `Some(fence)` while this host leads a log, and otherwise `None`.
+    ///
+    /// It follows the log when that comes to this host or leaves it. It closes once the log is
+    /// dropped or has begun anew, or this host has ended.
+    ///
+    /// **Two hosts may take themselves for the leader for a while**, for example if one is paused.
+    /// So pass the fence on with whatever the leader does, and let the receiver refuse a lower one
+    /// than it has seen. The fence is a log index, and each leader gets a higher one than all
+    /// before it. That does not hold under a policy that can lose writes, nor across a restore.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: quorate_node::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn send_reminders(_: quorate_core::Position) {}
+    /// let mut leadership = cluster.leadership("orders").await?;
+    /// loop {
+    ///     let fence = *leadership.borrow_and_update();
+    ///     let work = fence.map(|fence| tokio::spawn(send_reminders(fence)));
+    ///     let changed = leadership.changed().await;
+    ///     work.inspect(|work| work.abort());
+    ///     changed?;
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ClusterError::NotFound`] or [`ClusterError::TimedOut`].
+    pub async fn leadership(
+        &self,
+        name: &str,
+    ) -> Result<watch::Receiver<Option<Position>>, ClusterError> {
+        let (id, _) = self.find(name).await?;
+        Ok(follow(self.0.front.view.clone(), id))
+    }
+}
+
+/// The fence of one copy, which all its watchers share.
+pub(super) struct Fence {
+    node: Node<AnyMachine>,
+    last: Mutex<Option<(Epoch, Position)>>,
+}
+
+impl Fence {
+    pub(super) fn new(node: Node<AnyMachine>) -> Self {
+        let last = Mutex::default();
+        Self { node, last }
+    }
+
+    /// Returns the fence of a copy that has this `lead`, unless it loses that meanwhile.
+    async fn of(&self, lead: Leadership) -> Option<Position> {
+        let mut last = self.last.lock().await;
+        if let Some((_, fence)) = last.filter(|(epoch, _)| *epoch == lead.epoch) {
+            return Some(fence);
+        }
+        // An entry of this epoch lies behind all that former leaders have committed.
+        touch(&self.node).await.ok()?;
+        // The status follows the answer, at the end of that iteration of the event loop.
+        self.node.inspect(|_, _| ()).await.ok()?;
+        let status = self.node.handle.status.borrow();
+        // Otherwise the index could be that of a later leader.
+        let fence = (Leadership::of(&status.log) == lead).then_some(status.applied)?;
+        *last = Some((lead.epoch, fence));
+        Some(fence)
+    }
+}
+
+fn follow(views: watch::Receiver<View>, log: LogId) -> watch::Receiver<Option<Position>> {
+    let (sender, receiver) = watch::channel(None);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = sender.closed() => {}
+            _ = publish(views, log, &sender) => {}
+        }
+        set(&sender, None);
+    });
+    receiver
+}
+
+fn set(sender: &watch::Sender<Option<Position>>, fence: Option<Position>) {
+    sender.send_if_modified(|present| std::mem::replace(present, fence) != fence);
+}
+
+/// Keeps the channel up to date, until the log or this host has ended.
+async fn publish(
+    mut views: watch::Receiver<View>,
+    log: LogId,
+    sender: &watch::Sender<Option<Position>>,
+) -> Option<()> {
+    let id = {
+        let view = views.wait_for(|view| view.has_decided(log)).await.ok()?;
+        CopyId::new(log, view.catalog.logs.get(&log)?.birth)
+    };
+    let mut last = None;
+    loop {
+        let copy = {
+            let view = views.borrow_and_update();
+            view.catalog.log_of(id)?;
+            // A primary goes on leading without its quorum.
+            let serving = view.serving.get(&id).filter(|copy| copy.takes_writes);
+            serving.map(|copy| Arc::clone(&copy.fence))
+        };
+        let Some(copy) = copy else {
+            set(sender, None);
+            views.changed().await.ok()?;
+            continue;
+        };
+        let mut changes = copy.node.leadership();
+        let lead = *changes.borrow_and_update();
+        if last.replace(lead) != Some(lead) {
+            set(sender, None);
+        }
+        if lead.role == RoleKind::Leader {
+            let fence = timeout(10 * READ_TIMEOUT, copy.of(lead))
+                .await
+                .ok()
+                .flatten();
+            set(sender, fence);
+        }
+        tokio::select! {
+            changed = views.changed() => changed.ok()?,
+            changed = changes.changed() => if changed.is_err() {
+                // The copy has ended, which the next view will show.
+                sleep(RETRY_AFTER).await;
+            },
+        }
+    }
+}

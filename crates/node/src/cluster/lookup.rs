@@ -1,0 +1,207 @@
+//! The way from the name of a log to its client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_cluster::{Log, LogId, LogSpec, Order};
+use quorate_core::{RequestError, SessionId};
+use tokio::time::{Instant, sleep};
+
+use super::kind::MachineType;
+use super::view::RETRY_AFTER;
+use super::{Cluster, ClusterError, Pending};
+use crate::remote::Members;
+use crate::remote::messages::{Call, Lookup};
+use crate::{Client, ClientError, ClusterMachine};
+
+impl Cluster {
+    /// Creates a log, or finds the one with this name, and returns a client once it serves.
+    ///
+    /// All hosts may make the same call at once. A name is any text of 1 to 128 bytes without
+    /// control characters. A log that exists keeps its copies, whatever `spec` says about them.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if the log exists with another kind or policy, if it would exceed
+    /// a limit, or if there are too few hosts. Otherwise as [`Self::log`].
+    pub async fn create<S: ClusterMachine>(
+        &self,
+        name: &str,
+        spec: LogSpec,
+    ) -> Result<Client<S>, ClusterError> {
+        self.create_log(name, MachineType::of::<S>(), spec)
+            .await
+            .map(Client::of)
+    }
+
+    fn create_log<'a>(
+        &'a self,
+        name: &'a str,
+        machine: MachineType,
+        spec: LogSpec,
+    ) -> Pending<'a, Arc<Members>> {
+        Box::pin(async move {
+            let kind = self.0.front.kinds.names_of(machine)?[0];
+            let until = self.deadline();
+            let fits = |log: &Log| {
+                log.kind == kind && log.policy == spec.policy() && log.replaces.is_none()
+            };
+            loop {
+                // A log that exists is also found while the catalog has no quorum.
+                let id = match self.look_up(name, until).await? {
+                    Some((id, log)) if fits(&log) => id,
+                    _ => LogId::new(
+                        self.order(vec![Order::create(name, kind, spec.clone())])
+                            .await?,
+                    ),
+                };
+                match self.once_it_serves(name, id, Some(self.deadline())).await {
+                    Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))
+                        if self.is_replaced(name, id, until).await? => {}
+                    outcome => return outcome,
+                }
+            }
+        })
+    }
+
+    /// Returns a client of the log that has this name now. You can call it for each request: it
+    /// usually asks no other host, and all clients of a log share one session.
+    ///
+    /// The client stays with that log wherever it moves, and fails with [`ClientError::Gone`] once
+    /// it is dropped. If this host hears no leader of the catalog, the name is looked up in the
+    /// newest catalog that it can reach.
+    ///
+    /// # Errors
+    /// [`ClusterError::NotFound`], [`ClusterError::Refused`] if the log has another state machine,
+    /// or [`ClusterError::TimedOut`].
+    pub async fn log<S: ClusterMachine>(&self, name: &str) -> Result<Client<S>, ClusterError> {
+        self.client_of(name, MachineType::of::<S>())
+            .await
+            .map(Client::of)
+    }
+
+    fn client_of<'a>(&'a self, name: &'a str, machine: MachineType) -> Pending<'a, Arc<Members>> {
+        let kinds = &self.0.front.kinds;
+        let (serving, is_leaderless) = {
+            let view = self.0.front.view.borrow();
+            let serving = view
+                .serving_log(name)
+                .filter(|(_, log)| kinds.check(name, &log.kind, machine).is_ok());
+            (serving.map(|(target, _)| target), view.is_leaderless)
+        };
+        if let Some(members) = serving.and_then(|target| self.0.logs.get(target)) {
+            return Box::pin(async { Ok(members) });
+        }
+        Box::pin(async move {
+            if is_leaderless && let Some(members) = self.ask_other_hosts(name, machine).await? {
+                return Ok(members);
+            }
+            let until = self.deadline();
+            loop {
+                let (id, log) = self.find(name).await?;
+                kinds.check(name, &log.kind, machine)?;
+                match self.members(name, id, Some(self.deadline())).await {
+                    Err(ClusterError::NotFound(_)) if self.is_replaced(name, id, until).await? => {}
+                    members => return members,
+                }
+            }
+        })
+    }
+
+    /// Looks a name up in the newest catalog within reach. `None` if an older program has that, which
+    /// does not tell the kind.
+    async fn ask_other_hosts(
+        &self,
+        name: &str,
+        machine: MachineType,
+    ) -> Result<Option<Arc<Members>>, ClusterError> {
+        let Ok(found) = self.0.logs.hosts.find(&Lookup::Name(name.to_owned())).await else {
+            return Err(self.timed_out(None).await);
+        };
+        if found.log.is_none() {
+            return Err(ClusterError::NotFound(name.to_owned()));
+        }
+        let Some(log) = found.log_details() else {
+            return Ok(None);
+        };
+        self.0.front.kinds.check(name, &log.kind, machine)?;
+        Ok(self.0.logs.client_for(&found))
+    }
+
+    /// Returns `true` if a later log than `id` has this name now.
+    async fn is_replaced(
+        &self,
+        name: &str,
+        id: LogId,
+        until: Instant,
+    ) -> Result<bool, ClusterError> {
+        let found = self.look_up(name, until).await?;
+        Ok(found.is_some_and(|(present, _)| present > id))
+    }
+
+    pub(super) async fn look_up(
+        &self,
+        name: &str,
+        until: Instant,
+    ) -> Result<Option<(LogId, Arc<Log>)>, ClusterError> {
+        loop {
+            if let Some((catalog, id)) = self.0.front.find(name).await {
+                return Ok(id.map(|id| (id, Arc::clone(&catalog.logs[&id]))));
+            } else if self.0.front.view.has_changed().is_err() {
+                return Err(ClusterError::Stopped);
+            } else if until <= Instant::now() {
+                return Err(self.timed_out(None).await);
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    pub(super) fn find<'a>(&'a self, name: &'a str) -> Pending<'a, (LogId, Arc<Log>)> {
+        Box::pin(async move {
+            let found = self.look_up(name, self.deadline()).await?;
+            found.ok_or_else(|| ClusterError::NotFound(name.to_owned()))
+        })
+    }
+
+    /// Waits until a log has its history, and returns the way to it.
+    pub(super) async fn members(
+        &self,
+        name: &str,
+        id: LogId,
+        until: Option<Instant>,
+    ) -> Result<Arc<Members>, ClusterError> {
+        let catalog = self.wait_for(Some(name), until, |view| {
+            view.has_decided(id).then(|| Arc::clone(&view.catalog))
+        });
+        let catalog = catalog.await?;
+        let found = self
+            .0
+            .front
+            .locate(&catalog, Some(id))
+            .ok_or(ClusterError::Stopped)?;
+        self.0
+            .logs
+            .client_for(&found)
+            .ok_or_else(|| ClusterError::NotFound(name.to_owned()))
+    }
+
+    /// Returns a client of a log, once that has committed an entry without effect.
+    pub(super) async fn once_it_serves(
+        &self,
+        name: &str,
+        id: LogId,
+        until: Option<Instant>,
+    ) -> Result<Arc<Members>, ClusterError> {
+        let members = self.members(name, id, until).await?;
+        let touch = Call::Close {
+            session: SessionId::ZERO,
+        };
+        match members
+            .ask(touch, Bytes::new(), self.0.timeouts.patience)
+            .await
+        {
+            Ok(_) | Err(ClientError::Request(RequestError::Session(_))) => Ok(members),
+            Err(ClientError::TimedOut) => Err(self.timed_out(Some(name)).await),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! The one state machine that a cluster runs, which holds any other behind a trait object.
+//!
+//! So replica, protocols and event loop are compiled once, in this crate, and not for each machine
+//! of a program. It adds no byte to commands, sessions or snapshots.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::{
+    ApplyContext, Batch, EncodingError, MalformedSnapshot, RequestError, Restorer, SnapshotSource,
+    StateMachine, Timestamp,
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+use crate::remote::machine::encode_answer;
+
+pub(super) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
+type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
+/// A machine of any type.
+pub(super) type Boxed = Box<dyn DynMachine>;
+
+/// Source of the machines of one log.
+pub(super) struct Factory {
+    pub(super) empty: Box<dyn Fn() -> Boxed + Send + Sync>,
+    pub(super) restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
+}
+
+impl Factory {
+    pub(super) fn empty(self: &Arc<Self>) -> AnyMachine {
+        AnyMachine {
+            inner: (self.empty)(),
+            factory: Arc::clone(self),
+        }
+    }
+
+    pub(super) fn restore(
+        self: &Arc<Self>,
+        chunks: Chunks<'_>,
+    ) -> Result<AnyMachine, MalformedSnapshot> {
+        let mut inner = (self.restore)(chunks)?;
+        // So it gets what its factory gives a machine beside the state, such as the name of its log.
+        inner.on_replace(&mut *(self.empty)());
+        let factory = Arc::clone(self);
+        Ok(AnyMachine { inner, factory })
+    }
+}
+
+/// State machine of any kind.
+pub(super) struct AnyMachine {
+    inner: Boxed,
+    factory: Arc<Factory>,
+}
+
+impl AnyMachine {
+    /// Returns the machine within.
+    ///
+    /// # Panics
+    /// If that is of another type.
+    pub(super) fn downcast<S: 'static>(&self) -> &S {
+        let inner: &dyn Any = &*self.inner;
+        &inner
+            .downcast_ref::<Erased<S>>()
+            .expect("a log keeps its kind")
+            .0
+    }
+}
+
+/// Machine that is used through [`DynMachine`].
+pub(super) struct Erased<S>(pub(super) S);
+
+/// Defines [`DynMachine`] and both conversions, given the methods that are only passed on.
+macro_rules! erase {
+    (
+        $(fn $read:ident(&self $(, $name:ident: $type:ty)*) $(-> $result:ty)?;)*
+        mut:
+        $(fn $write:ident(&mut self $(, $argument:ident: $of:ty)*) $(-> $output:ty)?;)*
+    ) => {
+        /// [`StateMachine`] without associated types.
+        pub(super) trait DynMachine: Any + Send {
+            $(fn $read(&self $(, $name: $type)*) $(-> $result)?;)*
+            $(fn $write(&mut self $(, $argument: $of)*) $(-> $output)?;)*
+            fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply;
+            fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
+            fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
+            fn snapshot(&self) -> AnySnapshot;
+            fn on_replace(&mut self, former: &mut dyn DynMachine);
+            fn is_on_disk(&mut self) -> bool;
+        }
+
+        impl<S: StateMachine> DynMachine for Erased<S> {
+            $(fn $read(&self $(, $name: $type)*) $(-> $result)? {
+                self.0.$read($($name),*)
+            })*
+
+            $(fn $write(&mut self $(, $argument: $of)*) $(-> $output)? {
+                self.0.$write($($argument),*)
+            })*
+
+            fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply {
+                AnyReply::of::<S>(self.0.apply(at, command))
+            }
+
+            fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply> {
+                self.0.reject_above(command, common).map(AnyReply::of::<S>)
+            }
+
+            fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
+                self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
+            }
+
+            fn snapshot(&self) -> AnySnapshot {
+                AnySnapshot(Box::new(self.0.snapshot()))
+            }
+
+            fn on_replace(&mut self, former: &mut dyn DynMachine) {
+                let former = (former as &mut dyn Any).downcast_mut::<Self>();
+                self.0.on_replace(&mut former.expect("a log keeps its kind").0);
+            }
+
+            fn is_on_disk(&mut self) -> bool {
+                self.0.disk_state().is_some()
+            }
+        }
+
+        impl StateMachine for AnyMachine {
+            type Reply = AnyReply;
+            type Snapshot = AnySnapshot;
+
+            $(fn $read(&self $(, $name: $type)*) $(-> $result)? {
+                self.inner.$read($($name),*)
+            })*
+
+            $(fn $write(&mut self $(, $argument: $of)*) $(-> $output)? {
+                self.inner.$write($($argument),*)
+            })*
+
+            fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply {
+                self.inner.apply(at, command)
+            }
+
+            fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply> {
+                self.inner.reject_above(command, common)
+            }
+
+            fn stored_reply(reply: &AnyReply) -> Vec<u8> {
+                reply.0.stored()
+            }
+
+            fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
+                self.inner.read_stored_reply(stored)
+            }
+
+            fn snapshot(&self) -> AnySnapshot {
+                self.inner.snapshot()
+            }
+
+            fn restore(_: Chunks<'_>) -> Result<Self, MalformedSnapshot> {
+                Err(MalformedSnapshot("the kind of its state machine is not known"))
+            }
+
+            fn snapshot_reader(&self) -> Restorer<Self> {
+                let factory = Arc::clone(&self.factory);
+                Arc::new(move |chunks| factory.restore(chunks))
+            }
+
+            fn on_replace(&mut self, former: &mut Self) {
+                self.inner.on_replace(&mut *former.inner);
+            }
+        }
+    };
+}
+
+erase! {
+    fn prefetch(&self, commands: &[&[u8]]);
+    fn snapshot_bytes(&self) -> Option<u64>;
+    fn check_command(&self, command: &[u8]) -> Result<(), RequestError>;
+    fn adds_data(&self, command: &[u8]) -> bool;
+    fn switch_in(&self, command: &[u8]) -> Option<u16>;
+    fn command_version(&self) -> u16;
+    fn version_in_use(&self) -> u16;
+    fn halted(&self) -> Option<&str>;
+    fn wakeup(&self) -> Option<Timestamp>;
+    fn digest(&self) -> u64;
+    fn digest_version(&self) -> Option<u16>;
+    mut:
+    fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
+    fn apply_switch(&mut self, at: ApplyContext, version: u16);
+    fn advance(&mut self, time: Timestamp);
+}
+
+/// Snapshot of any machine.
+pub(super) struct AnySnapshot(Box<dyn SnapshotSource>);
+
+impl SnapshotSource for AnySnapshot {
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        self.0.prepare()
+    }
+
+    fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
+        self.0.next_chunk(bytes_max)
+    }
+}
+
+/// Reply of any machine. Only the host that has the client encodes it for sending.
+pub(super) struct AnyReply(Box<dyn DynReply>);
+
+trait DynReply: Send {
+    fn copy(&self) -> AnyReply;
+    fn stored(&self) -> Vec<u8>;
+    fn encode(&self) -> Result<Bytes, RequestError>;
+}
+
+struct ReplyOf<S: StateMachine>(S::Reply);
+
+impl<S: StateMachine> DynReply for ReplyOf<S> {
+    fn copy(&self) -> AnyReply {
+        AnyReply::of::<S>(self.0.clone())
+    }
+
+    fn stored(&self) -> Vec<u8> {
+        S::stored_reply(&self.0)
+    }
+
+    fn encode(&self) -> Result<Bytes, RequestError> {
+        encode_answer(&self.0)
+    }
+}
+
+impl AnyReply {
+    fn of<S: StateMachine>(reply: S::Reply) -> Self {
+        Self(Box::new(ReplyOf::<S>(reply)))
+    }
+
+    pub(super) fn encode(&self) -> Result<Bytes, RequestError> {
+        self.0.encode()
+    }
+}
+
+impl Clone for AnyReply {
+    fn clone(&self) -> Self {
+        self.0.copy()
+    }
+}
+
+impl fmt::Debug for AnyReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AnyReply")
+    }
+}
+
+// `StateMachine` asks for both only for the sake of defaults, which `AnyMachine` replaces.
+impl Serialize for AnyReply {
+    fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+        Err(ser::Error::custom("use `stored_reply`"))
+    }
+}
+
+impl<'de> Deserialize<'de> for AnyReply {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Err(de::Error::custom("use `read_stored_reply`"))
+    }
+}

@@ -1,0 +1,279 @@
+//! Logs that begin from a backup.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
+use quorate_core::{NodeId, Position, Protocol, Restored};
+use quorate_paxos::{Paxos, PaxosConfig};
+use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
+use quorate_raft::{Raft, RaftConfig};
+use tokio::task::spawn_blocking;
+
+use super::files::{BackupFile, invalid};
+use super::kind::{Kind, MachineType};
+use super::machine::AnyMachine;
+use super::program::Program;
+use super::typed::Typed;
+use super::{Cluster, ClusterError, Pending};
+use crate::remote::export::chunks_of;
+use crate::remote::hosts::CLUSTER;
+use crate::remote::{Members, is_later_state};
+use crate::runtime::system::random;
+use crate::{Client, ClusterMachine, StartError, create_from_state};
+
+/// Folder in which the first copy of a restored log is made.
+const RESTORING: &str = "restoring";
+
+/// Deletes what an earlier process has left of its restores. Blocks.
+pub(super) fn clear(dir: &Path) {
+    // It is mostly absent, and otherwise only takes space.
+    let _ = fs::remove_dir_all(dir.join(RESTORING));
+}
+
+/// Arguments of a restore.
+struct Restore {
+    name: String,
+    machine: MachineType,
+    spec: LogSpec,
+    path: PathBuf,
+    /// The log that it replaces.
+    former: Option<LogId>,
+}
+
+impl Restore {
+    fn of<S: 'static>(name: &str, spec: LogSpec, path: PathBuf) -> Self {
+        Self {
+            name: name.to_owned(),
+            machine: MachineType::of::<S>(),
+            spec,
+            path,
+            former: None,
+        }
+    }
+
+    /// Returns the name of the new log until it serves.
+    fn first_name(&self) -> String {
+        match self.former {
+            Some(_) => Log::name_of_replacement(&self.name),
+            None => self.name.clone(),
+        }
+    }
+}
+
+impl Cluster {
+    /// Creates a log that begins with the state in a [backup](Self::backup), also one of another
+    /// cluster or policy. It has a new history, and no sessions.
+    ///
+    /// Returns once the log has all its copies and serves, however long that takes. If this host
+    /// ends before it has its own copy, or is silent for
+    /// [`replace_after`](crate::ClusterConfig::replace_after) before the log serves, the log is
+    /// dropped, and the name is free again.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if the name is taken, the policy is `memory`, this host is
+    /// drained, or the log was dropped. Otherwise as [`Self::create`], or [`ClusterError::Backup`].
+    pub async fn restore<S: ClusterMachine>(
+        &self,
+        name: &str,
+        spec: LogSpec,
+        path: impl Into<PathBuf>,
+    ) -> Result<Client<S>, ClusterError> {
+        self.restore_log(Restore::of::<S>(name, spec, path.into()))
+            .await
+            .map(Client::of)
+    }
+
+    /// [Restores](Self::restore) a backup in place of the log that has this name now, if one has.
+    /// **All that was written to that log since the backup is lost.**
+    ///
+    /// The former log needs no quorum. If it has one, it serves until the new copies are live. One
+    /// entry of the catalog then drops it and gives the new log its name, so no [`Self::create`]
+    /// finds the name free. Clients of the former log fail with [`Gone`](crate::ClientError::Gone) from then on.
+    ///
+    /// Until then, the new log is called `NAME (restoring)`. Drop that to cancel the restore, which
+    /// goes on if only this call is cancelled. A restore that fails leaves the former log as it is.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
+    /// being replaced already, or if some host may run an older program. It is also refused while
+    /// a majority of the log's hosts is silent and not drained, because those may still take
+    /// writes. Otherwise as [`Self::restore`] and [`Self::drop`].
+    pub async fn restore_replacing<S: ClusterMachine>(
+        &self,
+        name: &str,
+        spec: LogSpec,
+        path: impl Into<PathBuf>,
+    ) -> Result<Client<S>, ClusterError> {
+        self.replace_log(Restore::of::<S>(name, spec, path.into()))
+            .await
+            .map(Client::of)
+    }
+
+    fn replace_log(&self, mut restore: Restore) -> Pending<'_, Arc<Members>> {
+        Box::pin(async move {
+            let Some((former, log)) = self.look_up(&restore.name, self.deadline()).await? else {
+                return self.restore_log(restore).await;
+            };
+            self.0
+                .front
+                .kinds
+                .check(&log.name, &log.kind, restore.machine)?;
+            self.until_upgraded().await?;
+            self.check_replaceable(&log)
+                .await
+                .map_err(ClusterError::Refused)?;
+            restore.former = Some(former);
+            let client = self.restore_log(restore).await?;
+            self.until_drops_are_known().await?;
+            // Hosts that were cut off at the last moment were not silent yet for the planner.
+            match self.check_replaceable(&log).await {
+                Ok(()) => Ok(client),
+                Err(why) => Err(ClusterError::TimedOut(format!(
+                    "the log is replaced, but {why}"
+                ))),
+            }
+        })
+    }
+
+    async fn check_replaceable(&self, log: &Log) -> Result<(), String> {
+        let hosts = self.health().await.hosts;
+        let is_heard = |id| hosts.iter().any(|host| host.id == id && host.is_heard);
+        self.catalog().check_replaceable(log, is_heard)
+    }
+
+    fn restore_log(&self, restore: Restore) -> Pending<'_, Arc<Members>> {
+        Box::pin(self.import_and_wait(restore))
+    }
+
+    async fn import_and_wait(&self, restore: Restore) -> Result<Arc<Members>, ClusterError> {
+        let this = self.clone();
+        let name = &restore.first_name();
+        // In a task of its own, so that a caller that gives up leaves nothing half done.
+        let imported = tokio::spawn(async move {
+            let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
+            let imported = this.import(restore, &dir).await;
+            let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
+            imported
+        });
+        let id = imported.await.map_err(|_| ClusterError::Stopped)??;
+        match self.once_it_serves(name, id, None).await {
+            Err(ClusterError::NotFound(_)) => Err(ClusterError::Refused(format!(
+                "log {name:?} was dropped during its restore, by an order or because its hosts \
+                 have failed: look at the health, and restore it again"
+            ))),
+            outcome => outcome,
+        }
+    }
+
+    /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
+    async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
+        let name = restore.first_name();
+        let kinds = Arc::clone(&self.0.front.kinds);
+        let kind = kinds.names_of(restore.machine)?[0].to_owned();
+        let own = self.id();
+        let to = dir.to_owned();
+        let made = spawn_blocking(move || {
+            let state = read(&restore, &kind, &kinds.0[&kind]);
+            let Restore {
+                path, spec, former, ..
+            } = restore;
+            let state = state.map_err(|source| ClusterError::Backup { path, source })?;
+            make_founder(&to, own, spec.policy().protocol, state)?;
+            Ok::<_, ClusterError>((kind, spec, former))
+        });
+        let (kind, spec, former) = made
+            .await
+            .map_err(|error| StartError::Panicked(error.to_string()))??;
+        // The keeper drops a restored log that has neither files nor an import under way.
+        let entry = name.clone();
+        if !self
+            .ask(|driver| driver.local.imports.insert(entry))
+            .await?
+        {
+            return Err(ClusterError::Refused(format!(
+                "log {name:?} is being restored"
+            )));
+        }
+        let create = match former {
+            Some(former) => Order::CreateReplacement {
+                former,
+                spec,
+                restorer: own,
+            },
+            None => Order::Create {
+                name: name.clone(),
+                kind,
+                spec,
+                restorer: Some(own),
+            },
+        };
+        let imported = async {
+            let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
+            self.0.host.import(&Typed::name(id), dir).await?;
+            Ok::<_, ClusterError>(id)
+        };
+        let imported = imported.await;
+        let stored = imported.as_ref().ok().copied();
+        let ended = self.ask(move |driver| {
+            driver.local.imports.remove(&name);
+            if let Some(id) = stored {
+                driver.local.copies.entry(id).or_default().is_stored = true;
+            }
+        });
+        ended.await?;
+        Ok(imported?.log)
+    }
+}
+
+/// Builds the state in a backup, which must be of the kind `wanted`.
+fn read(
+    restore: &Restore,
+    wanted: &str,
+    kind: &Kind,
+) -> io::Result<(Position, Restored<AnyMachine>)> {
+    let (backup, body) = BackupFile::read(&restore.path)?;
+    if backup.kind != wanted {
+        return Err(invalid(format!(
+            "it is of a {:?}, not of a {wanted:?}",
+            backup.kind
+        )));
+    }
+    let mut failure = None;
+    let state = {
+        let pieces = body.map_while(|piece| piece.map_err(|error| failure = Some(error)).ok());
+        let mut chunks = chunks_of(pieces, backup.has_lengths).peekable();
+        if !(kind.codec)().needs_its_chunks && is_later_state(chunks.peek(), kind.version) {
+            None
+        } else {
+            let state = kind.factory(restore.name.clone()).restore(&mut chunks);
+            state.ok().filter(|_| chunks.next().is_none())
+        }
+    };
+    // To the machine, a failed read looks like the end.
+    failure.map_or(Ok(()), Err)?;
+    let state = state.ok_or_else(|| invalid("this program cannot decode its state"))?;
+    Ok((backup.position, Restored::empty(state)))
+}
+
+fn make_founder(
+    dir: &Path,
+    id: NodeId,
+    protocol: Protocol,
+    state: (Position, Restored<AnyMachine>),
+) -> Result<(), StartError> {
+    let (member, voters) = ((CLUSTER, id), &[id]);
+    match protocol {
+        Protocol::Raft => {
+            create_from_state::<Raft, _>(dir, member, &RaftConfig::for_voters(voters), state)
+        }
+        Protocol::Paxos => {
+            create_from_state::<Paxos, _>(dir, member, &PaxosConfig::for_voters(voters), state)
+        }
+        Protocol::PrimaryBackup => {
+            let config = PrimaryBackupConfig::for_voters(voters);
+            create_from_state::<PrimaryBackup, _>(dir, member, &config, state)
+        }
+    }
+}

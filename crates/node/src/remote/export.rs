@@ -1,0 +1,198 @@
+//! A copy of the state that a client fetches piece by piece, so that no message has to hold it.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use quorate_core::{EncodingError, RequestError, SnapshotSource};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::log::retries::{NO_ANSWER, lock};
+
+/// Size of a piece, in bytes.
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
+/// Time without a request after which the client counts as gone.
+const IDLE_MAX: Duration = Duration::from_secs(20);
+
+/// Snapshot as one stream of bytes, as it travels and as a backup holds it.
+pub(crate) struct Pieces {
+    snapshot: Box<dyn SnapshotSource>,
+    /// `true` if each chunk follows its length, in eight little-endian bytes.
+    has_lengths: bool,
+    /// Rest of the present chunk. `None` behind the last.
+    chunk: Option<Bytes>,
+}
+
+impl Pieces {
+    /// Prepares the snapshot, which may take long.
+    pub(crate) fn new(
+        mut snapshot: Box<dyn SnapshotSource>,
+        has_lengths: bool,
+    ) -> Result<Self, EncodingError> {
+        snapshot.prepare()?;
+        Ok(Self {
+            snapshot,
+            has_lengths,
+            chunk: Some(Bytes::new()),
+        })
+    }
+}
+
+impl Iterator for Pieces {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        let mut piece = Vec::new();
+        while piece.len() < PIECE_BYTES
+            && let Some(chunk) = &mut self.chunk
+        {
+            piece.extend_from_slice(&chunk.split_to(chunk.len().min(PIECE_BYTES - piece.len())));
+            if chunk.is_empty() {
+                self.chunk = self.snapshot.next_chunk(PIECE_BYTES / 4);
+                if let Some(next) = self.chunk.as_ref().filter(|_| self.has_lengths) {
+                    piece.extend((next.len() as u64).to_le_bytes());
+                }
+            }
+        }
+        (!piece.is_empty()).then(|| piece.into())
+    }
+}
+
+/// Returns the chunks of the snapshot whose [`Pieces`] these are, however they are cut.
+pub(crate) fn chunks_of(
+    mut pieces: impl Iterator<Item = Bytes>,
+    has_lengths: bool,
+) -> impl Iterator<Item = Bytes> {
+    let mut piece = Bytes::new();
+    std::iter::from_fn(move || {
+        if !has_lengths {
+            return pieces.next();
+        }
+        let mut take = |count: usize| {
+            let mut taken = Vec::new();
+            while taken.len() + piece.len() < count {
+                taken.extend_from_slice(&std::mem::replace(&mut piece, pieces.next()?));
+            }
+            taken.extend_from_slice(&piece.split_to(count - taken.len()));
+            // A machine may keep parts of the chunk, and with them all its capacity.
+            Some(Bytes::from(taken.into_boxed_slice()))
+        };
+        let length = take(size_of::<u64>())?.get_u64_le();
+        take(length.try_into().ok()?)
+    })
+}
+
+/// Request for the piece with this number.
+type Wanted = (u64, oneshot::Sender<Result<Bytes, RequestError>>);
+
+/// The export of one member. There is one at a time, because it may need as much memory as the state.
+pub(super) struct Exports {
+    turn: Arc<Semaphore>,
+    /// Id that the client has drawn, and the queue of the task that answers it.
+    open: Mutex<Option<(u64, mpsc::Sender<Wanted>)>>,
+}
+
+impl Exports {
+    pub(super) fn new() -> Self {
+        Self {
+            turn: Semaphore::new(1).into(),
+            open: Mutex::default(),
+        }
+    }
+
+    pub(super) fn take_turn(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.turn).try_acquire_owned().ok()
+    }
+
+    pub(super) fn open(
+        &self,
+        id: u64,
+        turn: OwnedSemaphorePermit,
+        snapshot: Box<dyn SnapshotSource>,
+        has_lengths: bool,
+    ) {
+        let (sender, mut requests) = mpsc::channel::<Wanted>(1);
+        *lock(&self.open) = Some((id, sender));
+        tokio::spawn(async move {
+            let _turn = turn;
+            let mut pieces = prepare(snapshot, has_lengths).await;
+            let (mut count, mut last) = (0, Bytes::new());
+            while let Ok(Some((number, answer))) = timeout(IDLE_MAX, requests.recv()).await {
+                if number == count {
+                    count += 1;
+                    pieces = next_piece(pieces, &mut last).await;
+                }
+                // A client asks again for a piece whose answer it has missed.
+                let piece = match &pieces {
+                    Ok(_) if Some(number) == count.checked_sub(1) => Ok(last.clone()),
+                    Ok(_) => Err(NO_ANSWER),
+                    Err(error) => Err(*error),
+                };
+                let _ = answer.send(piece);
+            }
+            // Freeing a large snapshot takes long.
+            let _ = spawn_blocking(move || drop(pieces)).await;
+        });
+    }
+
+    /// Returns a piece, which is empty behind the last. The first has number zero.
+    pub(super) async fn piece(&self, id: u64, number: u64) -> Result<Bytes, RequestError> {
+        let open = lock(&self.open).clone().filter(|(open, _)| *open == id);
+        let (_, requests) = open.ok_or(NO_ANSWER)?;
+        let (answer, piece) = oneshot::channel();
+        requests
+            .send((number, answer))
+            .await
+            .map_err(|_| NO_ANSWER)?;
+        piece.await.unwrap_or(Err(NO_ANSWER))
+    }
+
+    pub(super) fn close(&self, id: u64) {
+        lock(&self.open).take_if(|(open, _)| *open == id);
+    }
+}
+
+async fn prepare(
+    snapshot: Box<dyn SnapshotSource>,
+    has_lengths: bool,
+) -> Result<Pieces, RequestError> {
+    let prepared = spawn_blocking(move || Pieces::new(snapshot, has_lengths)).await;
+    prepared
+        .map_err(|_| RequestError::Stopped)?
+        .map_err(|error| {
+            tracing::error!(%error, "cannot copy the state for a client");
+            RequestError::UNDECODABLE
+        })
+}
+
+async fn next_piece(
+    pieces: Result<Pieces, RequestError>,
+    piece: &mut Bytes,
+) -> Result<Pieces, RequestError> {
+    let mut pieces = pieces?;
+    let read = spawn_blocking(move || (pieces.next(), pieces)).await;
+    let (next, pieces) = read.map_err(|_| RequestError::Stopped)?;
+    *piece = next.unwrap_or_default();
+    Ok(pieces)
+}
+
+#[test]
+fn chunks_of_any_size_come_back_from_their_pieces() {
+    struct Chunks(std::vec::IntoIter<Bytes>);
+
+    impl SnapshotSource for Chunks {
+        fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
+            self.0.next()
+        }
+    }
+    let sizes = [1, PIECE_BYTES - 17, 2, 2 * PIECE_BYTES + 5, 3];
+    let chunks = Vec::from(sizes.map(|size| Bytes::from(vec![size as u8; size])));
+    let read = |has_lengths| {
+        let pieces = Pieces::new(Box::new(Chunks(chunks.clone().into_iter())), has_lengths);
+        chunks_of(pieces.expect("bytes"), has_lengths).collect::<Vec<_>>()
+    };
+    assert!(read(true) == chunks);
+    assert!(read(false).concat() == chunks.concat());
+}

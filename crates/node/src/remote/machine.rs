@@ -1,0 +1,141 @@
+//! State machines that clients call, and the little code that is compiled for each of them.
+
+use std::any::type_name;
+
+use bytes::Bytes;
+use quorate_core::{Encoding, RequestError, StateMachine, TypedStateMachine, decode_command};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::nesting::is_too_deep;
+
+/// A typed state machine that answers the reads of a [`Client`](crate::Client), which cannot send a
+/// closure.
+pub trait Queryable: TypedStateMachine {
+    /// Question of a client. While clients and members run different programs, change it only by
+    /// new variants at the end.
+    type Query: Serialize + DeserializeOwned + Send + 'static;
+    /// Answer to a query. The same rule holds.
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Answers a query. The copy applies no command meanwhile, so it should be short.
+    fn query(&self, query: Self::Query) -> Self::Answer;
+}
+
+/// Any state machine that a `Cluster` runs and clients read. Each [`Queryable`] is one.
+///
+/// Implement it only for a [`StateMachine`] with its own encoding and snapshots. Clients send the
+/// commands of such a machine with [`Client::propose`](crate::Client::propose).
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` does not answer the queries of clients",
+    note = "implement `Queryable` for a `TypedStateMachine`, or else `ClusterMachine`"
+)]
+pub trait ClusterMachine: StateMachine {
+    /// As [`Queryable::Query`].
+    type Query: Serialize + DeserializeOwned + Send + 'static;
+    /// As [`Queryable::Answer`].
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Latest version to which it can be switched.
+    #[doc(hidden)]
+    const LATEST_VERSION: u16 = 1;
+
+    /// As [`Queryable::query`].
+    fn answer_query(&self, query: Self::Query) -> Self::Answer;
+
+    /// Returns the bytes to propose for the command of a client.
+    #[doc(hidden)]
+    fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
+        Ok(command)
+    }
+}
+
+impl<S: Queryable> ClusterMachine for S {
+    type Query = S::Query;
+    type Answer = S::Answer;
+
+    const LATEST_VERSION: u16 = S::VERSION;
+
+    fn answer_query(&self, query: S::Query) -> S::Answer {
+        self.query(query)
+    }
+
+    fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
+        if is_too_deep::<S::Command>(&command) {
+            return Err(RequestError::UNDECODABLE);
+        } else if Encoding::of(&command) == S::ENCODING {
+            return Ok(command);
+        }
+        // After a change to CBOR, the log must get no more postcard, which the types may soon be
+        // unable to read.
+        crate::log::typed::encode::<S>(&decode_command(&command).ok_or(RequestError::UNDECODABLE)?)
+    }
+}
+
+/// Answer that is not encoded yet. That work is kept from the event loop.
+type Unencoded = Box<dyn FnOnce() -> Result<Bytes, RequestError> + Send>;
+/// Decoded query for a machine `M`.
+pub(crate) type Query<M> = Box<dyn FnOnce(&M) -> Unencoded + Send>;
+
+/// Conversions between the bytes of clients and a machine `M`.
+pub(crate) struct Codec<M: StateMachine> {
+    pub(crate) command: fn(Bytes) -> Result<Bytes, RequestError>,
+    pub(crate) reply: fn(&M::Reply) -> Result<Bytes, RequestError>,
+    pub(crate) query: fn(&[u8]) -> Option<Query<M>>,
+    pub(crate) needs_its_chunks: bool,
+}
+
+impl<S: ClusterMachine> Codec<S> {
+    pub(super) fn plain() -> Self {
+        Self {
+            command: S::accept_command,
+            reply: encode_answer,
+            query: |query| decode_query::<S, S>(query, |machine| machine),
+            needs_its_chunks: S::NEEDS_ITS_CHUNKS,
+        }
+    }
+}
+
+/// Decodes a query for the machine `S`, which `inner` finds within an `M`.
+pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
+    query: &[u8],
+    inner: fn(&M) -> &S,
+) -> Option<Query<M>> {
+    if is_too_deep::<S::Query>(query) {
+        return None;
+    }
+    let query = decode_command(query)?;
+    Some(Box::new(move |machine| {
+        let answer = inner(machine).answer_query(query);
+        Box::new(move || encode_answer(&answer))
+    }))
+}
+
+pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(
+    value: &T,
+) -> Result<Bytes, RequestError> {
+    Encoding::encode_in_any(value)
+        .map(Bytes::from)
+        .map_err(|error| {
+            tracing::error!(%error, "cannot send an answer to a client");
+            RequestError::UNDECODABLE
+        })
+}
+
+/// Returns the name of a type without its modules, which differ between programs.
+pub(crate) fn short_name<S>() -> String {
+    without_modules(type_name::<S>())
+}
+
+fn without_modules(name: &str) -> String {
+    let paths = name.split_inclusive(['<', '(', '[', ' ', '&']);
+    paths.filter_map(|path| path.rsplit("::").next()).collect()
+}
+
+#[test]
+fn a_short_name_keeps_the_arguments_of_a_type() {
+    assert_eq!(
+        without_modules("a::b::Map<c::Key, (u8, d::V)>"),
+        "Map<Key, (u8, V)>"
+    );
+}

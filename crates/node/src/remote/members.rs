@@ -1,0 +1,238 @@
+//! The part of a client that does not depend on the state machine.
+//!
+//! What the typed client calls returns a boxed future. The body of an `async fn` would be compiled
+//! again in each program.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Position, ReadLevel, ReadOptions, RequestError};
+use quorate_host::HistoryId;
+
+use super::connection::Remote;
+use super::download::Download;
+use super::export::chunks_of;
+use super::logs::Logs;
+use super::member::Member;
+use super::messages::{Answer, Call, WITH_TIMES, read_page};
+use super::route::Route;
+use super::waits::Waits;
+use super::{ClientConfig, ClientError};
+use crate::log::retries::{Endpoint, NO_ANSWER, Retrying};
+use crate::remote::feed::Page;
+use crate::runtime::BoxFuture;
+use crate::{Applied, SessionConfig};
+
+type Pending<'a, T> = BoxFuture<'a, Result<T, ClientError>>;
+
+/// Members of one log, and the session with them.
+pub(crate) struct Members {
+    pub(super) retrying: Retrying<Member>,
+    history: Arc<OnceLock<HistoryId>>,
+    /// Level of the reads that name none.
+    pub(super) read_level: ReadLevel,
+    pub(super) waits: Waits,
+    /// Table from which all who ask a cluster for this log get it.
+    pub(super) shared_by: Option<Weak<Logs>>,
+}
+
+impl Members {
+    pub(super) fn new(
+        members: Vec<Member>,
+        timeouts: SessionConfig,
+        history: Arc<OnceLock<HistoryId>>,
+    ) -> Self {
+        Self {
+            retrying: Retrying::new(members, timeouts),
+            history,
+            read_level: ReadLevel::Linearizable,
+            waits: Waits::default(),
+            shared_by: None,
+        }
+    }
+
+    /// Returns the members at the addresses in `config`.
+    pub(super) fn at(config: ClientConfig) -> Self {
+        let config = Arc::new(config);
+        let history = Arc::new(config.history.map_or_else(OnceLock::new, OnceLock::from));
+        let member = |address: &String| {
+            let mut remote = Remote::new(address.clone(), config.caller(), Arc::clone(&config));
+            remote.history = Arc::clone(&history);
+            Member::At(Arc::new(remote), None)
+        };
+        Self::new(
+            config.members.iter().map(member).collect(),
+            config.timeouts,
+            history,
+        )
+    }
+
+    /// Returns the way to the log, if that is in a cluster.
+    pub(super) fn route(&self) -> Option<&Route> {
+        match self.retrying.members() {
+            [Member::Of(route, _), ..] => Some(route),
+            _ => None,
+        }
+    }
+
+    pub(super) fn apply(&self, version: u16, command: Bytes) -> Pending<'_, Applied<Bytes>> {
+        Box::pin(async move {
+            let applied = self.retrying.apply(version, command).await;
+            applied.map_err(|error| self.explain(error))
+        })
+    }
+
+    pub(super) fn read(&self, options: ReadOptions, query: Bytes) -> Pending<'_, Applied<Bytes>> {
+        let ReadOptions { level, after } = sendable(options);
+        let SessionConfig {
+            patience, deadline, ..
+        } = *self.retrying.config();
+        Box::pin(async move {
+            let call = Call::Read { level, after };
+            let answer = self
+                .retrying
+                .read(deadline, |member| member.query(call, &query, patience));
+            let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
+            let position = Position(position);
+            Ok(Applied { position, reply })
+        })
+    }
+
+    /// Closes the session, unless a cluster has given it to others, too.
+    pub(super) fn close(self: Arc<Self>) -> Pending<'static, ()> {
+        Box::pin(async move {
+            if let Some(logs) = &self.shared_by {
+                logs.upgrade().inspect(|logs| logs.release(&self));
+                if Arc::strong_count(&self) > 1 {
+                    return Ok(());
+                }
+            }
+            self.retrying
+                .close()
+                .await
+                .map_err(|error| self.explain(error))
+        })
+    }
+
+    pub(crate) fn history(&self) -> Option<HistoryId> {
+        self.history.get().copied()
+    }
+
+    /// Sends a request that changes nothing, and waits `patience` for each member.
+    pub(crate) async fn ask(
+        &self,
+        call: Call,
+        body: Bytes,
+        patience: Duration,
+    ) -> Result<Applied<Bytes>, ClientError> {
+        let answer = self
+            .retrying
+            .read(patience, |member| member.call(call, body.clone()));
+        let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
+        let position = Position(position);
+        Ok(Applied { position, reply })
+    }
+
+    /// Returns the chunks of a snapshot of the state.
+    pub(super) fn snapshot(&self, options: ReadOptions) -> Pending<'_, Applied<Vec<Bytes>>> {
+        Box::pin(async move {
+            for _ in 0..Download::ATTEMPTS_MAX {
+                let mut download = self.download(options).await?;
+                let mut pieces = Vec::new();
+                loop {
+                    match download.next().await {
+                        Ok(Some(piece)) => pieces.push(piece),
+                        Ok(None) => {
+                            return Ok(Applied {
+                                position: download.position,
+                                reply: chunks_of(pieces.into_iter(), download.has_lengths)
+                                    .collect(),
+                            });
+                        }
+                        Err(ClientError::TimedOut) => break,
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+            Err(ClientError::TimedOut)
+        })
+    }
+
+    /// Waits for the next entries. Returns `None` if no member that answers has them any more.
+    pub(super) fn next_page(
+        self: Arc<Self>,
+        from: Position,
+        is_idle: bool,
+    ) -> Pending<'static, Option<Page>> {
+        Box::pin(async move {
+            if is_idle {
+                self.until_changed(Position(from.get() - 1)).await?;
+            }
+            self.page(from).await
+        })
+    }
+
+    /// Returns the next entries, or an empty page after a while.
+    async fn page(&self, from: Position) -> Result<Option<Page>, ClientError> {
+        let patience = self.retrying.config().patience;
+        let wait = patience / 2;
+        let call = Call::Feed { from, wait };
+        let mut answer = self.ask(call, WITH_TIMES, patience).await?;
+        // Members drop their entries at different times.
+        for member in self.retrying.members().iter().filter(|it| it.is_present()) {
+            if answer.position != Position::ZERO {
+                break;
+            }
+            let other = tokio::time::timeout(patience, member.call(call, WITH_TIMES)).await;
+            let other: Answer = other.unwrap_or(Err(RequestError::Unknown));
+            if let Some((next, list)) = other.ok().filter(|(next, _)| *next > from.get()) {
+                (answer.position, answer.reply) = (Position(next), list);
+            }
+        }
+        let next = answer.position;
+        let page = read_page(next, &answer.reply).ok_or(ClientError::Answer(next))?;
+        Ok((next != Position::ZERO).then_some(page))
+    }
+
+    /// Returns the commands that one member has applied from `from` on, if it answers in time.
+    pub(crate) async fn page_at_once(&self, from: Position) -> Option<Page> {
+        let (wait, patience) = (Duration::ZERO, self.retrying.config().patience);
+        let asked = self.ask(Call::Feed { from, wait }, WITH_TIMES, patience);
+        // An older program may refuse a request that does not wait, and `ask` would repeat it.
+        let answer = tokio::time::timeout(patience, asked).await.ok()?.ok()?;
+        read_page(answer.position, &answer.reply)
+    }
+
+    /// Adds the reasons to an error that comes from failed connections.
+    pub(super) fn explain(&self, error: RequestError) -> ClientError {
+        let members = self.retrying.members();
+        if self.route().is_some_and(Route::is_gone) && error != RequestError::Unknown {
+            return ClientError::Gone;
+        }
+        let members: Vec<_> = members.iter().filter_map(Member::remote).collect();
+        let others: Option<Vec<_>> = members.iter().map(|it| it.other_history()).collect();
+        if let Some(other) = others.and_then(|mut all| all.pop())
+            && error != RequestError::Unknown
+        {
+            return other;
+        }
+        let problems: Option<Vec<_>> = members.iter().map(|it| it.problem()).collect();
+        match problems.filter(|all| !all.is_empty() && error != RequestError::Unknown) {
+            _ if self.retrying.members().is_empty() => {
+                ClientError::Unreachable("no address is given".into())
+            }
+            Some(problems) => ClientError::Unreachable(problems.join("; ")),
+            None if error == NO_ANSWER => ClientError::TimedOut,
+            None => error.into(),
+        }
+    }
+}
+
+/// Lowers a bound to the largest one that the text of a level can hold.
+pub(super) fn sendable(mut options: ReadOptions) -> ReadOptions {
+    if let ReadLevel::Bounded(bound) = &mut options.level {
+        *bound = Duration::from_millis(u32::MAX.into()).min(*bound);
+    }
+    options
+}
