@@ -131,7 +131,6 @@ impl Endpoint {
 /// Returns the metrics of the data directory and of the certificates. Blocks on the disk.
 #[cfg(feature = "metrics")]
 fn of_files(options: &Options, certificates: &InUse) -> String {
-    use std::fmt::Write;
     let files = (options.data.iter())
         .flat_map(|dir| [dir.clone(), dir.join(crate::tools::LOGS)])
         .flat_map(std::fs::read_dir)

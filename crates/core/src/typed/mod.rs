@@ -1,6 +1,7 @@
 //! State machines whose commands have a type, and whose state is serialized as a whole.
 
 mod chunks;
+mod digest;
 pub(crate) mod encoding;
 mod fingerprint;
 mod serialized;
@@ -19,7 +20,6 @@ use self::chunks::{Chunks, Reader};
 pub use self::encoding::{Encoding, EncodingError, decode_command, encode_command};
 pub use self::serialized::Serialized;
 use crate::machine::{ApplyContext, MalformedSnapshot, StateMachine};
-use crate::replica::mix;
 use crate::{Position, RequestError, Timestamp};
 
 /// A [`StateMachine`] with commands of a serializable type, which needs nothing but [`apply`](Self::apply).
@@ -253,16 +253,7 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     /// Serializes the whole state, which takes as long as a snapshot.
     fn digest(&self) -> u64 {
-        // postcard comes first in any encoding, so that members agree while they change it.
-        let state = postcard::to_extend(self, Vec::new());
-        let state = state
-            .or_else(|_| encoding::to_cbor(self))
-            .unwrap_or_default();
-        state.chunks(8).fold(state.len() as u64, |digest, chunk| {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            mix(digest, u64::from_le_bytes(word))
-        })
+        digest::of(self)
     }
 }
 

@@ -15,6 +15,8 @@ use super::removal::CHANGED;
 use super::{LogDirectory, LogName};
 use crate::{Environment, Settings};
 
+/// Bytes of a file that are copied between two syncs.
+const SYNC_BYTES: u64 = 4 << 20;
 /// Bytes that are copied at once.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 /// Name of the head of an exported directory until all other files are durable. Nothing opens a directory without a head.
@@ -172,9 +174,15 @@ fn copy_files<S: Disk, T: Disk>(source: &S, target: &T) -> Result<(), JournalErr
             let from = source.open(name)?;
             let to = target.create(name, from.bytes()?)?;
             let mut offset = 0;
+            let mut synced = 0;
             while let count @ 1.. = from.read_at(offset, &mut buffer)? {
                 to.write_at(offset, &[IoSlice::new(&buffer[..count])])?;
                 offset += count as u64;
+                // One large sync at the end would hold up the journal, and cost other logs their leaders.
+                if offset - synced >= SYNC_BYTES {
+                    to.sync()?;
+                    synced = offset;
+                }
             }
             to.sync()
         };

@@ -32,6 +32,8 @@ pub struct ClusterConfig {
     pub(super) settings: Settings,
     pub(super) kinds: Kinds,
     pub(super) timing: Timing,
+    /// Timing of the log of the catalog, if that is not the one of all others.
+    pub(super) catalog_timing: Option<Timing>,
     pub(super) port: PortConfig,
     /// Settings with which this host calls the others.
     pub(super) client: ClientConfig,
@@ -62,6 +64,7 @@ impl ClusterConfig {
             settings: Settings::new(id, record, seeds),
             kinds: Kinds::default(),
             timing: DEFAULT_TIMING,
+            catalog_timing: None,
             port: PortConfig::default(),
             client: ClusterClient::config::<String>([]),
             listen_on: None,

@@ -126,6 +126,7 @@ impl Cluster {
         let program = Typed {
             kinds: Arc::clone(&kinds),
             timing: config.timing,
+            catalog_timing: config.catalog_timing,
             timeouts,
             view,
             service: ServiceTracker::new(id),

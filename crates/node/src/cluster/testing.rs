@@ -8,6 +8,7 @@ use quorate_core::NodeId;
 use quorate_transport::{MemoryNetwork, Network};
 
 use super::{Cluster, ClusterConfig, ClusterError};
+use crate::host::policy::DEFAULT_TIMING;
 use crate::runtime::system::random;
 
 type Configure = Box<dyn Fn(ClusterConfig) -> ClusterConfig + Send + Sync>;
@@ -102,6 +103,10 @@ impl TestCluster {
         let mut config = (self.configure)(config);
         config.host.node.network = Network::Memory(self.network.clone());
         config.settings.is_for_tests = true;
+        // The first election would take most of the start. If host 1 is too slow for this, another leads.
+        let mut timing = DEFAULT_TIMING;
+        timing.election_timeout /= if id == 1 { 3 } else { 1 };
+        config.catalog_timing = Some(timing);
         config.settings.only_joins = self.running.values().any(|host| host.catalog().serial > 0);
         let host = Cluster::start(config).await?;
         Ok(self.running.entry(id).or_insert(host))

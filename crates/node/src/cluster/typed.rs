@@ -36,6 +36,7 @@ type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
 pub(super) struct Typed {
     pub(super) kinds: Arc<Kinds>,
     pub(super) timing: Timing,
+    pub(super) catalog_timing: Option<Timing>,
     pub(super) timeouts: SessionConfig,
     pub(super) view: watch::Sender<View>,
     pub(super) service: ServiceTracker,
@@ -85,9 +86,11 @@ impl Program for Typed {
 
     fn open(&self, host: Host, id: CopyId, opening: Opening) -> Opened {
         let kinds = Arc::clone(&self.kinds);
-        let Self {
-            timing, timeouts, ..
-        } = *self;
+        let timing = self
+            .catalog_timing
+            .filter(|_| id == CopyId::CATALOG)
+            .unwrap_or(self.timing);
+        let timeouts = self.timeouts;
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
             let factory = match kind {

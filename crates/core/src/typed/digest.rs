@@ -1,0 +1,94 @@
+//! Digest of a typed state: a hash of the length of its encoding, and then of each eight bytes.
+
+use postcard::ser_flavors::{Flavor, Size};
+use postcard::serialize_with_flavor;
+use serde::Serialize;
+
+use super::encoding::to_cbor;
+use crate::replica::mix;
+
+pub(super) fn of<T: Serialize>(state: &T) -> u64 {
+    // postcard comes first in any encoding, so that members agree while they change it.
+    let length = serialize_with_flavor(state, Size::default());
+    let digest = length.and_then(|length| serialize_with_flavor(state, Hasher::new(length)));
+    digest.unwrap_or_else(|_| {
+        let bytes = to_cbor(state).unwrap_or_default();
+        let mut hasher = Hasher::new(bytes.len());
+        hasher.add(&bytes);
+        hasher.finish()
+    })
+}
+
+struct Hasher {
+    digest: u64,
+    /// Bytes that are not in the digest yet, in little-endian order, and their number.
+    word: u64,
+    filled: u32,
+}
+
+impl Hasher {
+    const fn new(length: usize) -> Self {
+        Self {
+            digest: length as u64,
+            word: 0,
+            filled: 0,
+        }
+    }
+
+    fn add(&mut self, mut bytes: &[u8]) {
+        while let Some((byte, rest)) = bytes.split_first() {
+            if let (0, Some((word, rest))) = (self.filled, bytes.split_first_chunk()) {
+                self.digest = mix(self.digest, u64::from_le_bytes(*word));
+                bytes = rest;
+                continue;
+            }
+            self.word |= u64::from(*byte) << (8 * self.filled);
+            self.filled = (self.filled + 1) % 8;
+            if self.filled == 0 {
+                self.digest = mix(self.digest, core::mem::take(&mut self.word));
+            }
+            bytes = rest;
+        }
+    }
+
+    fn finish(self) -> u64 {
+        if self.filled == 0 {
+            self.digest
+        } else {
+            mix(self.digest, self.word)
+        }
+    }
+}
+
+impl Flavor for Hasher {
+    type Output = u64;
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.add(bytes);
+        Ok(())
+    }
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
+    }
+
+    fn finalize(self) -> postcard::Result<u64> {
+        Ok(self.finish())
+    }
+}
+
+/// Older programs calculate it in this way, and compare it with that of newer ones.
+#[test]
+fn the_digest_is_that_of_the_whole_encoding() {
+    for length in 0..=26 {
+        let text = &"abcdefghijklmnopqrstuvwxyz"[..length];
+        let state = (text, 300_u32, text, "x");
+        let bytes = crate::encode_command(&state);
+        let whole = bytes.chunks(8).fold(bytes.len() as u64, |digest, chunk| {
+            let mut word = [0; 8];
+            word[..chunk.len()].copy_from_slice(chunk);
+            mix(digest, u64::from_le_bytes(word))
+        });
+        assert_eq!(of(&state), whole);
+    }
+}
