@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::{Epoch, NodeId, Position};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{CopyId, HostRecord};
+use crate::catalog::{CopyId, HostRecord, LogId};
 use crate::settings::Timing;
 
 /// Message of a keeper. New variants go to the end, and bytes behind one are left to later versions.
@@ -80,6 +80,8 @@ pub(crate) struct Details {
     /// Latest version of each kind of machine that the program has.
     pub(crate) versions: BTreeMap<String, u16>,
     pub(crate) timing: Option<Timing>,
+    /// Last log that its catalog has created.
+    pub(crate) last_log: LogId,
 }
 
 /// Step of a planned stop.
@@ -342,13 +344,14 @@ mod tests {
             noted_stops: [NodeId(6)].into(),
             reuses_id: true,
             refusals: ["a".to_owned()].into(),
+            last_log: LogId::new(9),
             versions: [("k".to_owned(), 3)].into(),
             timing: Some(Timing {
                 election_timeout: std::time::Duration::from_secs(2),
                 lease_drift_ppm: Some(8),
             }),
         });
-        let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08";
+        let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
         let progress = b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x01\x04";
         let bytes = [&older[..], details, progress].concat();
         let message = Message::Report(1, report.into());

@@ -114,6 +114,9 @@ type Newest = (Option<SnapshotMeta>, Option<(Position, Configuration)>);
 /// Source of the state before the first entry.
 type Empty<'a, S> = Box<dyn FnOnce() -> S + 'a>;
 
+/// Function that builds a state from the chunks of a snapshot.
+type Restore<'a, S> = &'a quorate_host::Restore<S>;
+
 /// Function that restores a log from its records.
 type OpenLog<'a> =
     Box<dyn FnOnce(&StoredHistory, Newest) -> Result<Box<dyn Entries + 'a>, StartError> + 'a>;
@@ -166,7 +169,7 @@ fn read_directory<L: ReplicatedLog, S: StateMachine>(
         head: &head,
         damage: head.first_damage(&rows),
     };
-    read(files, Box::new(open_log), base, empty, upto)
+    read(files, Box::new(open_log), base, empty, &S::restore, upto)
 }
 
 fn read<S: StateMachine>(
@@ -179,13 +182,14 @@ fn read<S: StateMachine>(
     open_log: OpenLog<'_>,
     base: Option<Restored<S>>,
     empty: Empty<'_, S>,
+    restore: Restore<'_, S>,
     upto: Position,
 ) -> Result<StoppedMember<S>, StartError> {
     let history = StoredHistory::read(disk, head)?;
     let (cluster, id) = (head.cluster, head.member);
     let (store, found) = SnapshotStore::read_only(disk.clone(), cluster)?;
     let load = |snapshot: SnapshotMeta| -> Result<Restored<S>, StartError> {
-        snapshot_loading::load(&store, snapshot, &S::restore)?
+        snapshot_loading::load(&store, snapshot, restore)?
             .map_err(|why| StartError::MalformedSnapshot { snapshot, why })
     };
     let newest = found.newest.map(load).transpose()?;

@@ -59,8 +59,8 @@ impl Catalog {
                 .collect();
             if hosts.len() > 1 && 2 * silent.len() > hosts.len() {
                 return Err(format!(
-                    "hosts {} are silent, and may still take writes for the former log: start them, \
-                     or drain those that are dead",
+                    "hosts {} have not confirmed the restore, and may still take writes for the \
+                     former log: start them, or drain those that are dead",
                     silent.join(" ")
                 ));
             }

@@ -15,6 +15,7 @@ use super::{Keeper, LINGER, TICK};
 use crate::catalog::{CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
 use crate::report::{Condition, CopyReport, Phase, Progress};
+use crate::view::thresholds::LINK_CUT;
 
 /// Time before a copy that has failed is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
@@ -120,6 +121,25 @@ impl Keeper {
         // All hosts take the logs in this order, so they found the same ones at about the same time.
         for (id, log) in catalog.all_logs().filter(|(_, it)| catalog.is_on(it, own)) {
             self.keep(CopyId::new(id, log.birth), log, local);
+        }
+        self.hold_replaced_logs();
+    }
+
+    /// Serves no log that is about to be replaced while this host might not learn of that. It stops
+    /// before the others count it as silent, and so before the restore returns.
+    fn hold_replaced_logs(&mut self) {
+        let voters = self.configuration.voters();
+        let heard = voters
+            .iter()
+            .filter(|host| **host == self.id() || self.heard.silent_for(**host) < LINK_CUT);
+        if 2 * heard.count() > voters.len() {
+            return;
+        }
+        for former in self.catalog.all_logs().filter_map(|(_, log)| log.replaces) {
+            let copy = CopyId::new(former, self.catalog.logs[&former].birth);
+            if let Some(kept) = self.copies.get_mut(&copy) {
+                kept.serves = false;
+            }
         }
     }
 

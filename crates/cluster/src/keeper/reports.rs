@@ -253,6 +253,7 @@ impl Keeper {
                 refusals: self.reported_refusals(local),
                 versions: self.settings.versions.clone(),
                 timing: self.settings.timing,
+                last_log: self.catalog.last_log,
             }),
         }
     }

@@ -193,6 +193,33 @@ fn a_sole_voter_serves_only_once_the_catalog_and_its_heirs_show_no_successor() {
 }
 
 #[test]
+fn a_log_that_is_being_replaced_is_not_served_by_a_host_that_is_cut_off() {
+    for is_replaced in [false, true] {
+        let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), |_| {});
+        if is_replaced {
+            let catalog = Arc::make_mut(bench.local.catalog.as_mut().expect("it exists"));
+            let replacement = Order::CreateReplacement {
+                former: COPY.log,
+                spec: LogSpec::default().copies(1),
+                restorer: NodeId(2),
+            };
+            for order in [Order::Upgrade, replacement] {
+                (catalog.apply(Timestamp::ZERO, order)).expect("a valid order");
+            }
+        }
+        bench.report = Some(Report {
+            copies: [].into(),
+            ..report(Condition::Closed)
+        });
+        bench.run(2);
+        assert!(bench.keeper.serves(COPY));
+        bench.report = None;
+        bench.run(3);
+        assert_eq!(bench.keeper.serves(COPY), !is_replaced);
+    }
+}
+
+#[test]
 fn a_copy_that_its_log_may_count_on_is_opened_instead_of_deleted() {
     let moved = |log: &mut Log| (log.hosts, log.settled) = (vec![NodeId(2)], Position(5));
     let run = |copy| Bench::new(Some(copy), moved).run(3);

@@ -56,7 +56,7 @@ impl StuckRestores {
 
 /// Returns `true` if a log that begins from a backup, and needs no move at present, may serve.
 pub(super) fn may_release(view: &View<'_>, id: LogId, log: &Log) -> bool {
-    if view.check_replacement(log).is_err() {
+    if view.check_replacement(id, log).is_err() {
         return false;
     }
     let copy = CopyId::new(id, log.birth);

@@ -36,7 +36,7 @@ pub use self::health::{Health, HostHealth, LogHealth};
 pub use self::readiness::{CopyReadiness, ProbedCopy, Recovery};
 pub use self::standing::{CopyHealth, Standing};
 use self::thresholds::SILENCE;
-use crate::catalog::{Catalog, CopyId, HostState, Log};
+use crate::catalog::{Catalog, CopyId, HostState, Log, LogId};
 use crate::heard::Heard;
 use crate::report::{Condition, Report};
 use crate::settings::Settings;
@@ -293,10 +293,17 @@ impl<'a> View<'a> {
             || all.all(|host| is_empty(&host) || is_stranded(*host))
     }
 
-    /// Checks that the log which this one is to replace cannot go on unheard.
-    pub(crate) fn check_replacement(&self, log: &Log) -> Result<(), String> {
+    /// Checks that the log which this one is to replace cannot go on afterwards. Hosts that have
+    /// heard of the new log stop serving the former one if they are cut off.
+    pub(crate) fn check_replacement(&self, id: LogId, log: &Log) -> Result<(), String> {
         let former = log.replaces.and_then(|id| self.catalog.logs.get(&id));
-        let is_heard = |host| self.heard.report(host).is_some();
+        let knows = |report: &Report| {
+            report
+                .details
+                .as_ref()
+                .is_none_or(|details| details.last_log >= id)
+        };
+        let is_heard = |host| self.heard.report(host).is_some_and(knows);
         former.map_or(Ok(()), |former| {
             self.catalog.check_replaceable(former, is_heard)
         })

@@ -59,6 +59,17 @@ impl View<'_> {
                 ));
             }
         }
+        let older = self
+            .heard
+            .reports()
+            .filter(|report| !self.heard.is_current(report.id));
+        if let Some(hosts) = list(&older.map(|report| report.id).collect::<Vec<_>>())
+            && !self.settings.is_embedded
+        {
+            notes.push(format!(
+                "no version can be switched until Quorate is updated on {hosts}"
+            ));
+        }
         let mut timings = BTreeMap::<_, Vec<_>>::new();
         let mut without_leases = Vec::new();
         for report in self.heard.reports() {

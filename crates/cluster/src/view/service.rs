@@ -72,7 +72,7 @@ impl View<'_> {
         log: &Log,
         copies: &[CopyHealth],
     ) -> Option<Outage> {
-        if let Err(why) = self.check_replacement(log) {
+        if let Err(why) = self.check_replacement(copy.log, log) {
             return Some(Outage::new(why));
         } else if log.is_restoring {
             let why = "it begins from a backup, and serves once a majority of its hosts has that";
@@ -89,13 +89,28 @@ impl View<'_> {
             .or_else(|| self.missing_leader(copy, log))
             .or_else(|| {
                 let answers = copies.iter().any(|one| one.serves && one.applies);
-                (!answers).then(|| Outage::new("no copy has applied its commands yet"))
+                (!answers).then(|| Outage::new(self.explain_refusal(copy, copies)))
             })?;
         // It may wait for something that only an operator can bring about.
         if let Some((first, rest)) = stalled.and_then(|one| one.why.split_at_checked(1)) {
             outage.why = format!("{}. {}{rest}", outage.why, first.to_uppercase());
         }
         Some(outage)
+    }
+
+    /// Returns the reason for which no copy answers, although the log has a leader and a quorum.
+    fn explain_refusal(&self, copy: CopyId, copies: &[CopyHealth]) -> &'static str {
+        if !copies.iter().any(|one| one.applies) {
+            "no copy has applied its commands yet"
+        } else if self
+            .catalog
+            .all_logs()
+            .any(|(_, log)| log.replaces == Some(copy.log))
+        {
+            "it is being replaced, and its hosts hear no quorum of the catalog"
+        } else {
+            "its hosts wait for the catalog of their cluster"
+        }
     }
 
     fn missing_quorum(&self, copy: CopyId, log: &Log) -> Option<Outage> {

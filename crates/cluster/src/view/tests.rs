@@ -334,8 +334,12 @@ fn a_log_is_not_replaced_while_silent_hosts_may_go_on_with_it() {
     bench.report(1).copies.insert(new, live(true));
     bench.run(400);
     let health = bench.health().to_string();
-    assert!(health.contains("hosts 4 5 are silent"), "{health}");
+    assert!(
+        health.contains("hosts 3 4 5 have not confirmed"),
+        "{health}"
+    );
 
+    bench.report(3).details.get_or_insert_default().last_log = new.log;
     bench.order(Order::Host(NodeId(5), HostState::Draining));
     bench.run(2);
     assert_eq!(bench.catalog.find("a").map(|(id, _)| id), Some(new.log));

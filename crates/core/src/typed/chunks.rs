@@ -157,10 +157,10 @@ impl<'a> Reader<'a> {
             // postcard may begin like the marker by chance, so the bytes are kept for a second try.
             self.rest();
             let begin = (self.chunk.clone(), self.offset);
-            match self.decode_cbor() {
-                Ok(value) => return Ok(value),
-                Err(_) => (self.chunk, self.offset) = begin,
+            if let Ok(value) = self.decode_cbor() {
+                return Ok(value);
             }
+            (self.chunk, self.offset) = begin;
         }
         let borrowed = Bump::new();
         let source = Borrowing {

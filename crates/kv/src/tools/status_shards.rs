@@ -167,6 +167,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
     let running = || hosts(shard).filter_map(|host| answer(host)?.as_ref().ok());
     let outage = best.unmet(id, "service");
     let is_missed = best.unmet(id, "copies").is_some();
+    let has_catalog = best.unmet("0", "service").is_none();
     let is_gone = |host: &&str| best.is_gone(host);
     let leads = |status: &Fields| get(status, "role") == "leader";
     let best = running().max_by_key(|it| (leads(it), number(it, "commit")));
@@ -180,6 +181,8 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
                 format!("start it, or order QUORATE DRAIN {host}")
             },
         )),
+        // After a restart it tells nothing of its shards then, although it may serve them.
+        None if !has_catalog => None,
         None => Some((
             format!("host {host} behind"),
             "wait until it has the catalog".to_owned(),

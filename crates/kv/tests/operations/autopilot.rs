@@ -184,7 +184,12 @@ fn one_shard_that_fills_its_hosts_is_split_for_new_ones() {
         until(|| has_moved() || rows(hosts.host(1), "SHARDS").len() >= count);
     }
     for key in keys..keys + keys / 4 {
-        until(|| (1..=6).any(|id| hosts.ask(id, &set(key)) == OK));
+        assert!(
+            in_time(|| (1..=6).any(|id| hosts.ask(id, &set(key)) == OK)),
+            "key {key} after {keys}: {} {:?}",
+            hosts.ask(1, "QUORATE HEALTH"),
+            rows(hosts.host(1), "SHARDS")
+        );
     }
 }
 

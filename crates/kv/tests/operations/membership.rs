@@ -117,8 +117,8 @@ fn leadership_and_priorities_are_ordered_and_members_are_listed() {
 }
 
 /// A client that asks a member for `n` at level `lease` all the time, without waiting for answers: when each question was sent,
-/// and what it was answered.
-fn read_leases(address: &str, done: &AtomicBool) -> Vec<(Instant, Answer)> {
+/// and what it was answered. Sets `leased` once a lease has answered.
+fn read_leases(address: &str, done: &AtomicBool, leased: &AtomicBool) -> Vec<(Instant, Answer)> {
     let client = TcpStream::connect(address).unwrap();
     client.set_read_timeout(Some(LONG)).unwrap();
     let (asked, asking) = mpsc::channel();
@@ -135,7 +135,9 @@ fn read_leases(address: &str, done: &AtomicBool) -> Vec<(Instant, Answer)> {
         });
         let mut answers = BufReader::new(&client);
         let heard = asking.iter().map(|sent| (sent, Answer::of(&mut answers)));
-        heard.collect()
+        let note =
+            |(_, answer): &(_, Answer)| _ = leased.fetch_or(answer.leased, Ordering::Relaxed);
+        heard.inspect(note).collect()
     })
 }
 
@@ -199,17 +201,14 @@ fn no_lease_outlives_a_stop(protocol: &str) {
     cluster.increment();
     for _ in 0..4 {
         let leader = cluster.leader();
-        cluster.until("a lease", |this| {
-            let answer = this.ask(leader, "QUORATE READ LEASE GET n");
-            answer.contains("$5\r\nlease\r\n")
-        });
         let other = leader % 3 + 1;
         let address = |id| cluster.running[&id].client.clone();
         let done = AtomicBool::new(false);
+        let leased = AtomicBool::new(false);
         let (reads, writes, stopped) = thread::scope(|scope| {
-            let reads = scope.spawn(|| read_leases(&address(leader), &done));
+            let reads = scope.spawn(|| read_leases(&address(leader), &done, &leased));
             let writes = scope.spawn(|| write_on(&address(other), &done));
-            sleep(Duration::from_millis(100));
+            wait_for("a read by a lease", || leased.load(Ordering::Relaxed));
             cluster.running[&leader].signal("-STOP");
             let stopped = Instant::now();
             cluster.until("a write through another", |this| {
@@ -221,7 +220,6 @@ fn no_lease_outlives_a_stop(protocol: &str) {
             done.store(true, Ordering::Relaxed);
             (reads.join().unwrap(), writes.join().unwrap(), stopped)
         });
-        let mut leased = 0;
         for (sent, answer) in &reads {
             let before = writes.iter().rev().find(|(at, _)| at < sent);
             let known = before.map_or(0, |(_, count)| *count);
@@ -231,9 +229,7 @@ fn no_lease_outlives_a_stop(protocol: &str) {
                 "{known} was acknowledged, {:?} read {after:?} after the stop",
                 answer.seen
             );
-            leased += u64::from(answer.leased);
         }
-        assert!(leased > 0, "none of {} by a lease", reads.len());
     }
     cluster.agree();
 }

@@ -2,10 +2,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use quorate_cluster::{Catalog, CopyId};
-use quorate_core::{Position, Protocol, ReadLevel, StateMachine};
+use quorate_core::{MalformedSnapshot, Position, Protocol, ReadLevel, StateMachine};
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
@@ -13,9 +13,11 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::files::{BackupFile, load_catalog};
+use super::machine::Chunks;
 use super::program::Program;
 use super::typed::Typed;
 use super::{Cluster, ClusterError, Pending};
+use crate::log::retries::lock;
 use crate::remote::download::Download;
 use crate::remote::export::Pieces;
 use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
@@ -89,12 +91,22 @@ impl Cluster {
             .find(name)
             .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
         let (copy, voters) = (&Typed::name(CopyId::new(id, log.birth)), &log.founders);
+        let spare = Arc::new(Mutex::new(Some(empty())));
+        let load = &restorer(Arc::clone(&spare));
+        let empty = || lock(&spare).take().expect("it is taken only here");
         let read = |logs: StoppedLogs| match log.policy.protocol {
-            Protocol::Raft => logs.read::<Raft, S>(copy, RaftConfig::for_voters(voters), empty),
-            Protocol::Paxos => logs.read::<Paxos, S>(copy, PaxosConfig::for_voters(voters), empty),
-            Protocol::PrimaryBackup => {
-                logs.read::<PrimaryBackup, S>(copy, PrimaryBackupConfig::for_voters(voters), empty)
+            Protocol::Raft => {
+                logs.read_with::<Raft, S>(copy, RaftConfig::for_voters(voters), empty, load)
             }
+            Protocol::Paxos => {
+                logs.read_with::<Paxos, S>(copy, PaxosConfig::for_voters(voters), empty, load)
+            }
+            Protocol::PrimaryBackup => logs.read_with::<PrimaryBackup, S>(
+                copy,
+                PrimaryBackupConfig::for_voters(voters),
+                empty,
+                load,
+            ),
         };
         let logs = StoppedLogs::open(dir)?.filter(|_| log.history.is_some());
         let member = logs.map_or(Ok(None), read)?;
@@ -125,6 +137,20 @@ impl Cluster {
             .write(&path, &mut body, &|| true)
             .map_err(|source| ClusterError::Backup { path, source })?;
         Ok(member)
+    }
+}
+
+/// Returns a function that lets a machine from a snapshot take over from the `empty` one, as a
+/// running copy does.
+fn restorer<S: StateMachine>(
+    empty: Arc<Mutex<Option<S>>>,
+) -> impl Fn(Chunks<'_>) -> Result<S, MalformedSnapshot> {
+    move |chunks| {
+        let mut machine = S::restore(chunks)?;
+        if let Some(empty) = &mut *lock(&empty) {
+            machine.on_replace(empty);
+        }
+        Ok(machine)
     }
 }
 

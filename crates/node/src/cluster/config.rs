@@ -92,7 +92,8 @@ impl ClusterConfig {
     /// Does the same with a factory that learns the name of its log. It must make the same state on
     /// all hosts, and may be called several times.
     ///
-    /// A machine from a snapshot gets an empty one in
+    /// A typed machine has to keep in its state all that `apply` uses, because a copy that starts from
+    /// a snapshot has nothing else. Any other machine then gets an empty one in
     /// [`on_replace`](quorate_core::StateMachine::on_replace), and can take from that what is no
     /// part of its state.
     pub fn machine_with<S: ClusterMachine>(
@@ -200,7 +201,7 @@ impl ClusterConfig {
     }
 
     /// Sets the limits of the port for clients. With TLS of its own, clients can have another
-    /// authority than hosts. Otherwise that of the hosts stays.
+    /// authority than hosts: call this after `tls` then. Otherwise that of the hosts stays.
     pub fn port(mut self, port: PortConfig) -> Self {
         #[cfg(feature = "tls")]
         let port = PortConfig {
@@ -227,9 +228,7 @@ impl ClusterConfig {
 
         let authorities = authorities.into();
         self.client.tls = Some(ClientTls::open(&authorities, Some(&files))?);
-        if self.port.tls.is_none() {
-            self.port.tls = Some(ServerTls::open(files.clone(), Some(authorities.clone()))?);
-        }
+        self.port.tls = Some(ServerTls::open(files.clone(), Some(authorities.clone()))?);
         self.host.node.network = Network::Tls(PeerTls::open(files, authorities)?);
         self.settings.trusts_peers = true;
         Ok(self)
@@ -326,7 +325,7 @@ async fn bind_again(address: &str, former: Option<u16>) -> std::io::Result<TcpLi
         match TcpListener::bind(with_port(address, port)).await {
             Ok(listener) => return Ok(listener),
             Err(error) => {
-                tracing::warn!(port, %error, "the port for clients changes: set `client_address`")
+                tracing::warn!(port, %error, "the port for clients changes: set `client_address`");
             }
         }
     }

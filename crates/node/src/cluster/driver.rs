@@ -380,7 +380,7 @@ impl<P: Program> Driver<P> {
             }
             Action::Propose(orders) => self.propose(orders),
             Action::Copy(id, task) => {
-                tracing::debug!(copy = %id, ?task, "task of the keeper");
+                tracing::debug!(log = self.names.get(&id), copy = %id, ?task, "task of the keeper");
                 self.work_on(id, task);
             }
             action => unreachable!("{action:?} is of a later keeper"),

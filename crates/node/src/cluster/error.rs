@@ -24,7 +24,8 @@ pub enum ClusterError {
     /// created may serve later, and one that was being dropped may be gone. Other orders had no effect.
     #[error("the cluster has not answered in time: {0}")]
     TimedOut(String),
-    /// The catalog has lost its quorum while it had the order.
+    /// The catalog has lost its quorum while it had the order, or a host has not confirmed a
+    /// replacing restore.
     #[error("it is not known whether the order was or will be carried out: look at the catalog")]
     Unknown,
     /// This host has ended.

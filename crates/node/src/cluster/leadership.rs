@@ -119,8 +119,8 @@ async fn publish(
             views.changed().await.ok()?;
             continue;
         };
-        let mut changes = copy.node.leadership();
-        let lead = *changes.borrow_and_update();
+        let mut leads = copy.node.leadership();
+        let lead = *leads.borrow_and_update();
         if last.replace(lead) != Some(lead) {
             set(sender, None);
         }
@@ -133,7 +133,7 @@ async fn publish(
         }
         tokio::select! {
             changed = views.changed() => changed.ok()?,
-            changed = changes.changed() => if changed.is_err() {
+            changed = leads.changed() => if changed.is_err() {
                 // The copy has ended, which the next view will show.
                 sleep(RETRY_AFTER).await;
             },

@@ -161,7 +161,7 @@ impl Cluster {
             certificates: http::Certificates(network.clone(), config.port.tls.clone()),
             logs: Logs::new(Hosts::new(
                 config.client,
-                Some((Arc::clone(&service), network)),
+                Some((Arc::clone(&service), id, network)),
             )),
             transport: driver.transport(),
             readiness: Readiness::default(),

@@ -56,7 +56,8 @@ impl Cluster {
     /// names. Until the switch, the same call from an older program takes the request back.
     ///
     /// # Errors
-    /// As [`Self::drain`].
+    /// [`ClusterError::Refused`] if a later version is in force, or while a host may run Quorate 0.1.2.
+    /// Otherwise as [`Self::drain`].
     pub async fn switch_version<S: Queryable>(&self) -> Result<bool, ClusterError> {
         self.switch_to(MachineType::of::<S>(), S::VERSION).await
     }
@@ -69,6 +70,10 @@ impl Cluster {
             self.order(kinds.iter().map(want).collect()).await?;
             let until = self.deadline();
             for kind in kinds {
+                if self.catalog().version_of(kind) > version {
+                    let why = format!("a later version of {kind:?} is in force: install it");
+                    return Err(ClusterError::Refused(why));
+                }
                 while self.catalog().version_of(kind) < version {
                     let kind = kind.to_owned();
                     let is_due =
@@ -240,7 +245,7 @@ impl Cluster {
         let upgraded = self.wait_for(None, None, |view| view.catalog.is_upgraded.then_some(()));
         let upgraded = timeout_at(Instant::now() + SHOWN_WITHIN, upgraded).await;
         upgraded.unwrap_or_else(|_| {
-            let why = "some host may run an older program, which does not know this order: update \
+            let why = "some host may run an older Quorate, which does not know this order: update \
                        and start all hosts";
             Err(ClusterError::Refused(why.to_owned()))
         })

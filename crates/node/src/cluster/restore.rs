@@ -99,7 +99,7 @@ impl Cluster {
     /// [`ClusterError::Refused`] if the log has another kind, if it is dropped meanwhile or is
     /// being replaced already, or if some host may run an older program. It is also refused while
     /// a majority of the log's hosts is silent and not drained, because those may still take
-    /// writes. Otherwise as [`Self::restore`] and [`Self::drop`].
+    /// writes. After [`ClusterError::Unknown`], the log may be replaced. Otherwise as [`Self::restore`].
     pub async fn restore_replacing<S: ClusterMachine>(
         &self,
         name: &str,
@@ -126,14 +126,11 @@ impl Cluster {
                 .map_err(ClusterError::Refused)?;
             restore.former = Some(former);
             let client = self.restore_log(restore).await?;
-            self.until_drops_are_known().await?;
-            // Hosts that were cut off at the last moment were not silent yet for the planner.
-            match self.check_replaceable(&log).await {
-                Ok(()) => Ok(client),
-                Err(why) => Err(ClusterError::TimedOut(format!(
-                    "the log is replaced, but {why}"
-                ))),
-            }
+            // After a timeout, callers might try again, and discard the writes to the new log.
+            self.until_drops_are_known()
+                .await
+                .map_err(|_| ClusterError::Unknown)?;
+            Ok(client)
         })
     }
 
@@ -150,6 +147,7 @@ impl Cluster {
     async fn import_and_wait(&self, restore: Restore) -> Result<Arc<Members>, ClusterError> {
         let this = self.clone();
         let name = &restore.first_name();
+        let replaces = restore.former.is_some();
         // In a task of its own, so that a caller that gives up leaves nothing half done.
         let imported = tokio::spawn(async move {
             let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
@@ -163,6 +161,8 @@ impl Cluster {
                 "log {name:?} was dropped during its restore, by an order or because its hosts \
                  have failed: look at the health, and restore it again"
             ))),
+            // The former log is gone by now, so a repeated call would replace the new one.
+            Err(error) if replaces && error.is_retryable() => Err(ClusterError::Unknown),
             outcome => outcome,
         }
     }

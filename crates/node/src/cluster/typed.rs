@@ -169,6 +169,7 @@ impl Program for Typed {
         }
         let hosts = keeper.catalog().members().filter_map(|(id, host)| {
             let place = Place {
+                id,
                 zone: host.record.zone.clone(),
                 address_for_calls: keeper.address_for_calls(id).map(str::to_owned),
             };

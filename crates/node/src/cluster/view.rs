@@ -111,9 +111,9 @@ impl View {
         copy.filter(|copy| copy.history == target.history.get())
     }
 
-    /// Returns the addresses of a log's hosts, and the number of those with live copies. These come
+    /// Returns the hosts of a log, and the number of those with live copies. These come
     /// first, and the leader is the first of them.
-    fn hosts_of(&self, id: LogId, log: &Log) -> (Vec<String>, usize) {
+    fn hosts_of(&self, id: LogId, log: &Log) -> (Vec<NodeId>, usize) {
         let health = self.health.log_with_id(id);
         let leader = health.and_then(|health| health.leader).or(log.leader);
         let is_live = |host: &NodeId| {
@@ -123,8 +123,8 @@ impl View {
         let mut hosts = log.hosts.clone();
         hosts.retain(|host| self.hosts.contains_key(host));
         hosts.sort_by_key(|host| (!is_live(host), Some(*host) != leader));
-        let addresses = hosts.iter().map(|host| self.hosts[host].0.clone());
-        (addresses.collect(), hosts.partition_point(is_live))
+        let live_copies = hosts.partition_point(is_live);
+        (hosts, live_copies)
     }
 }
 
@@ -172,7 +172,12 @@ impl Front {
         let (log, details) = match id.and_then(|id| Some((id, catalog.logs.get(&id)?))) {
             Some((id, log)) => {
                 let (hosts, live_copies) = view.hosts_of(id, log);
+                let addresses = hosts
+                    .iter()
+                    .map(|host| view.hosts[host].0.clone())
+                    .collect();
                 let details = LogDetails {
+                    hosts,
                     kind: log.kind.clone(),
                     type_name: self
                         .kinds
@@ -182,7 +187,7 @@ impl Front {
                     read_level: log.policy.read_level,
                     live_copies,
                 };
-                (Some((target_of(id, log)?, hosts)), Some(details))
+                (Some((target_of(id, log)?, addresses)), Some(details))
             }
             None => (None, None),
         };

@@ -7,7 +7,7 @@ use quorate_core::{Epoch, Position, ReplicatedLog, RestoreError, StateMachine};
 use quorate_host::{LogDisk, LogName, StoppedDirectory, StoredHistory};
 use quorate_journal::{FileDisk, FoundersFile, SetAside, inspect_remains};
 
-use super::{Entries, Files, Newest, StoppedMember, failed, read, restore, set_founders};
+use super::{Entries, Files, Newest, Restore, StoppedMember, failed, read, restore, set_founders};
 use crate::error::StartError;
 use crate::host::LOGS;
 use crate::runtime::any_disk::AnyDisk;
@@ -52,7 +52,18 @@ impl StoppedLogs {
         log: L::Config,
         empty: impl FnOnce() -> S,
     ) -> Result<Option<StoppedMember<S>>, StartError> {
-        let read = |disk| self.read_files::<L, S>(name, &AnyDisk::new(disk), log, empty);
+        self.read_with::<L, S>(name, log, empty, &S::restore)
+    }
+
+    /// Does the same with another function for the snapshots.
+    pub(crate) fn read_with<L: ReplicatedLog<Config: Clone>, S: StateMachine>(
+        &self,
+        name: &str,
+        log: L::Config,
+        empty: impl FnOnce() -> S,
+        load: Restore<'_, S>,
+    ) -> Result<Option<StoppedMember<S>>, StartError> {
+        let read = |disk| self.read_files::<L, S>(name, &AnyDisk::new(disk), log, empty, load);
         self.disk(name).map(read).transpose()
     }
 
@@ -70,7 +81,8 @@ impl StoppedLogs {
         let Some(disk) = found.map_err(|error| failed("list", &self.dir, &error))? else {
             return Ok(None);
         };
-        let mut member = self.read_files::<L, S>(name, &AnyDisk::new(disk), log, empty)?;
+        let mut member =
+            self.read_files::<L, S>(name, &AnyDisk::new(disk), log, empty, &S::restore)?;
         member.is_set_aside = true;
         Ok(Some(member))
     }
@@ -85,6 +97,7 @@ impl StoppedLogs {
         disk: &AnyDisk,
         mut log: L::Config,
         empty: impl FnOnce() -> S,
+        load: Restore<'_, S>,
     ) -> Result<StoppedMember<S>, StartError> {
         let (head, dir) = (&inspect_remains(disk.clone())?, &self.dir.join(name));
         let (records, damage) = self.logs.records(disk)?;
@@ -124,6 +137,7 @@ impl StoppedLogs {
             Box::new(open_log),
             None,
             Box::new(empty),
+            load,
             Position(u64::MAX - 1),
         )?;
         member.damage = member.damage.or(gap);

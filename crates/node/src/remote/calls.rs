@@ -1,8 +1,9 @@
 //! Requests of clients, passed to the member.
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -23,6 +24,10 @@ use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
 const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Time for which a query has run if others should go on waiting behind it. A shorter one is not
+/// what they wait for, and a longer one may never end.
+const SLOW_QUERY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(5);
 
 /// Use of a host's copy to a client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,8 +74,8 @@ impl<S: StateMachine> Service for Calls<S> {
 pub(crate) struct Calls<S: StateMachine> {
     node: Node<S>,
     codec: Codec<S>,
-    /// The query on which the state machine works now.
-    running: Arc<Mutex<Option<Bytes>>>,
+    /// The query on which the state machine works now, and since when.
+    running: Arc<Mutex<Option<(Bytes, Instant)>>>,
     exports: Exports,
 }
 
@@ -103,7 +108,7 @@ impl<S: StateMachine> Calls<S> {
                 ))
             }
             Call::Read { level, after } => self.read(level.after(after), body).await,
-            Call::IsRunning => Ok(((*lock(&self.running) == Some(body)).into(), Bytes::new())),
+            Call::IsRunning => Ok((self.is_running(&body).into(), Bytes::new())),
             // Boxed, so that the future of a command stays small.
             Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
             Call::Export { id, level, after } => self.export(id, level.after(after)).await,
@@ -121,11 +126,18 @@ impl<S: StateMachine> Calls<S> {
         }
     }
 
+    fn is_running(&self, query: &Bytes) -> bool {
+        let running = lock(&self.running);
+        running.as_ref().is_some_and(|(running, since)| {
+            running == query || SLOW_QUERY.contains(&since.elapsed())
+        })
+    }
+
     async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
         let query = (self.codec.query)(&bytes).ok_or(RequestError::UNDECODABLE)?;
         let running = Arc::clone(&self.running);
         let read = self.node.read(options, move |state, stamp| {
-            *lock(&running) = Some(bytes);
+            *lock(&running) = Some((bytes, Instant::now()));
             // A query cannot change the state, so its panic need not end the member.
             let answer = catch_unwind(AssertUnwindSafe(|| query(state)));
             *lock(&running) = None;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ pub(crate) struct Remote {
     dialler: tokio::sync::Mutex<ChannelDialler>,
     /// Reason why the last attempt to connect failed. `None` if it did not.
     problem: Mutex<Option<io::Error>>,
+    /// `true` if the last lookup that went to all hosts has waited for this one in vain.
+    pub(super) is_silent: AtomicBool,
 }
 
 struct Connection {
@@ -74,6 +77,7 @@ impl Remote {
             connection: tokio::sync::Mutex::default(),
             dialler: ChannelDialler::new(caller).into(),
             problem: Mutex::default(),
+            is_silent: AtomicBool::new(false),
         }
     }
 

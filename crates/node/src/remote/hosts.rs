@@ -1,9 +1,10 @@
 //! Hosts of a cluster, as a client knows them, and the lookups that it sends them.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use quorate_core::ClusterId;
+use quorate_core::{ClusterId, NodeId};
 use quorate_transport::{Caller, Network};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,8 +26,8 @@ pub(crate) struct Hosts {
     pub(super) config: Arc<ClientConfig>,
     /// Hosts that the client was given. On a host, that is the host itself.
     given: Vec<Arc<Remote>>,
-    /// Network of the ports for hosts, if this process is a host.
-    network: Option<Network>,
+    /// Id of the host in this process, and the network of the ports for hosts.
+    own: Option<(NodeId, Network)>,
     known: Mutex<Known>,
     /// Address and zone of the host that has answered first.
     home: OnceLock<(String, String)>,
@@ -55,11 +56,13 @@ impl Hosts {
     /// Begins with the addresses in `config`. On a host, `local` answers for them.
     pub(crate) fn new(
         mut config: ClientConfig,
-        local: Option<(Arc<dyn Service>, Network)>,
+        local: Option<(Arc<dyn Service>, NodeId, Network)>,
     ) -> Arc<Self> {
         config.cluster = CLUSTER;
         let config = Arc::new(config);
-        let (local, network) = local.unzip();
+        let (local, own) = local
+            .map(|(local, id, network)| (local, (id, network)))
+            .unzip();
         let given = config.members.iter().map(|address| {
             let mut remote = Remote::new(address.clone(), config.caller(), Arc::clone(&config));
             remote.local.clone_from(&local);
@@ -68,7 +71,7 @@ impl Hosts {
         let this = Arc::new(Self {
             given: given.collect(),
             config,
-            network,
+            own,
             known: Mutex::default(),
             home: OnceLock::new(),
         });
@@ -104,23 +107,31 @@ impl Hosts {
         &self,
         lookup: &Lookup,
     ) -> impl Future<Output = Result<Found, ClientError>> + use<> {
-        let hosts: Vec<_> = self
-            .all()
-            .into_iter()
-            .map(|host| Member::At(host, None))
-            .collect();
+        let hosts = self.all();
+        let is_refresh = matches!(lookup, Lookup::Hosts);
         let body = quorate_core::encode_command(lookup);
         let timeouts = self.config.timeouts;
         async move {
-            let any = Members::new(hosts.clone(), timeouts, Arc::default());
+            let members = hosts.iter().map(|host| Member::At(Arc::clone(host), None));
+            let any = Members::new(members.collect(), timeouts, Arc::default());
             let answer = any.ask(Call::Find, body.clone(), timeouts.patience).await?;
             let mut best =
                 Found::decode(&answer.reply).ok_or(ClientError::Answer(answer.position))?;
             let mut answers = JoinSet::new();
-            for host in hosts.into_iter().filter(|_| !best.is_complete()) {
+            // Only the refresh waits for a silent host again, so that requests do not.
+            let is_asked =
+                |host: &Arc<Remote>| is_refresh || !host.is_silent.load(Ordering::Relaxed);
+            for host in hosts
+                .into_iter()
+                .filter(|_| !best.is_complete())
+                .filter(is_asked)
+            {
                 let body = body.clone();
                 answers.spawn(async move {
-                    let answer = timeout(timeouts.patience / 2, host.call(Call::Find, body)).await;
+                    let member = Member::At(Arc::clone(&host), None);
+                    let answer =
+                        timeout(timeouts.patience / 2, member.call(Call::Find, body)).await;
+                    host.is_silent.store(answer.is_err(), Ordering::Relaxed);
                     Found::decode(&answer.ok()?.ok()?.1)
                 });
             }
@@ -147,7 +158,11 @@ impl Hosts {
                 .and_then(|details| details.places.get(index));
             let zone = place.map_or("", |place| &place.zone);
             let (home, home_zone) = self.home.get_or_init(|| (address.clone(), zone.to_owned()));
-            if let Some(local) = self.local().filter(|local| local.address == *address) {
+            let is_this_host = |local: &&Arc<Remote>| match place.zip(self.own.as_ref()) {
+                Some((place, (own, _))) => place.id == *own,
+                None => local.address == *address,
+            };
+            if let Some(local) = self.local().filter(is_this_host) {
                 hosts.push((Arc::clone(local), Distance::SameProcess));
                 continue;
             }
@@ -159,8 +174,8 @@ impl Hosts {
                 Distance::Far
             };
             let for_hosts = place.and_then(|place| place.address_for_calls.as_ref());
-            let (address, caller) = match for_hosts.zip(self.network.as_ref()) {
-                Some((address, network)) => (address, Caller::Host(network.clone())),
+            let (address, caller) = match for_hosts.zip(self.own.as_ref()) {
+                Some((address, (_, network))) => (address, Caller::Host(network.clone())),
                 None => (address, self.config.caller()),
             };
             let mut present = known.hosts.iter().chain(&self.given);

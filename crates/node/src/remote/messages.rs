@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ClusterId, Position, ReadLevel, RequestError, SessionId, Timestamp};
+use quorate_core::{ClusterId, NodeId, Position, ReadLevel, RequestError, SessionId, Timestamp};
 use quorate_host::HistoryId;
 use quorate_transport::{Frame, Lane};
 use serde::de::DeserializeOwned;
@@ -54,7 +54,8 @@ pub(crate) enum Call {
     To(Target),
     /// The body is a [`Lookup`]. The answer is zero and a [`Found`].
     Find,
-    /// The body is a query. The answer is one if the state machine works on it now, and else zero.
+    /// The body is a query. The answer is one if the state machine works on it now, or on a slow
+    /// query before it, and else zero.
     IsRunning,
     /// Takes a snapshot under an id that the client has drawn. The answer is its log index, with an
     /// empty body or [`WITH_LENGTHS`].
@@ -118,6 +119,8 @@ pub(crate) struct Details {
 /// Place of a host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Place {
+    /// Its id. Addresses for clients may be equal, for example on loopback.
+    pub(crate) id: NodeId,
     pub(crate) zone: String,
     /// Its address for hosts, if it takes their calls there.
     pub(crate) address_for_calls: Option<String>,
@@ -130,6 +133,8 @@ pub(crate) struct LogDetails {
     /// Name of the type of its state machine, if the program of the host has that kind.
     pub(crate) type_name: Option<String>,
     pub(crate) read_level: ReadLevel,
+    /// Its hosts, in the order of [`Found::log`].
+    pub(crate) hosts: Vec<NodeId>,
     /// Number of its hosts with live copies. They come first.
     pub(crate) live_copies: usize,
 }
@@ -144,6 +149,16 @@ impl Found {
         let (mut found, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         found.details = postcard::from_bytes(rest).unwrap_or_default();
         Some(found)
+    }
+
+    /// Returns the index in [`Self::hosts`] of the host that has this `rank` among those of the log.
+    pub(super) fn index_of_copy(&self, rank: usize) -> Option<usize> {
+        if let Some(details) = &self.details {
+            let id = details.log.as_ref()?.hosts.get(rank)?;
+            return details.places.iter().position(|place| place.id == *id);
+        }
+        let address = self.log.as_ref()?.1.get(rank)?;
+        self.hosts.iter().position(|host| host == address)
     }
 
     pub(crate) fn log_details(&self) -> Option<&LogDetails> {
@@ -303,6 +318,7 @@ mod tests {
         let details = Details {
             is_current: true,
             places: vec![Place {
+                id: NodeId(6),
                 zone: "z".into(),
                 address_for_calls: Some("b".into()),
             }],
@@ -310,6 +326,7 @@ mod tests {
                 kind: "k".into(),
                 type_name: Some("K".into()),
                 read_level: ReadLevel::Local,
+                hosts: vec![NodeId(6)],
                 live_copies: 1,
             }),
         };
@@ -321,7 +338,7 @@ mod tests {
             log,
         };
         let older = b"\x09\x07\x01\x01a\x01\x02\x03\x04\x01\x01a";
-        let details = b"\x01\x01\x01\x01z\x01\x01b\x01\x01k\x01\x01K\x05local\x01";
+        let details = b"\x01\x01\x01\x06\x01z\x01\x01b\x01\x01k\x01\x01K\x05local\x01\x06\x01";
         assert_eq!(found.encode(), [&older[..], details].concat());
         assert!(Found::decode(older).is_some_and(|found| !found.is_complete()));
         assert!(Found::decode(&found.encode()).is_some_and(|found| found.is_complete()));

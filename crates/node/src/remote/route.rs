@@ -50,16 +50,21 @@ struct Stop {
     failed_at: Option<Instant>,
 }
 
-/// Counts as a failure when it is dropped, which also happens if a host does not answer in time.
+/// One call to one host. It is dropped without an answer if the host takes too long, but also if
+/// the program no longer waits.
 struct Attempt<'a> {
     route: &'a Route,
     host: &'a Arc<Remote>,
-    has_failed: bool,
+    began: Instant,
+    /// `None` until the answer.
+    has_failed: Option<bool>,
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        if self.has_failed {
+        // A feed is answered after half of the patience.
+        let is_late = || self.began.elapsed() > self.route.all.config.timeouts.patience / 4 * 3;
+        if self.has_failed.unwrap_or_else(is_late) {
             let mut stops = lock(&self.route.stops);
             stops.stale_at = Instant::now();
             let mut list = stops.list.iter_mut();
@@ -97,8 +102,8 @@ impl Route {
         let live_copies = found
             .log_details()
             .map_or(usize::MAX, |log| log.live_copies);
-        let named = addresses.iter().enumerate().filter_map(|(place, address)| {
-            let (host, distance) = &hosts[found.hosts.iter().position(|host| host == address)?];
+        let named = (0..addresses.len()).filter_map(|place| {
+            let (host, distance) = hosts.get(found.index_of_copy(place)?)?;
             host.local
                 .is_none()
                 .then_some((host, *distance, place < live_copies))
@@ -165,10 +170,11 @@ impl Route {
         if self.is_gone() {
             return Err(RequestError::Stopped);
         }
+        let began = Instant::now();
         let (host, is_stale) = {
             let stops = lock(&self.stops);
             let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
-            (host, stops.stale_at <= Instant::now())
+            (host, stops.stale_at <= began)
         };
         if is_stale && !self.is_looking.swap(true, Ordering::Relaxed) {
             Arc::clone(self).begin_lookup();
@@ -177,15 +183,15 @@ impl Route {
         let mut attempt = Attempt {
             route: self,
             host: &host,
-            // Programs drop their idle feeds all the time.
-            has_failed: !matches!(call, Call::Feed { .. }),
+            began,
+            has_failed: None,
         };
         let to = Some(self.target);
         let answer = host.call(Request { to, call, body }).await;
-        attempt.has_failed = answer.as_ref().is_err_and(|error| {
+        attempt.has_failed = Some(answer.as_ref().is_err_and(|error| {
             use ErrorKind::{DiskFull, Stopped, Unavailable, Unknown};
             matches!(error.kind(), Unavailable | Unknown | Stopped | DiskFull)
-        });
+        }));
         answer
     }
 

@@ -20,10 +20,12 @@ use super::members::Members;
 use crate::Applied;
 use crate::runtime::Background;
 
-/// Shortest time between two queries that find no change, so that watches leave a busy log its time.
+/// Shortest pause between two queries. It is at least as long as the last query took, so that a
+/// watch leaves a busy log its time.
 const QUERY_GAP: Duration = Duration::from_millis(20);
 
-type Outcome = Result<Applied<Bytes>, ClientError>;
+/// Answer, and the time before which the query does not run again.
+type Seen = (Applied<Bytes>, Instant);
 
 /// Answers to one query: the present one, and then each that differs from the last.
 ///
@@ -52,8 +54,8 @@ pub struct Watch<A> {
 struct Answers {
     members: Arc<Members>,
     query: Result<Bytes, ClientError>,
-    last: Option<Applied<Bytes>>,
-    next: Background<Outcome>,
+    last: Option<Seen>,
+    next: Background<Result<Seen, ClientError>>,
 }
 
 impl<A: DeserializeOwned> Watch<A> {
@@ -80,30 +82,35 @@ impl<A: DeserializeOwned> Watch<A> {
 }
 
 impl Answers {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Outcome> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Applied<Bytes>, ClientError>> {
         let query = self.query.clone()?;
         let begin = || next_answer(Arc::clone(&self.members), query, self.last.clone());
-        let answer = ready!(self.next.poll(context, begin))??;
-        self.last = Some(answer.clone());
-        Poll::Ready(Ok(answer))
+        let (answer, _) = self.last.insert(ready!(self.next.poll(context, begin))??);
+        Poll::Ready(Ok(answer.clone()))
     }
 }
 
-async fn next_answer(members: Arc<Members>, query: Bytes, last: Option<Applied<Bytes>>) -> Outcome {
-    let Some(mut last) = last else {
-        return members.read(members.read_level.into(), query).await;
+async fn next_answer(
+    members: Arc<Members>,
+    query: Bytes,
+    last: Option<Seen>,
+) -> Result<Seen, ClientError> {
+    let read = async |options| {
+        let began = Instant::now();
+        let answer = members.read(options, query.clone()).await?;
+        Ok((answer, Instant::now() + QUERY_GAP.max(began.elapsed())))
+    };
+    let Some((mut last, mut not_before)) = last else {
+        return read(members.read_level.into()).await;
     };
     loop {
+        sleep_until(not_before).await;
         let applied = members.until_changed(last.position).await?;
-        let began = Instant::now();
-        let answer = members
-            .read(ReadLevel::Local.after(applied), query.clone())
-            .await?;
-        if answer.reply != last.reply {
-            return Ok(answer);
+        let seen = read(ReadLevel::Local.after(applied)).await?;
+        if seen.0.reply != last.reply {
+            return Ok(seen);
         }
-        last = answer;
-        sleep_until(began + QUERY_GAP).await;
+        (last, not_before) = seen;
     }
 }
 

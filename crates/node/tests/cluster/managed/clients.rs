@@ -191,13 +191,13 @@ async fn a_write_passes_more_waiting_feeds_than_a_connection_has_places() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_query_that_outlasts_the_patience_runs_once() {
+async fn queries_that_outlast_the_patience_run_once_also_behind_each_other() {
     let queries = Arc::default();
     let cluster = TestCluster::start(3, counting(&queries)).await.unwrap();
     create::<Lock>(&cluster, "raft").await;
     let remote = connect(&cluster, 2).await.log::<Lock>("a").await.unwrap();
-    remote.query(&3000).await.unwrap();
-    assert_eq!(queries.load(Ordering::Relaxed), 1);
+    tokio::try_join!(remote.query(&2500), remote.query(&2501)).unwrap();
+    assert_eq!(queries.load(Ordering::Relaxed), 2);
     cluster.shutdown().await;
 }
 

@@ -95,8 +95,14 @@ async fn a_machine_on_bytes_keeps_its_chunks_in_backups_and_learns_its_name() {
     host.backup("a", ReadLevel::Linearizable, file("a"))
         .await
         .unwrap();
+    eventually(async || cluster.host(4).rewrite_snapshots().await.is_ok()).await;
     cluster.stop(4).await;
-    Cluster::backup_stopped(&cluster.dir(4), "a", Rows::default, file("b")).unwrap();
+    let empty = || Rows {
+        rows: Vec::new(),
+        name: "a".to_owned(),
+    };
+    let stopped = Cluster::backup_stopped(&cluster.dir(4), "a", empty, file("b")).unwrap();
+    assert_eq!(stopped.state.machine().name, "a");
     for name in ["a", "b"] {
         let restored = soon(host.restore_replacing::<Rows>(name, spec("raft"), file(name)));
         restored.await.unwrap();
@@ -208,7 +214,12 @@ async fn one_call_switches_all_logs_also_later_ones_and_the_health_names_older_h
     }
 
     cluster.set_program(release::<1>);
-    cluster.restart(3).await.unwrap();
+    let older = cluster
+        .restart(3)
+        .await
+        .unwrap()
+        .switch_version::<Release<1>>();
+    assert_eq!(older.await.unwrap_err().kind(), ErrorKind::Refused);
     says("version 2 of \"k\" is in force: install it on host 3").await;
     install::<2>(&mut cluster, 3).await;
     cluster.shutdown().await;

@@ -129,6 +129,25 @@ impl World<'_> {
         Ok(())
     }
 
+    /// Returns `true` if a restore lacks the hosts for a majority of its copies, or for replacing a
+    /// log safely, or if this is that log and the catalog has no quorum. The view has to say so.
+    pub(super) fn restore_waits(&self, id: LogId, log: &Log) -> bool {
+        let copy = CopyId::new(id, log.birth);
+        if self
+            .cluster()
+            .truth
+            .all_logs()
+            .any(|(_, other)| other.replaces == Some(id))
+        {
+            return view_says(self, copy, &["hear no quorum of the catalog"])
+                && view_says(self, CopyId::CATALOG, NO_QUORUM);
+        }
+        let lacks_hosts = 2 * self.usable().len() <= log.copies.into();
+        log.is_restoring
+            && ((lacks_hosts && view_says(self, copy, FEW_HOSTS))
+                || view_says(self, copy, &["may still take writes"]))
+    }
+
     /// Returns `true` if only an operator can bring a log to its goals.
     fn needs_operator(&self, id: LogId, log: &Log) -> bool {
         let is_dead = |host: &NodeId| self.cluster().places[index(*host)].is_off;

@@ -138,7 +138,7 @@ impl<'a> Managed<'a> {
             4 << rng.below(3)
         };
         let mut versions = versions::Versions::default();
-        versions.outdated = (plan.seed % 2 == 0).then_some(id(0));
+        versions.outdated = plan.seed.is_multiple_of(2).then_some(id(0));
         let this = Self {
             protocol_of,
             ledger,

@@ -491,7 +491,7 @@ impl World<'_> {
         {
             let index = self.index_of(id, log).expect("it has a history");
             let running: Vec<_> = log.hosts.iter().filter(|it| takes_entries(it)).collect();
-            let is_steady = log.change.is_none();
+            let is_steady = log.change.is_none() && !self.restore_waits(id, log);
             // A move that was undone may have swapped voters, which their leader has to swap back.
             let last = truth.changes.get(&log.placed);
             let swapped = self.cluster().logs[index].committed.as_ref();
