@@ -206,12 +206,7 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         let is_stopped = matches!(answer(host), Some(Err(_)));
         (!is_stopped, health != "no leader", !all.contains_key(*host))
     });
-    let verdict = outage.map(|finding| match get(finding, "health") {
-        // Frozen slots and older programs have no words for this table.
-        "" => ("does not serve".to_owned(), BELOW.to_owned()),
-        health => (health.to_owned(), get(finding, "next_step").to_owned()),
-    });
-    let (health, next_step) = match (verdict, worst) {
+    let (health, next_step) = match (outage.map(outage_cells), worst) {
         // A host that answers knows more of the cause, but cannot tell that waiting is in vain.
         (Some((health, _)), Some((cause, host)))
             if health != "no quorum" && all.contains_key(host) =>
@@ -233,6 +228,15 @@ fn shard_row(shard: &Fields, best: &ShardReport, all: &ShardReports) -> [String;
         &next_step,
     ]
     .map(str::to_owned)
+}
+
+/// Returns the health and the next step of a shard that the view finds not to serve.
+fn outage_cells(finding: &Fields) -> (String, String) {
+    match get(finding, "health") {
+        // Frozen slots and older programs have no words for this table.
+        "" => ("does not serve".to_owned(), BELOW.to_owned()),
+        health => (health.to_owned(), get(finding, "next_step").to_owned()),
+    }
 }
 
 /// Adds up the rows of the shards. A data set has no count unless each of its shards has one.

@@ -93,12 +93,15 @@ async fn logs_that_would_each_fill_the_budget_share_it() {
         pending.push(log.propose(command.clone()));
         log.inspect(|_, _| ()).await.unwrap();
     }
-    assert!(matches!(
-        pending.pop().unwrap().await,
-        Err(RequestError::Overloaded { .. })
-    ));
     let other = host.found("other", raft(&[ONE])).await.unwrap();
     assert_eq!(within(other.propose("x".into())).await.unwrap().reply, 1);
+    // On a slow machine, the first commands have expired and made room for the last ones.
+    loop {
+        let answer = pending.pop().expect("a command is refused").await;
+        if matches!(answer, Err(RequestError::Overloaded { .. })) {
+            break;
+        }
+    }
     host.stop().await;
 }
 

@@ -273,14 +273,20 @@ async fn a_query_has_the_level_of_the_policy_and_the_health_notes_missing_leases
     let mut cluster = TestCluster::start(3, with_leases).await.unwrap();
     create::<Sum>(&cluster, "raft/push/quorum/lease/fsync").await;
     eventually(async || cluster.host(1).health().await.to_string() == "ok").await;
-    let leader = cluster.host(1).health().await.logs[0].leader.unwrap().get();
-    soon(cluster.host(leader).until_settled()).await.unwrap();
-    let log = cluster.host(leader).log::<Sum>("a").await.unwrap();
-    add(&log, 1).await;
-    log.query(&()).await.unwrap();
-    (1..=3).for_each(|id| cut_off(&cluster, id));
-    assert_eq!(log.query(&()).await.unwrap().reply, 1);
-    (1..=3).for_each(|id| cluster.host(id).faults().clear_all());
+    add(&cluster.host(1).log("a").await.unwrap(), 1).await;
+    // Only a lease answers without links. The lead may still pass to the preferred host first.
+    eventually(async || {
+        let Some(leader) = cluster.host(1).health().await.logs[0].leader else {
+            return false;
+        };
+        let log = cluster.host(leader.get()).log::<Sum>("a").await.unwrap();
+        log.query(&()).await.unwrap();
+        (1..=3).for_each(|id| cut_off(&cluster, id));
+        let answer = tokio::time::timeout(Duration::from_secs(1), log.query(&())).await;
+        (1..=3).for_each(|id| cluster.host(id).faults().clear_all());
+        answer.is_ok_and(|answer| answer.unwrap().reply == 1)
+    })
+    .await;
 
     cluster.set_program(machines);
     cluster.restart(4).await.unwrap();
