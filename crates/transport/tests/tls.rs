@@ -8,10 +8,13 @@ use crate::authority::Authority;
 use crate::common::*;
 use quorate_core::NodeId;
 use quorate_transport::{
-    ClientTls, HandshakeError, LinkError, Network, PeerTls, ServerTls, TlsFiles, Transport,
-    TransportConfig,
+    ClientTls, HandshakeError, LinkError, Network, PeerTls, Port, ServerTls, TlsFiles, Transport,
+    TransportConfig, client_config,
 };
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 fn open(authority: &Authority, files: &TlsFiles) -> Result<PeerTls, String> {
     PeerTls::open(files.clone(), authority.path()).map_err(|error| error.to_string())
@@ -125,6 +128,25 @@ async fn a_certificate_for_another_host_or_for_clients_is_refused() {
     assert!(error.contains("server authentication"), "{error}");
 }
 
+#[tokio::test]
+async fn the_certificate_of_a_client_opens_no_channel_on_the_port_for_hosts() {
+    let authority = Authority::new();
+    let port = Port::open(member(&authority, 1), None).await.unwrap();
+    let mut calls = port.calls();
+    let client = authority.sign("client", |params| {
+        params.extended_key_usages = [ExtendedKeyUsagePurpose::ClientAuth].to_vec();
+    });
+    for (files, opens) in [(authority.sign("2", any), true), (client, false)] {
+        let mut stream = TcpStream::connect(port.address()).await.unwrap();
+        stream.write_all(b"LOGCALL\x01").await.unwrap();
+        let tls = TlsConnector::from(client_config(&authority.path(), Some(&files)).unwrap());
+        let dialled = tls.connect("127.0.0.1".try_into().unwrap(), stream);
+        let call = calls.recv().await.unwrap();
+        let (_stream, opened) = tokio::join!(dialled, call.open(1024));
+        assert_eq!(opened.is_ok(), opens);
+    }
+}
+
 #[test]
 fn unusable_files_are_refused_with_the_reason() {
     let authority = Authority::new();
@@ -165,9 +187,7 @@ fn unusable_files_are_refused_with_the_reason() {
 #[tokio::test]
 async fn a_peer_that_closes_at_once_is_no_problem_of_tls() {
     // A host does that while it reads its journal.
-    let starting = quorate_transport::Port::open(config(2), None)
-        .await
-        .unwrap();
+    let starting = Port::open(config(2), None).await.unwrap();
     let (a, _incoming) = Transport::bind(member(&Authority::new(), 1)).await.unwrap();
     a.set_peer(NodeId(2), starting.address());
     let error = || a.links()[0].outgoing.last_error.clone();

@@ -114,7 +114,7 @@ fn for_shard(step: &str, shard: ShardId) -> String {
 
 fn without_leader(status: &Status) -> &'static str {
     if status.node.log.role == RoleKind::Learner {
-        "check its links, and that QUORATE ADD has added it"
+        "check that a majority of the voters runs and reaches it, and that QUORATE ADD has added it"
     } else if status.policy.protocol == Protocol::PrimaryBackup
         && status.policy.write_ack == WriteAck::All
     {
