@@ -116,3 +116,8 @@ pub use snapshot::{
 pub use survey::DiscardedTail;
 pub use surviving::{DamagedJournal, surviving_records};
 pub use thread::{JournalEvent, JournalThread};
+
+// The example in the README runs as a doctest.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

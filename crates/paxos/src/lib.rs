@@ -137,3 +137,8 @@ pub use quorate_core::{
     Batch, CommandId, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState, ReplicatedLog,
     RestoreError, RoleKind, SnapshotMeta, Ticket, decode, encode,
 };
+
+// The example in the README runs as a doctest.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

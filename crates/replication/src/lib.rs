@@ -104,3 +104,8 @@ pub use config::{LinkLimits, LinkedConfig};
 pub use frame::{Body, BodyRequest, Frame, FrameHeader, MissingBody, Page, Pull};
 pub use learner::{LearnedRecord, Learner, LearnerConfig};
 pub use linked::Linked;
+
+// The example in the README runs as a doctest.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
