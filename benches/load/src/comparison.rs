@@ -127,6 +127,8 @@ impl Comparison {
     }
 
     /// Returns lines that say who has won where and by how much, and who has not won at all.
+    ///
+    /// A protocol or a mode wins only if it beats all others. If several are unbeaten, they tie.
     pub fn winners(&self) -> String {
         let contested = || self.0.iter().filter(|setting| setting.rows.len() > 1);
         if contested().next().is_none() {
@@ -135,12 +137,12 @@ impl Comparison {
         let mut never = Vec::new();
         for part in Part::ALL {
             let all = part.firsts(contested().flat_map(|setting| &setting.rows));
-            let wins = |name: &&str| contested().any(|one| one.winners(part).contains(name));
+            let wins = |name: &&str| contested().any(|one| one.unbeaten(part) == [*name]);
             let names = all.iter().map(|row| part.of(row));
             never.extend(names.filter(|name| all.len() > 1 && !wins(name)));
         }
         let last = if never.is_empty() {
-            "Each protocol and each mode wins somewhere, alone or with others.".to_owned()
+            "Each protocol and each mode wins somewhere.".to_owned()
         } else {
             format!("Wins none: {}.", never.join(", "))
         };
@@ -194,8 +196,8 @@ impl Setting {
         best
     }
 
-    /// Returns the protocols, or the modes, that are not beaten. If none is beaten, none wins.
-    fn winners(&self, part: Part) -> Vec<&str> {
+    /// Returns the protocols, or the modes, that are not beaten. Returns none if none is beaten.
+    fn unbeaten(&self, part: Part) -> Vec<&str> {
         let losers = self.losers(part);
         let all = part.firsts(&self.rows).into_iter().map(|row| part.of(row));
         all.filter(|name| !losers.is_empty() && losers.iter().all(|row| part.of(row) != *name))
@@ -211,9 +213,13 @@ impl Setting {
         let Some(next) = beaten.next() else {
             return format!("{name}: no winner");
         };
-        let winners = Part::ALL.map(|part| self.winners(part).join(" or "));
-        let winners: Vec<_> = winners.into_iter().filter(|one| !one.is_empty()).collect();
-        let (winners, best) = (winners.join(", with "), ranking[0]);
+        let outcome = |part: &Part| match &self.unbeaten(*part)[..] {
+            [] => None,
+            [winner] => Some(format!("{winner} wins")),
+            [others @ .., last] => Some(format!("{} and {last} tie", others.join(", "))),
+        };
+        let winners: Vec<_> = Part::ALL.iter().filter_map(outcome).collect();
+        let (winners, best) = (winners.join("; "), ranking[0]);
         let lead = |row: &Row| format!("{} times as fast as {}", self.speed(best, row), row.name);
         let last = beaten.next_back().map(|last| format!(", {}", lead(last)));
         let (next, last) = (lead(next), last.unwrap_or_default());
@@ -324,13 +330,27 @@ mod tests {
     }
 
     #[test]
+    fn tie_ahead_of_a_third_is_no_win() {
+        let mut comparison = Comparison::default();
+        let names = ["raft/push", "paxos/push", "primary-backup/push"];
+        let figures = [100.0, 101.0, 50.0].map(|figure| vec![figure; 3]);
+        comparison.push("far".to_owned(), RATE, Row::each(&names, figures));
+        let lines = lines(&comparison);
+        assert!(
+            lines.contains(&"far: raft and paxos tie".to_owned()),
+            "{lines:?}"
+        );
+        assert!(lines.ends_with(&["Wins none: raft, paxos, primary-backup.".to_owned()]));
+    }
+
+    #[test]
     fn answer_names_winners_and_those_without_a_win() {
         let mut comparison = Comparison::default();
         comparison.push("tie".to_owned(), RATE, steady([100.0, 99.0, 101.0, 98.0]));
         comparison.push("loss".to_owned(), RATE, steady([50.0, 50.0, 100.0, 80.0]));
         let expected = [
             "tie: no winner",
-            "loss: paxos, with push",
+            "loss: paxos wins; push wins",
             "paxos/push is 1.25 (1.25 to 1.25) times as fast as paxos/pull, \
              2.00 (2.00 to 2.00) times as fast as raft/push",
             "Wins none: raft, pull.",
@@ -342,7 +362,7 @@ mod tests {
         let lines = lines(&comparison);
         assert!(lines.contains(&"paxos/push 90 3.00 (3.00 to 3.00), slower".to_owned()));
         let expected = [
-            "crash: raft",
+            "crash: raft wins",
             "raft/push is 3.00 (3.00 to 3.00) times as fast as paxos/push",
             "Wins none: pull.",
         ];
