@@ -27,9 +27,15 @@ pub(crate) fn compare(suite: &mut Suite) {
     // Losses and elections depend more on chance, so they get more seeds.
     for (name, condition, unit, seeds) in [
         ("full link", named("narrow5"), RATE, 10),
-        ("lost messages without TCP", named("far-lossy"), RATE, 15),
+        ("lost packets", named("far-packet-loss"), RATE, 15),
         ("far follower", named("far-follower"), RATE, 10),
         ("leader failure", one_client, OUTAGE, 20),
+        (
+            "partial partition, up to 10 s",
+            named("partition"),
+            OUTAGE,
+            10,
+        ),
     ] {
         let name = format!("simulated {name}");
         let mut group = suite.criterion.benchmark_group(&name);

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use quorate_netsim::FALLING_BEHIND;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -13,9 +14,6 @@ use crate::cluster::Cluster;
 const SLOW_SYNC_MS: u32 = 50;
 /// Delay of every message between members on slow links, in milliseconds.
 const SLOW_LINK_MS: u32 = 100;
-
-/// Time for which the hub of a partial partition misses entries.
-const FALLING_BEHIND: Duration = Duration::from_millis(100);
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

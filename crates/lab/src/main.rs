@@ -56,17 +56,26 @@ enum Verb {
 fn main() -> ExitCode {
     let verb = Cli::parse().verb;
     let console = Console::detect();
-    let runtime = tokio::runtime::Runtime::new().expect("the system grants threads and epoll");
-    let outcome = runtime.block_on(until_interrupted(run(&verb, console)));
-    // Tasks on other threads have nothing to finish.
-    runtime.shutdown_background();
-    match outcome {
+    match start(&verb, console) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{} {error:#}", console.paint(Tone::Bad, "error:"));
             ExitCode::FAILURE
         }
     }
+}
+
+fn start(verb: &Verb, console: Console) -> Result<ExitCode> {
+    // This must precede the threads of the runtime.
+    #[cfg(all(feature = "compare", target_os = "linux"))]
+    if matches!(verb, Verb::Compare(args) if args.networks.is_some()) {
+        commands::compare::networks::isolate()?;
+    }
+    let runtime = tokio::runtime::Runtime::new().expect("the system grants threads and epoll");
+    let outcome = runtime.block_on(until_interrupted(run(verb, console)));
+    // Tasks on other threads have nothing to finish.
+    runtime.shutdown_background();
+    outcome
 }
 
 async fn run(verb: &Verb, console: Console) -> Result<ExitCode> {

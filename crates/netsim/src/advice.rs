@@ -8,12 +8,10 @@ use quorate_load::rounds::LEGEND;
 use quorate_load::table::Columns;
 use quorate_netsim::{Condition, ROOM, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{fastest, lossy_policy, millis, outage, rate, speed, with_speed};
+use crate::ranking::{fastest, is_nearly_as_fast, lossy_policy, millis, outage, rate, with_speed};
 
 /// Seeds for each policy and site. More would narrow the intervals, but somebody waits for them.
 const SEEDS: usize = 3;
-/// Share of the highest rate from which on a simpler policy is preferred.
-const NEARLY: f64 = 0.95;
 /// Largest number of sites.
 const SITES_MAX: usize = 9;
 
@@ -168,8 +166,14 @@ pub(crate) fn advise(arguments: &Arguments) -> Result<String, String> {
         "Use --policy {} with the leader at {leader}.",
         short_name(best.policy)
     )];
-    lines.extend(notes(best));
     let here = results.iter().filter(|(site, _)| site == leader);
+    let as_fast = here.clone().filter(|(_, row)| is_nearly_as_fast(row, best));
+    lines.push(match as_fast.count() - 1 {
+        0 => "It is faster than all other policies there.".to_owned(),
+        1 => "It ties with one other policy there, and is the simpler one.".to_owned(),
+        ties => format!("It ties with {ties} other policies there, and is the simplest of them."),
+    });
+    lines.extend(notes(best));
     let elsewhere = sites.iter().filter(|site| *site != leader);
     let elsewhere =
         elsewhere.filter_map(|other| choose(results.iter().filter(|(site, _)| site == other)));
@@ -191,8 +195,7 @@ fn choose<'a, 'b>(
     results: impl Iterator<Item = &'a (&'b str, Row)> + Clone,
 ) -> Option<&'a (&'b str, Row)> {
     let best = fastest(results.clone().map(|(_, row)| row))?;
-    // Few seeds leave even large differences unclear, so a choice has to follow the estimate.
-    let good = results.filter(|(_, row)| speed(row, best).value() >= NEARLY);
+    let good = results.filter(|(_, row)| is_nearly_as_fast(row, best));
     let order = safe_policies();
     let rank = |row: &Row| {
         order
@@ -214,11 +217,18 @@ fn notes(row: &Row) -> Vec<String> {
         millis(row, |run| run.p50),
         millis(row, |run| run.p99)
     )];
-    notes.push(if row.policy.protocol == Protocol::PrimaryBackup {
-        "When the primary fails, an operator must promote a backup. The table assumes that this takes two seconds.".to_owned()
-    } else {
-        "To keep the leader there, give its member the highest priority: QUORATE PRIORITY <id> 255.".to_owned()
-    });
+    let leadership = match (row.policy.protocol, row.policy.write_ack) {
+        (Protocol::PrimaryBackup, WriteAck::Quorum) => {
+            "When the primary fails, a cluster that manages itself promotes a backup after 5 s."
+        }
+        (Protocol::PrimaryBackup, _) => {
+            "When the primary fails, you must promote a backup. The table assumes that you do after 5 s."
+        }
+        _ => {
+            "To keep the leader there, give its member the highest priority: QUORATE PRIORITY <id> 255."
+        }
+    };
+    notes.push(leadership.to_owned());
     if row.policy.write_ack != WriteAck::Quorum {
         notes
             .push("Writes that the backups lack are lost then, and reads can be stale.".to_owned());

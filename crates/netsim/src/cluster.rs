@@ -9,9 +9,10 @@ use quorate_core::{
 };
 use quorate_host::engine::Request;
 
-use crate::condition::Condition;
+use crate::condition::{Condition, PAYLOAD};
 use crate::link::Link;
 use crate::member::{Member, Output};
+use crate::stream::Stream;
 
 /// Header that the transport puts before each message, in bytes.
 const FRAME_HEADER: u64 = 16;
@@ -57,8 +58,6 @@ pub(crate) struct Traffic {
     pub(crate) entries: u64,
     /// All others: heartbeats, votes and acknowledgements.
     pub(crate) control: u64,
-    /// Those of both kinds that the network has lost.
-    pub(crate) lost: u64,
 }
 
 pub(crate) struct Host<L: ReplicatedLog> {
@@ -66,6 +65,8 @@ pub(crate) struct Host<L: ReplicatedLog> {
     pub(crate) outbound: Link<Payload<L::Message>>,
     /// Limits of what it receives: from one sender, or with `None` from all others together.
     inbound: BTreeMap<Option<usize>, Link<Payload<L::Message>>>,
+    /// Connections that lead to it and lose packets, by their numbers.
+    streams: BTreeMap<usize, Stream<Box<Envelope<L::Message>>>>,
     /// Indexes of its members, by the numbers of their logs.
     pub(crate) members: BTreeMap<usize, usize>,
     /// Last record of each member that waits for the next sync of the shared journal.
@@ -124,6 +125,11 @@ enum Task<M> {
     },
     /// A message reaches the inbound link of its receiver.
     Arrive(Box<Envelope<M>>),
+    /// A repeated packet may be due on a connection that leads to a host.
+    Repeat {
+        host: usize,
+        connection: usize,
+    },
     Deliver(Box<Envelope<M>>),
     Synced {
         host: usize,
@@ -156,6 +162,7 @@ impl<L: ReplicatedLog> Cluster<L> {
                 .into_iter()
                 .map(|mbit| (None, link(mbit)))
                 .collect(),
+            streams: BTreeMap::new(),
             members: BTreeMap::new(),
             unsynced: BTreeMap::new(),
             is_syncing: false,
@@ -190,6 +197,7 @@ impl<L: ReplicatedLog> Cluster<L> {
     pub(crate) fn kill(&mut self, host: usize) {
         let host = &mut self.hosts[host];
         host.is_dead = true;
+        host.streams.clear();
         for link in host.inbound.values_mut().chain([&mut host.outbound]) {
             link.close(|_| true);
         }
@@ -206,6 +214,21 @@ impl<L: ReplicatedLog> Cluster<L> {
         self.cut.contains(&(a.min(b), a.max(b)))
     }
 
+    /// Returns `host`, and the living hosts to which a path of sound links leads from it.
+    pub(crate) fn connected_to(&self, host: usize) -> Vec<usize> {
+        let mut found = vec![host];
+        let is_new_neighbour = |found: &[usize], other: usize| {
+            !found.contains(&other)
+                && !self.hosts[other].is_dead
+                && found.iter().any(|known| !self.is_cut(*known, other))
+        };
+        while let Some(next) = (0..self.hosts.len()).find(|other| is_new_neighbour(&found, *other))
+        {
+            found.push(next);
+        }
+        found
+    }
+
     /// Cuts or mends the link between two hosts. A cut also loses the messages that wait for it.
     pub(crate) fn set_cut(&mut self, a: usize, b: usize, is_cut: bool) {
         let pair = (a.min(b), a.max(b));
@@ -216,6 +239,7 @@ impl<L: ReplicatedLog> Cluster<L> {
         self.cut.push(pair);
         for (host, peer) in [(a, b), (b, a)] {
             let host = &mut self.hosts[host];
+            host.streams.retain(|connection, _| connection / 2 != peer);
             for link in host.inbound.values_mut().chain([&mut host.outbound]) {
                 link.close(|connection| connection / 2 == peer);
             }
@@ -249,6 +273,7 @@ impl<L: ReplicatedLog> Cluster<L> {
                 Task::Client(event) => return Some(event),
                 Task::Pump { host, side } => self.pump(host, side),
                 Task::Arrive(envelope) => self.on_arrival(envelope),
+                Task::Repeat { host, connection } => self.release(host, connection),
                 Task::Deliver(envelope) => self.deliver(*envelope),
                 Task::Synced { host, marks } => {
                     self.hosts[host].is_syncing = false;
@@ -379,14 +404,46 @@ impl<L: ReplicatedLog> Cluster<L> {
     }
 
     fn on_arrival(&mut self, envelope: Box<Envelope<L::Message>>) {
+        let (from, to, loss) = (envelope.from, envelope.to, self.condition.packet_loss);
+        if self.rng.one_in(self.condition.message_loss) || self.hosts[to].is_dead {
+            return;
+        }
+        if loss == 0 {
+            return self.receive(envelope);
+        }
+        let packets = 0..envelope.bytes.div_ceil(PAYLOAD);
+        let lost: Vec<_> = packets.map(|_| self.rng.one_in(loss)).collect();
+        let connection = 2 * from + usize::from(envelope.content.0.is_bulk());
+        let stream = self.hosts[to].streams.entry(connection);
+        let stream = stream.or_insert_with(Stream::new);
+        stream.receive(
+            self.now,
+            self.condition.round_trips[from][to],
+            envelope,
+            &lost,
+        );
+        self.release(to, connection);
+    }
+
+    /// Passes on the messages of a connection that no lost packet holds up any more.
+    fn release(&mut self, host: usize, connection: usize) {
+        let Some(stream) = self.hosts[host].streams.get_mut(&connection) else {
+            return;
+        };
+        let round_trip = self.condition.round_trips[connection / 2][host];
+        let is_lost = || self.rng.one_in(self.condition.packet_loss);
+        let released = stream.release(self.now, round_trip, is_lost);
+        if let Some(at) = stream.new_deadline() {
+            self.add(at, Task::Repeat { host, connection });
+        }
+        for envelope in released {
+            self.receive(envelope);
+        }
+    }
+
+    /// Passes a message through the inbound link of its receiver, if that is limited.
+    fn receive(&mut self, envelope: Box<Envelope<L::Message>>) {
         let (from, to, bytes) = (envelope.from, envelope.to, envelope.bytes);
-        if self.rng.one_in(self.condition.loss) {
-            self.traffic[from][to].lost += 1;
-            return;
-        }
-        if self.hosts[to].is_dead {
-            return;
-        }
         let inbound = &mut self.hosts[to].inbound;
         let key = inbound.contains_key(&Some(from)).then_some(from);
         let Some(link) = inbound.get_mut(&key) else {

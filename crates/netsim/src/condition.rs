@@ -17,8 +17,11 @@ pub struct Condition {
     pub mbit: u64,
     /// Rate at which the last member can receive, in Mbit/s, if it is limited.
     pub slow_mbit: Option<u64>,
-    /// One in this many messages between members is lost. Zero means none.
-    pub loss: u64,
+    /// One in this many packets between members is lost, and TCP repeats it. Zero means none.
+    pub packet_loss: u64,
+    /// One in this many messages between members is lost for good, as by a transport without
+    /// retransmission. Zero means none.
+    pub message_loss: u64,
     /// Duration of a sync of the journal.
     pub sync: Duration,
     /// Number of clients. Each sends a request when it has the answer to its last one.
@@ -40,11 +43,36 @@ pub struct Condition {
 pub enum Failure {
     /// The leader dies.
     Leader,
-    /// Member 1 loses its link to the leader and falls behind. Then all links fail except its links to the other followers.
+    /// The leader loses its links to all other members, but not to its clients.
+    CutOff,
+    /// Member 1 loses its link to the leader and falls behind. Then all links fail except its links
+    /// to the other followers.
     Partition,
     /// The last member dies.
     Follower,
 }
+
+impl Failure {
+    /// Returns the time for which requests may still succeed before the failure holds them up.
+    pub const fn shows_within(self) -> Duration {
+        match self {
+            // A follower's death shows only when the next entries wait for it.
+            Self::Follower => Duration::from_secs(2),
+            Self::Leader | Self::CutOff | Self::Partition => Duration::ZERO,
+        }
+    }
+}
+
+/// Time for which clients run before they are measured.
+pub const WARM_UP: Duration = Duration::from_secs(1);
+/// Longest time for which clients are measured.
+pub const MEASURED: Duration = Duration::from_secs(6);
+/// Time after which a failure counts as lasting.
+pub const OUTAGE_MAX: Duration = Duration::from_secs(10);
+/// Time for which a client waits after an error.
+pub const RETRY: Duration = ms(20);
+/// Time between the first link that fails in a [`Failure::Partition`] and the others.
+pub const FALLING_BEHIND: Duration = ms(100);
 
 /// Round trip between two hosts in one room.
 pub const ROOM: Duration = Duration::from_micros(200);
@@ -75,7 +103,8 @@ impl Condition {
             learners: 0,
             mbit: 10_000,
             slow_mbit: None,
-            loss: 0,
+            packet_loss: 0,
+            message_loss: 0,
             sync: ms(1),
             clients: 16,
             clients_at: vec![0],
@@ -91,6 +120,18 @@ impl Condition {
         self.round_trips.len()
     }
 
+    /// Returns the links that its failure cuts, in the order in which they fail.
+    pub fn failed_links(&self) -> Vec<[usize; 2]> {
+        let count = self.members();
+        let links = (0..count).flat_map(|a| (a + 1..count).map(move |b| [a, b]));
+        let fails = |[lower, _]: &[usize; 2]| match self.failure {
+            Failure::Leader | Failure::Follower => false,
+            Failure::CutOff => *lower == 0,
+            Failure::Partition => *lower != 1,
+        };
+        links.filter(fails).collect()
+    }
+
     /// Returns all named conditions.
     pub fn all() -> Vec<Self> {
         let mut all = vec![Self {
@@ -99,6 +140,11 @@ impl Condition {
         }];
         all.extend(far());
         all.extend(narrow());
+        all.push(Self {
+            about: "3 members 20 ms apart, 16 clients; the leader is cut off from the others",
+            failure: Failure::CutOff,
+            ..Self::new("cut-off", 3, ms(20))
+        });
         all.push(Self {
             about: "5 members; only one follower, which is behind, still reaches a quorum",
             clients: 4,
@@ -114,6 +160,12 @@ impl Condition {
     /// # Errors
     /// A text that lists the names.
     pub fn named(name: &str) -> Result<Self, String> {
+        // Scripts may still use this former name.
+        let name = if name == "far-lossy" {
+            "lost-messages"
+        } else {
+            name
+        };
         let all = Self::all();
         let names: Vec<_> = all.iter().map(|one| one.name).collect();
         let found = all.into_iter().find(|one| one.name == name);
@@ -121,7 +173,7 @@ impl Condition {
     }
 }
 
-fn far() -> [Condition; 5] {
+fn far() -> [Condition; 6] {
     let regions = [[0, 30, 80], [30, 0, 100], [80, 100, 0]];
     [
         Condition {
@@ -153,10 +205,16 @@ fn far() -> [Condition; 5] {
             ..Condition::new("far-bulk", 3, ms(100))
         },
         Condition {
-            about: "3 members 50 ms apart, a transport that loses 2 % of the messages (TCP does not), 32 clients, 256 B",
-            loss: 50,
+            about: "3 members 50 ms apart, 2 % of the packets are lost and TCP repeats them, 32 clients, 256 B",
+            packet_loss: 50,
             clients: 32,
-            ..Condition::new("far-lossy", 3, ms(50))
+            ..Condition::new("far-packet-loss", 3, ms(50))
+        },
+        Condition {
+            about: "As `far-packet-loss`, but over a transport without retransmission, which drops 2 % of the messages",
+            message_loss: 50,
+            clients: 32,
+            ..Condition::new("lost-messages", 3, ms(50))
         },
     ]
 }
@@ -177,7 +235,7 @@ fn narrow() -> [Condition; 6] {
             ..large(
                 "dead-follower",
                 5,
-                "as `narrow5`, but a follower dies instead of the leader",
+                "As `narrow5`, but a follower dies instead of the leader",
             )
         },
         Condition {

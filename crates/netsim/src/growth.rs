@@ -12,11 +12,10 @@ use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::Linked;
 
 use crate::cluster::{ClientEvent, Cluster, id, index};
-use crate::condition::{Condition, ROOM};
+use crate::condition::{Condition, MEASURED, RETRY, ROOM, WARM_UP};
 use crate::machine::Writes;
-use crate::measure::WARM_UP;
 use crate::member::Storage;
-use crate::run::{RETRY, start};
+use crate::run::start;
 
 /// Numbers of hosts that the page shows.
 pub const HOSTS: [usize; 5] = [3, 6, 12, 24, 48];
@@ -25,7 +24,6 @@ pub const HOSTS: [usize; 5] = [3, 6, 12, 24, 48];
 const SHARDS_PER_HOST: usize = 2;
 const COPIES: usize = 3;
 const DATA_SET: u16 = 1;
-const MEASURED: Duration = Duration::from_secs(6);
 
 /// Result for one size of the cluster.
 #[derive(Debug)]

@@ -5,14 +5,15 @@
 //! hosts, and a duration for each sync. Processors take no time. The same condition always gives
 //! the same figures.
 //!
-//! The program of this crate and `cargo bench` use the model. `cargo xtask demo --network` runs real
-//! servers under the same conditions.
+//! The program of this crate and `cargo bench` use the model. `cargo xtask compare --networks`
+//! measures real servers under the same conditions.
 //!
 //! | file | content |
 //! |---|---|
 //! | `condition.rs`, `policies.rs` | networks and loads, and the policies that are compared |
-//! | `link.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
+//! | `link.rs`, `stream.rs`, `cluster.rs`, `member.rs`, `machine.rs` | the model |
 //! | `run.rs` | one log with its clients and faults |
+//! | `promotion.rs` | the replacement of a failed primary |
 //! | `measure.rs` | one measurement of such a log, and many at once |
 //! | `live.rs` | such a log step by step, for somebody who watches it |
 //! | `growth.rs` | one data set on more and more hosts |
@@ -39,9 +40,16 @@ mod measure;
 mod member;
 mod policies;
 #[cfg(feature = "model")]
-mod run;
-
-pub use self::condition::{Condition, Failure, PAYLOAD, QUEUE, ROOM, with_headers};
+mod promotion;
 #[cfg(feature = "model")]
-pub use self::measure::{Figures, OUTAGE_MAX, Row, measure, measure_all};
+mod run;
+#[cfg(feature = "model")]
+mod stream;
+
+pub use self::condition::{
+    Condition, FALLING_BEHIND, Failure, MEASURED, OUTAGE_MAX, PAYLOAD, QUEUE, RETRY, ROOM, WARM_UP,
+    with_headers,
+};
+#[cfg(feature = "model")]
+pub use self::measure::{Figures, Row, measure, measure_all};
 pub use self::policies::{safe_policies, short_name};

@@ -5,7 +5,8 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use quorate_core::{
-    Epoch, Instant, Policy, Protocol, ReadLevel, ReplicationMode, Ticket, WriteAck,
+    Epoch, Instant, Policy, Position, Protocol, ReadLevel, ReplicatedLog, ReplicationMode, Ticket,
+    WriteAck,
 };
 use quorate_host::engine::Request;
 use quorate_paxos::Paxos;
@@ -15,12 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Traffic;
 use crate::condition::Condition;
-use crate::run::{OPERATOR, Run, Simulated, percentile};
+use crate::run::{Run, Simulated, percentile};
 
 /// Time that one [`Sample`] covers.
 pub const SAMPLE: Duration = Duration::from_millis(250);
-/// Time between two looks of the operator. It divides [`SAMPLE`] and [`OPERATOR`].
-const TICK: Duration = Duration::from_millis(10);
 
 /// Fault or order. Members count from zero.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
@@ -52,10 +51,23 @@ pub struct LinkFaults {
     mbit: Option<NonZeroU16>,
 }
 
+impl Action {
+    /// Returns the action that cuts the link between two members, the lower one first.
+    pub fn cut(between: [usize; 2]) -> Self {
+        Self::Link(LinkFaults {
+            between,
+            is_cut: true,
+            ..LinkFaults::default()
+        })
+    }
+}
+
 /// State of a log, and its figures since the last view.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct View {
+    /// Present policy.
+    pub policy: Policy,
     /// Living leader with the highest epoch.
     pub leader: Option<usize>,
     /// All members.
@@ -78,10 +90,51 @@ pub struct MemberView {
     pub last: u64,
     /// Commit index.
     pub committed: u64,
+    /// Last log index that only its snapshot still covers.
+    compacted: u64,
+    /// The entries behind that index, by the term or ballot in which they were proposed.
+    pub terms: Vec<Term>,
     /// Used share of the rate at which its host can send, in the last sample.
     load: f64,
     /// Number of clients that send their requests to it.
-    clients: usize,
+    pub clients: usize,
+}
+
+/// Consecutive entries that were proposed in one term or ballot.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Term {
+    /// The term, or the ballot as `round.member`.
+    pub name: String,
+    /// Log index of the first entry.
+    pub first: u64,
+    /// Log index of the last entry.
+    pub last: u64,
+}
+
+/// Divides the entries of a log by their terms. Slots that a member has missed are left out.
+fn terms(log: &impl ReplicatedLog) -> Vec<Term> {
+    let status = log.status();
+    let epoch_at = |index| log.held(Position(index), 0).map(|(epoch, _)| epoch);
+    let mut terms = Vec::new();
+    let mut first = status.compacted.get() + 1;
+    while first <= status.last.get() {
+        // The entries of a term stand together, so a bisection finds the last.
+        let epoch = epoch_at(first);
+        let (mut last, mut beyond) = (first, status.last.get() + 1);
+        while beyond - last > 1 {
+            let middle = last.midpoint(beyond);
+            if epoch_at(middle) == epoch {
+                last = middle;
+            } else {
+                beyond = middle;
+            }
+        }
+        let name = epoch.map(|epoch| epoch.to_string());
+        terms.extend(name.map(|name| Term { name, first, last }));
+        first = beyond;
+    }
+    terms
 }
 
 /// Messages that have left one member for another since the last view.
@@ -93,7 +146,6 @@ struct Messages {
     flight_ms: f64,
     entries: u64,
     control: u64,
-    lost: u64,
 }
 
 /// Figures of one [`SAMPLE`].
@@ -126,7 +178,7 @@ pub trait Live: Send {
 }
 
 /// Returns the policy of a protocol with this mode and, if it has the choice, this acknowledgement.
-pub fn policy(protocol: Protocol, strategy: ReplicationMode, ack: WriteAck) -> Policy {
+fn policy(protocol: Protocol, strategy: ReplicationMode, ack: WriteAck) -> Policy {
     let mut policy = Policy {
         protocol,
         strategy,
@@ -158,9 +210,7 @@ struct Watched<L: Simulated> {
     links: Vec<LinkFaults>,
     /// Time at which the clients started.
     began: Instant,
-    next_tick: Instant,
-    /// Time at which the operator promotes a backup, unless a primary is back.
-    promotion_at: Option<Instant>,
+    next_sample: Instant,
     samples: Vec<Sample>,
     /// Bytes that each host had sent at the last sample.
     sent: Vec<u64>,
@@ -193,8 +243,7 @@ impl<L: Simulated> Watched<L> {
             round_trips: condition.round_trips.clone(),
             links: pairs.map(sound).collect(),
             began,
-            next_tick: began + TICK,
-            promotion_at: None,
+            next_sample: began + SAMPLE,
             samples: Vec::new(),
             loads: vec![0.0; count],
             last_answer: began,
@@ -208,27 +257,6 @@ impl<L: Simulated> Watched<L> {
     fn living(&self) -> impl Iterator<Item = usize> {
         let hosts = &self.run.cluster.hosts;
         (0..hosts.len()).filter(|host| !hosts[*host].is_dead)
-    }
-
-    /// Returns `true` if a member runs and reaches another one, or is the last that runs.
-    fn is_reachable(&self, host: usize) -> bool {
-        let cluster = &self.run.cluster;
-        let mut others = self.living().filter(|other| *other != host).peekable();
-        !cluster.hosts[host].is_dead
-            && (others.peek().is_none() || others.any(|other| !cluster.is_cut(host, other)))
-    }
-
-    /// Promotes a backup if the primary has been dead or cut off for [`OPERATOR`].
-    fn operate(&mut self) {
-        let now = self.run.cluster.now;
-        if L::ELECTS || (self.run.leader()).is_some_and(|leader| self.is_reachable(leader)) {
-            self.promotion_at = None;
-        } else if *self.promotion_at.get_or_insert(now + OPERATOR) <= now {
-            self.promotion_at = None;
-            if let Some(backup) = self.run.longest_log(|host| self.is_reachable(host)) {
-                self.run.promote(backup);
-            }
-        }
     }
 
     fn sample(&mut self) {
@@ -299,7 +327,6 @@ impl<L: Simulated> Watched<L> {
                 flight_ms: millis(cluster.condition.round_trips[from][to] / 2),
                 entries: traffic.entries,
                 control: traffic.control,
-                lost: traffic.lost,
             }));
         }
         messages
@@ -312,14 +339,11 @@ where
 {
     fn advance(&mut self, time: Duration) {
         let end = self.run.cluster.now + time;
-        while self.next_tick <= end {
-            self.run.run_for(self.next_tick.since(self.run.cluster.now));
-            let elapsed = self.next_tick.since(self.began);
-            if elapsed.as_nanos().is_multiple_of(SAMPLE.as_nanos()) {
-                self.sample();
-            }
-            self.operate();
-            self.next_tick = self.next_tick + TICK;
+        while self.next_sample <= end {
+            self.run
+                .run_for(self.next_sample.since(self.run.cluster.now));
+            self.sample();
+            self.next_sample = self.next_sample + SAMPLE;
         }
         self.run.run_for(end.since(self.run.cluster.now));
     }
@@ -356,15 +380,14 @@ where
                 }
             }
         }
-        // The operator's time begins with the fault, as in a measurement.
-        self.operate();
         Ok(())
     }
 
     fn view(&mut self) -> View {
         let cluster = &self.run.cluster;
         let member = |(host, load): (usize, &f64)| {
-            let status = cluster.members[host].replica().status();
+            let replica = cluster.members[host].replica();
+            let status = replica.status();
             let is_dead = cluster.hosts[host].is_dead;
             MemberView {
                 role: if is_dead {
@@ -374,6 +397,8 @@ where
                 },
                 last: status.last.get(),
                 committed: status.committed.get(),
+                compacted: status.compacted.get(),
+                terms: terms(replica.log()),
                 load: *load,
                 clients: (0..cluster.condition.clients)
                     .filter(|client| self.run.host_of(*client) == Some(host))
@@ -382,6 +407,7 @@ where
         };
         let answered = self.run.answers.first().map_or(cluster.now, |(_, at)| *at);
         View {
+            policy: self.run.policy,
             leader: self.run.leader(),
             members: self.loads.iter().enumerate().map(member).collect(),
             pause_ms: millis(self.pause.max(answered.since(self.last_answer))),

@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `ranking.rs` | the best policies, and the columns of both tables |
-//! | `page.rs`, `chart.rs` | `cargo xtask networks` |
+//! | `page.rs`, `chart.rs`, `real.rs` | `cargo xtask networks` |
 //! | `advice.rs` | `cargo xtask advise` |
 //! | `play/` | `cargo xtask play` |
 #![forbid(unsafe_code)]
@@ -13,6 +13,7 @@ mod chart;
 mod page;
 mod play;
 mod ranking;
+mod real;
 #[cfg(test)]
 mod tests;
 

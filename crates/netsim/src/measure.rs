@@ -11,16 +11,12 @@ use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
 
 use crate::cluster::{Cluster, Work};
-use crate::condition::{Condition, Failure};
-use crate::run::{OPERATOR, RETRY, Run, Simulated, percentile};
+use crate::condition::{Condition, FALLING_BEHIND, Failure, MEASURED, OUTAGE_MAX, RETRY, WARM_UP};
+use crate::run::{Run, Simulated, percentile};
 
-pub(crate) const WARM_UP: Duration = Duration::from_secs(1);
-/// Longest measurement, in steps. It ends earlier once [`ENOUGH`] requests are answered.
-const STEPS: u32 = 24;
+/// A measurement ends early after the first step by which [`ENOUGH`] requests are answered.
 const STEP: Duration = Duration::from_millis(250);
 const ENOUGH: usize = 12_000;
-/// Time after which a failure counts as lasting.
-pub const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 /// Result of a measurement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -125,10 +121,8 @@ impl<L: Simulated> Run<L> {
         self.answers.clear();
         self.cluster.work = Work::default();
         let (start, sent) = (self.cluster.now, self.cluster.hosts[0].outbound.sent);
-        for _ in 0..STEPS {
-            if self.answers.len() < ENOUGH {
-                self.run_for(STEP);
-            }
+        while self.cluster.now < start + MEASURED && self.answers.len() < ENOUGH {
+            self.run_for(STEP);
         }
         let (times, Cluster { hosts, members, .. }) = (self.latencies(), &self.cluster);
         let mut figures = Figures {
@@ -157,22 +151,13 @@ impl<L: Simulated> Run<L> {
 
     /// Adds the outage and the lost writes to `figures`. Errors that the failure causes do not count.
     fn fail(&mut self, figures: Figures) -> Figures {
-        self.strike();
+        self.cause_failure();
         let start = self.cluster.now;
         self.answers.clear();
-        // A follower's death may show only when the next entries wait for it.
-        let settled = match self.cluster.condition.failure {
-            Failure::Follower => start + Duration::from_secs(2),
-            Failure::Leader | Failure::Partition => start,
-        };
-        let mut promoted = L::ELECTS || self.cluster.condition.failure == Failure::Follower;
+        let settled = start + self.cluster.condition.failure.shows_within();
         while self.answers.last().is_none_or(|(sent, _)| *sent < settled) {
-            let elapsed = self.cluster.now.since(start);
-            if elapsed >= OUTAGE_MAX {
+            if self.cluster.now.since(start) >= OUTAGE_MAX {
                 return figures;
-            }
-            if elapsed >= OPERATOR && !std::mem::replace(&mut promoted, true) {
-                self.promote(self.successor());
             }
             self.run_for(RETRY);
         }
@@ -194,29 +179,25 @@ impl<L: Simulated> Run<L> {
         }
     }
 
-    fn strike(&mut self) {
-        let members = self.cluster.condition.members();
-        let victim = match self.cluster.condition.failure {
-            Failure::Leader => 0,
-            Failure::Follower => members - 1,
+    fn cause_failure(&mut self) {
+        let condition = &self.cluster.condition;
+        let (failure, links) = (condition.failure, condition.failed_links());
+        self.clients_move = !links.is_empty();
+        match failure {
+            Failure::Leader => self.kill(0),
+            Failure::Follower => self.kill(self.cluster.hosts.len() - 1),
+            Failure::CutOff => self.cut(&links),
             Failure::Partition => {
-                self.cluster.set_cut(0, 1, true);
-                self.run_for(Duration::from_millis(100));
-                let pairs = (0..members).flat_map(|a| (a + 1..members).map(move |b| (a, b)));
-                for (a, b) in pairs.filter(|(a, _)| *a != 1) {
-                    self.cluster.set_cut(a, b, true);
-                }
-                return;
+                self.cut(&links[..1]);
+                self.run_for(FALLING_BEHIND);
+                self.cut(&links[1..]);
             }
-        };
-        self.kill(victim);
+        }
     }
 
-    /// Returns the backup that an operator promotes: the first with the longest log, or the only one that reaches a quorum.
-    fn successor(&self) -> usize {
-        if self.cluster.condition.failure == Failure::Partition {
-            return 1;
+    fn cut(&mut self, links: &[[usize; 2]]) {
+        for &[a, b] in links {
+            self.cluster.set_cut(a, b, true);
         }
-        self.longest_log(|host| host != 0).unwrap_or(1)
     }
 }

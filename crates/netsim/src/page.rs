@@ -6,7 +6,8 @@ use quorate_load::table::{Columns, Table};
 use quorate_netsim::growth::{self, Size};
 use quorate_netsim::{Condition, Failure, Figures, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{fastest, lossy_policy, outage, rate, speed, with_speed};
+use crate::ranking::{fastest, is_nearly_as_fast, lossy_policy, outage, rate, speed, with_speed};
+use crate::real;
 
 /// Seeds for each policy under each condition, as the texts below say.
 pub(crate) const SEEDS: usize = 5;
@@ -14,22 +15,39 @@ pub(crate) const SEEDS: usize = 5;
 const INTRODUCTION: &str = "\
 # Policies on simulated networks
 
-This page shows which protocol and which replication mode is best on which network. `cargo xtask networks` prints it, with the same
-figures every time. [Choosing](../choosing.md) explains the results.
+This page shows which protocol and which replication mode is fastest on which network.
+`cargo xtask networks` prints it, with the same figures every time. [Choosing](../choosing.md) turns
+the results into advice, and [a section below](#simulated-and-real) checks them on real servers.
 
-The best policies lose no write, and are equal within 5 % to the fastest such one, or the seeds leave that unclear. In `partition`, they are those that serve
-clients again. Figures are medians of five seeds. [Ratios](../performance.md#ratios-and-verdicts) are to `raft/push`, with their 95 % confidence interval.";
+A *condition* is a network, a load, and one failure. The first table has a row for each, and compares
+only the policies that lose no acknowledged write. A protocol or a mode *wins* if it is faster than
+all others. Those that are within 5 % of the fastest *tie*. *Unclear* means that the runs vary too
+much to tell. In `partition`, the winner is the protocol that serves clients again.
 
-/// Rates that were measured on real servers, as [`REAL`] describes.
-const REAL_RATES: &str = include_str!("real-servers.csv");
+Each figure is the median of five runs with different seeds. A
+[ratio](../performance.md#ratios-and-verdicts) compares a policy with the default, `raft/push`, and
+is followed by its 95 % confidence interval.";
 
 const REAL: &str = "\
 ## Simulated and real
 
-Requests a second. The real servers ran on one host with two cores, each in a network namespace. `tc tbf` limited their links, and
-`QUORATE FAULT` added delays and losses. Their figures are medians of at least three runs of six seconds, after one second of warm-up. With one
-client, they are the inverse of the median latency.
-`cargo xtask demo --network NAME` runs real servers under any condition on your host.";
+This table checks the model against real `quorate-kv` processes. Both ratios compare the requests a
+second of a policy with those of `raft/push`. *Deviation* says how far the simulated ratio is from
+the real one. The last three columns give the simulated figure first, and then the real one.";
+
+const REAL_METHOD: &str = "\
+`cargo xtask compare --networks` measures the real servers, and writes a file with a line for each
+run. This page is printed from [a copy of that file](../../crates/netsim/src/real-servers.csv). The
+command needs Linux with `ip` and `tc`, and no root where users may create namespaces.
+
+- Each server runs in its own network namespace, so its TCP connections are real. `tc tbf` limits
+  the rate of its link. A network device between the namespaces delays and drops single packets, and
+  a routing rule cuts links. Only `lost-messages` drops messages above TCP, with `QUORATE FAULT`.
+- Clients, warm-up, measurement and failure are as in the [model](#method). Each run starts a new
+  cluster, and the policies take turns. Real figures are medians of at least three runs.
+- Primary-backup runs as a data set of a cluster that [manages itself](../shards.md), so that the
+  cluster promotes a backup.
+";
 
 /// Figures of real servers, as [`REAL_GROWTH`] describes.
 #[rustfmt::skip]
@@ -39,42 +57,62 @@ const REAL_SIZES: [Size; 2] = [
 ];
 
 const REAL_GROWTH: &str = "\
-The [real servers](#simulated-and-real) had the same links and load, and grew from three to six with `ADD`, `SPLIT` and `REBALANCE`. Three were also rebalanced before
-they were measured. The figures are medians of three such clusters, and the share is that of the keys. The simulated ones are those of one seed.";
+The real servers had the same load, each in a network namespace whose link `tc tbf` limited. They
+grew from three to six with `ADD`, `SPLIT` and `REBALANCE`, and were rebalanced before each
+measurement. Their figures are medians of three clusters, and their share is that of the keys. The
+simulated figures are those of one seed.";
 
 const METHOD: &str = "\
 ## Method
 
-Members run the production code with the server's default settings, in virtual time. Each client sends a request when it has the answer
-to its last one. It is at the leader, unless the condition says otherwise. Clients warm up for a second, and are measured for six seconds
-or 12,000 requests. Then the leader dies, unless the condition names another failure.
+Members run the production code of a log with the server's default settings, in virtual time. The
+network, the disks and the clients are models. Each client sends a request when it has the answer to
+its last one. It talks to the leader, unless the condition says otherwise.
 
-- Each host has a link with a rate, 10 Gbit/s by default, and a queue of 20 ms. Connections get unequal shares of a full link, as with TCP.
-  Packets have headers, but are neither lost nor acknowledged.
-- A sync takes 1 ms. Processors take no time, and all clients together send at most 40,000 requests a second. So `room` shows no
-  [real rate](../performance.md).
-- *Leader's bytes* are those that it sends for each request. *Lag* is the number of entries that the last follower lacks at the end.
-- *Rejected* requests had no effect, and their clients try again after 20 ms. *Unknown* ones have timed out. Both include the warm-up.
-- *Outage* is the longest time without an answer after the failure. It comes from elections, whose timeouts are random, so differences of
-  200 ms mean little. With primary-backup, an operator promotes a backup after two seconds.
-- *Lost* writes were acknowledged, and the next leader does not have them. *Unknown* and *lost* are those of the worst seed.
-- A seed decides timeouts, losses and the shares of a link. All policies get the same seeds, and a ratio is taken within each.";
+Clients warm up for a second, and are then measured for six seconds or 12,000 requests. Afterwards
+the leader dies, unless the condition names another failure.
+
+- Each host has a link with a rate, 10 Gbit/s by default, and a queue of 20 ms. Connections get
+  unequal shares of a full link, as with TCP. Packet headers count, but TCP's acknowledgements do
+  not.
+- A lost packet stalls its connection, as with TCP: all later messages wait until the packet is
+  repeated. That takes one round trip from the next packet on, or two if no packet follows. The
+  model has no congestion control, so a loss does not make the sender slow down.
+- `lost-messages` drops whole messages and never repeats them. Quorate's transport does not do that.
+  The condition is for those who run a protocol crate over a transport of their own.
+- A sync takes 1 ms. Processors take no time, and all clients together send at most 40,000 requests
+  a second. So `room` does not show the [rate of real servers](../performance.md).
+- Primary-backup gets a new primary as in a `Cluster`: once a majority has had no primary for 5 s,
+  the backup with the longest log is promoted. With the acknowledgement `one`, a cluster leaves that
+  to an operator. The model's operator acts at the same moment, by force.
+- A seed decides timeouts, losses and the shares of a link. All policies get the same five seeds,
+  and a ratio compares runs with the same seed.
+
+The tables below have these columns:
+
+| column | meaning |
+|---|---|
+| p50, p99 | time within which half, and 99 %, of the requests were answered |
+| leader's bytes | bytes that the leader sends for each request |
+| lag | entries that the last follower lacks at the end of the measurement |
+| rejected | requests that had no effect, warm-up included. Their clients try again after 20 ms |
+| unknown | requests that timed out, warm-up included, with the worst seed |
+| outage | longest time without an answer after the failure. Election timeouts are random, so a difference of 200 ms means little |
+| lost | acknowledged writes that the next leader does not have, with the worst seed |";
 
 /// Measures all policies under the conditions, and returns the page. With `sizes`, it shows how a cluster grows.
 pub(crate) fn page(conditions: &[Condition], sizes: &[Size], seeds: usize) -> String {
-    let header = "condition|network and load|best protocols|best modes|best, requests/s|\
-                  `raft/push`, requests/s|ratio";
+    let header = "condition|network and load|best protocol|best mode|simplest of the best|\
+                  its requests/s|ratio to `raft/push`";
     let (mut map, mut tables) = (Table::new(header.split('|')), Vec::new());
-    let mut real = Table::new(["condition", "policy", "simulated", "real"]);
+    let mut beside_real = real::table();
     for condition in conditions {
         let mut policies = safe_policies();
         // A primary that waits for nobody is the same everywhere: one condition shows the gain, and one the loss.
         policies.extend(matches!(condition.name, "regions" | "narrow5-small").then(lossy_policy));
         let rows = measure_all(&policies, condition, seeds);
         map.row(summary(condition, &rows));
-        for cells in rows.iter().filter_map(|row| beside_real(condition, row)) {
-            real.row(cells);
-        }
+        real::add_rows(&mut beside_real, condition, &rows);
         let Condition { name, about, .. } = condition;
         tables.push(format!(
             "## {name}\n\n{about}.\n\n{}",
@@ -83,7 +121,8 @@ pub(crate) fn page(conditions: &[Condition], sizes: &[Size], seeds: usize) -> St
     }
     let mut parts = vec![INTRODUCTION.to_owned(), map.markdown()];
     parts.extend((!sizes.is_empty()).then(|| more_hosts(sizes)));
-    parts.extend([REAL.to_owned(), real.markdown(), METHOD.to_owned()]);
+    parts.extend([REAL.to_owned(), beside_real.markdown()]);
+    parts.extend([REAL_METHOD, METHOD].map(str::to_owned));
     [parts, tables].concat().join("\n\n")
 }
 
@@ -115,28 +154,21 @@ fn more_hosts(sizes: &[Size]) -> String {
 
 ![Writes a second and the largest share of the data, by the number of hosts](growth.svg)
 
-One data set with `raft/push` begins as six [shards](../shards.md) on three hosts. At each step the hosts are doubled, every shard is split, and the three
-copies and the leader of each are spread evenly. A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients
-write {kilobytes} kB to random keys, at the leader of the key's shard. The changes themselves and the first log are not simulated.
-`cargo xtask networks --chart docs/results/growth.svg` draws the chart.
+More hosts carry more writes if the data is divided into [shards](../shards.md). Here one data set
+with `raft/push` begins as six shards on three hosts. Each step doubles the hosts and splits every
+shard. The three copies and the leader of each shard are spread evenly.
 
-Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With them, each link is full: it carries two copies of the
-writes that its host leads.
+A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients write values
+of {kilobytes} kB to random keys, at the leader of the key's shard. Only the result of each step is simulated,
+not the step itself. `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
+
+Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With
+shards, every host leads some, and every link is full.
 
 {REAL_GROWTH}
 
 {table}"
     )
-}
-
-/// Returns the cells that compare a row with real servers, if they were measured.
-fn beside_real(condition: &Condition, row: &Row) -> Option<[String; 4]> {
-    let (name, policy, rate) = (condition.name, short_name(row.policy), rate(row));
-    let key = format!("{name},{policy},");
-    let mut lines = REAL_RATES.lines();
-    let real = lines.find_map(|line| line.strip_prefix(&key))?.to_owned();
-    let rate = format!("{rate:.*}", usize::from(rate < 20.0));
-    Some([format!("`{name}`"), format!("`{policy}`"), rate, real])
 }
 
 /// Returns the cells that name the best policies among those that lose nothing.
@@ -160,24 +192,36 @@ fn summary(condition: &Condition, rows: &[Row]) -> Vec<String> {
     let mut cells = vec![format!("[{name}](#{name})"), about.to_owned()];
     cells.extend([list(&protocols), list(&modes)]);
     if !is_partition {
-        cells.extend([best, &rows[0]].map(|row| format!("{:.0}", rate(row))));
-        cells.push(speed(best, &rows[0]).describe_rates());
+        // The highest of several equal figures would make a tie look like a win.
+        let simplest = safe.clone().find(|row| is_nearly_as_fast(row, best));
+        let simplest = simplest.unwrap_or(best);
+        cells.push(format!("`{}`", short_name(simplest.policy)));
+        cells.push(format!("{:.0}", rate(simplest)));
+        cells.push(if simplest.policy == rows[0].policy {
+            "baseline".to_owned()
+        } else {
+            speed(simplest, &rows[0]).describe_rates()
+        });
     }
     cells
 }
 
-/// Names the protocols or modes that are not beaten, given the verdicts of their rows against the best.
+/// Names the protocols or modes that are not beaten, given the verdicts of their rows against the
+/// best. Only one that beats all others wins.
 pub(crate) fn list(all: &[(&str, Vec<Verdict>)]) -> String {
     let ties = |verdicts: &[Verdict]| verdicts.contains(&Verdict::Equal);
     if all.iter().all(|(_, verdicts)| ties(verdicts)) {
-        return "any".to_owned();
+        return "all tie".to_owned();
     }
     let named = all.iter().filter_map(|(name, verdicts)| {
         let is_beaten = verdicts.iter().all(|verdict| *verdict == Verdict::Lower);
         let doubt = if ties(verdicts) { "" } else { " (unclear)" };
         (!is_beaten).then(|| format!("{name}{doubt}"))
     });
-    named.collect::<Vec<_>>().join(", ")
+    match &named.collect::<Vec<_>>()[..] {
+        [winner] => format!("{winner} wins"),
+        several => format!("tie: {}", several.join(", ")),
+    }
 }
 
 /// Returns the figures of all policies under one condition.

@@ -27,6 +27,12 @@ pub(crate) fn speed(row: &Row, other: &Row) -> Ratio {
     Ratio::of(&row.each(|run| run.rate), &other.each(|run| run.rate))
 }
 
+/// Returns `true` if `row` reaches 95 % of the rate of `best`, so that simplicity may decide.
+pub(crate) fn is_nearly_as_fast(row: &Row, best: &Row) -> bool {
+    // Few seeds leave even large differences unclear, so a choice has to follow the estimate.
+    speed(row, best).value() >= 0.95
+}
+
 /// Returns the row with the highest rate.
 pub(crate) fn fastest<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Option<&'a Row> {
     rows.into_iter().max_by(|a, b| rate(a).total_cmp(&rate(b)))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_core::{
     ByteBudget, Instant, NodeId, PersistedState, Policy, Replica, ReplicaConfig, ReplicatedLog,
-    RequestError, Rng, RoleKind, Ticket, WriteAck,
+    RequestError, Rng, RoleKind, Ticket,
 };
 use quorate_host::engine::{Request, WriteKind};
 use quorate_paxos::{Paxos, PaxosConfig};
@@ -14,19 +14,16 @@ use quorate_raft::{Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
 use crate::cluster::{Answer, ClientEvent, Cluster, id};
-use crate::condition::Condition;
+use crate::condition::{Condition, RETRY};
 use crate::machine::Writes;
 use crate::member::{Member, Storage};
+use crate::promotion::Promoter;
 
 /// Default of the server, which is shorter than that of the library. A test compares the two, because a dependency on the
 /// server would take long to build.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
-/// Time after a failure at which an operator promotes a backup.
-pub(crate) const OPERATOR: Duration = Duration::from_secs(2);
 /// Time between two requests of all clients together. It keeps clients from acting in step.
 const PACE: Duration = Duration::from_micros(25);
-/// Time for which a client waits after an error.
-pub(crate) const RETRY: Duration = Duration::from_millis(20);
 
 /// Protocol that the model can run.
 pub(crate) trait Simulated: ReplicatedLog {
@@ -112,6 +109,7 @@ pub(crate) struct Run<L: Simulated> {
     /// Policy with which members start.
     pub(crate) policy: Policy,
     pub(crate) cluster: Cluster<Linked<L>>,
+    promoter: Promoter,
     open: BTreeMap<Ticket, Pending>,
     /// Member that each client tries first.
     preferred: Vec<usize>,
@@ -152,6 +150,7 @@ impl<L: Simulated> Run<L> {
         let mut run = Self {
             policy,
             cluster: Cluster::new(condition),
+            promoter: Promoter::new(condition.members() - condition.learners),
             open: BTreeMap::new(),
             preferred: places.take(condition.clients).collect(),
             clients_move: false,
@@ -226,28 +225,6 @@ impl<L: Simulated> Run<L> {
         self.cluster.restart(host, member);
     }
 
-    /// Makes a backup the primary, as an operator does.
-    pub(crate) fn promote(&mut self, host: usize) {
-        // Only force replaces a primary that may be alone with acknowledged writes.
-        let force = self.policy.write_ack != WriteAck::Quorum;
-        let promotion = Request::Promote {
-            ticket: Ticket::ZERO,
-            round: None,
-            force,
-        };
-        self.cluster.request(host, promotion);
-    }
-
-    /// Returns the first voter with the longest log, among the hosts that `is_candidate` accepts.
-    pub(crate) fn longest_log(&self, is_candidate: impl Fn(usize) -> bool) -> Option<usize> {
-        let Cluster {
-            condition, members, ..
-        } = &self.cluster;
-        let voters = (0..condition.members() - condition.learners).rev();
-        let candidates = voters.filter(|host| is_candidate(*host));
-        candidates.max_by_key(|host| members[*host].replica().status().last)
-    }
-
     /// Returns the times that the requests in [`Self::answers`] took, the shortest first.
     pub(crate) fn latencies(&self) -> Vec<Duration> {
         let times = self.answers.iter().map(|(sent, at)| at.since(*sent));
@@ -267,6 +244,15 @@ impl<L: Simulated> Run<L> {
 
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.cluster.now + time;
+        while !L::ELECTS && self.promoter.due <= end {
+            self.run_until(self.promoter.due);
+            self.promoter
+                .check(&mut self.cluster, self.policy.write_ack);
+        }
+        self.run_until(end);
+    }
+
+    fn run_until(&mut self, end: Instant) {
         while let Some(event) = self.cluster.next(end) {
             match event {
                 ClientEvent::Ready(client) => self.request(client),

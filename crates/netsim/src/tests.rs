@@ -8,7 +8,7 @@ use quorate_core::Policy;
 use quorate_load::rounds::Verdict::{Equal, Lower, Unclear};
 use quorate_netsim::{Condition, Figures, ROOM, growth, measure, measure_all};
 
-use crate::{Command, advice, chart, page};
+use crate::{Command, advice, chart, page, ranking, real};
 
 fn named(name: &str) -> Condition {
     Condition::named(name).expect("a named condition")
@@ -41,11 +41,11 @@ fn commit_of_a_single_client_costs_two_round_trips_and_three_syncs() {
 fn seed_decides_timeouts_and_losses() {
     let [first, second] = [0, 1].map(|seed| Condition {
         seed,
-        ..named("far-lossy")
+        ..named("lost-messages")
     });
     let (first, second) = (figures("raft", &first), figures("raft", &second));
     assert!((first.rate - second.rate).abs() > 0.1 && first.outage != second.outage);
-    let rows = measure_all(&[Policy::default()], &named("far-lossy"), 2);
+    let rows = measure_all(&[Policy::default()], &named("lost-messages"), 2);
     assert_eq!(rows[0].runs, [first, second]);
 }
 
@@ -219,10 +219,66 @@ fn acknowledgement_by_the_primary_alone_loses_writes() {
 }
 
 #[test]
+fn lost_packets_slow_down_raft_and_paxos_alike() {
+    let lossy = named("far-packet-loss");
+    let sound = Condition {
+        packet_loss: 0,
+        ..lossy.clone()
+    };
+    let [raft, paxos] = ["raft", "paxos"].map(|policy| figures(policy, &lossy));
+    assert!(
+        (0.93..1.07).contains(&(paxos.rate / raft.rate)),
+        "{raft:?} {paxos:?}"
+    );
+    let sound = figures("raft", &sound);
+    assert!(raft.rate < 0.97 * sound.rate, "{raft:?} {sound:?}");
+    assert!(raft.p99 > sound.p99 * 3 / 2, "{raft:?} {sound:?}");
+}
+
+#[test]
+fn former_name_of_lost_messages_still_works() {
+    assert_eq!(named("far-lossy").name, "lost-messages");
+}
+
+#[test]
+fn backup_is_promoted_after_a_majority_has_missed_the_primary_for_five_seconds() {
+    for name in ["far-follower", "cut-off"] {
+        let outage = figures("primary-backup", &named(name)).outage;
+        let millis = outage.expect("a backup is promoted").as_millis();
+        assert!((5400..7000).contains(&millis), "{name}: {millis}");
+    }
+}
+
+#[test]
+#[ignore = "takes seconds: `cargo xtask ci --all` runs it"]
+fn ratios_of_the_readme_are_within_15_percent_of_real_servers() {
+    for (name, policy) in [
+        ("room", "paxos"),
+        ("regions", "paxos"),
+        ("far-packet-loss", "paxos"),
+        ("narrow5", "raft/auto"),
+        ("replicas", "raft/auto"),
+    ] {
+        let (condition, policy) = (named(name), policy.parse().expect("a policy"));
+        let rows = measure_all(&[Policy::default(), policy], &condition, 2);
+        let simulated = ranking::speed(&rows[1], &rows[0]).value();
+        let real = real::real_speed(&condition, &rows[1], &rows[0]).expect("it was measured");
+        let share = simulated / real.value();
+        assert!(
+            (0.85..=1.15).contains(&share),
+            "{name}: {simulated}, {real}"
+        );
+    }
+}
+
+#[test]
 fn page_names_the_winners_and_is_the_same_every_time() {
-    let conditions = [named("far-lossy")];
+    let conditions = [named("lost-messages")];
     let page = page::page(&conditions, &[], page::SEEDS);
-    assert!(page.contains("256 B | paxos | any |"), "{page}");
+    assert!(
+        page.contains("| paxos wins | all tie | `paxos/push` |"),
+        "{page}"
+    );
     assert_eq!(
         page::page(&conditions, &[], 1),
         page::page(&conditions, &[], 1)
@@ -236,8 +292,9 @@ fn a_policy_is_among_the_best_without_doubt_only_if_the_seeds_show_it() {
         ("b", vec![Lower, Unclear]),
         ("c", vec![Lower]),
     ];
-    assert_eq!(page::list(&all), "a, b (unclear)");
-    assert_eq!(page::list(&all[..1]), "any");
+    assert_eq!(page::list(&all), "tie: a, b (unclear)");
+    assert_eq!(page::list(&all[..1]), "all tie");
+    assert_eq!(page::list(&[all[0].clone(), all[2].clone()]), "a wins");
 }
 
 #[test]
@@ -271,6 +328,7 @@ fn advice_puts_the_leader_between_the_clients() {
         advice.starts_with("Use --policy raft/push with the leader at a."),
         "{advice}"
     );
+    assert!(advice.contains("It ties with 7 other policies"), "{advice}");
     assert!(advice.contains("99 % at most 81 ms"), "{advice}");
     assert!(advice.contains("to 1.00), equal within 5 %"), "{advice}");
 }

@@ -1,6 +1,6 @@
 //! Directories and ports of a cluster on this host, and the command line of each member.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -87,6 +87,24 @@ pub(crate) struct Layout {
     pub(crate) policy: Policy,
     /// `true` if members accept `QUORATE FAULT`.
     pub(crate) allow_faults: bool,
+    /// `true` if each member runs in its own network [`namespace`], and not on loopback.
+    #[serde(skip)]
+    pub(crate) has_namespaces: bool,
+}
+
+/// Returns the name of the network namespace of member `id`.
+pub(crate) fn namespace(id: u16) -> String {
+    format!("member{id}")
+}
+
+/// Returns the address of member `id` in its namespace.
+pub(crate) const fn member_ip(id: u16) -> Ipv4Addr {
+    Ipv4Addr::new(10, 77, id as u8, 2)
+}
+
+/// Returns the address at the other end of that member's link.
+pub(crate) const fn router_ip(id: u16) -> Ipv4Addr {
+    Ipv4Addr::new(10, 77, id as u8, 1)
 }
 
 impl Layout {
@@ -106,6 +124,7 @@ impl Layout {
             base_port: free_ports(BASE_PORT, most)?,
             policy,
             allow_faults: true,
+            has_namespaces: false,
         })
     }
 
@@ -114,19 +133,29 @@ impl Layout {
         1..=self.nodes
     }
 
+    /// Returns the address of member `id` in the block of ports that begins at `offset`.
+    fn address(&self, id: u16, offset: u16) -> String {
+        let ip = if self.has_namespaces {
+            member_ip(id)
+        } else {
+            Ipv4Addr::LOCALHOST
+        };
+        format!("{ip}:{}", self.base_port + offset + id - 1)
+    }
+
     /// Returns the address of member `id` for clients.
     pub(crate) fn client_addr(&self, id: u16) -> String {
-        format!("127.0.0.1:{}", self.base_port + id - 1)
+        self.address(id, 0)
     }
 
     /// Returns the address of member `id` for other members.
     pub(crate) fn peer_addr(&self, id: u16) -> String {
-        format!("127.0.0.1:{}", self.base_port + PEER_OFFSET + id - 1)
+        self.address(id, PEER_OFFSET)
     }
 
     /// Returns the address of member `id` for its page, its metrics and its probes.
     pub(crate) fn http_addr(&self, id: u16) -> String {
-        format!("127.0.0.1:{}", self.base_port + HTTP_OFFSET + id - 1)
+        self.address(id, HTTP_OFFSET)
     }
 
     /// Returns the data directory of member `id`.
@@ -155,6 +184,12 @@ impl Layout {
             .map(|peer| format!("{peer}={}", self.peer_addr(*peer)))
             .collect();
         let mut command = Command::new(&self.binary);
+        if self.has_namespaces {
+            command = Command::new("ip");
+            command
+                .args(["netns", "exec", &namespace(id)])
+                .arg(&self.binary);
+        }
         command
             .args(["--cluster", "1", "--id", &id.to_string()])
             .args(["--client-addr", &self.client_addr(id)])
@@ -228,6 +263,7 @@ mod tests {
             base_port: 17_001,
             policy: Policy::default(),
             allow_faults: true,
+            has_namespaces: false,
         };
         let line: Vec<_> = layout
             .command(2, true, &layout.peer_addr(2), ("--peers", &[1, 2, 3]))

@@ -67,9 +67,12 @@ pub(crate) struct Cluster {
     /// Time limit for a member to get ready, in place of [`READY`].
     #[serde(skip)]
     pub(crate) ready_within: Option<Duration>,
-    /// The relays between the members, and the number of messages of which one is lost.
+    /// The relays between the members.
     #[serde(skip)]
-    network: Option<(Links, u64)>,
+    relays: Option<Links>,
+    /// Members drop one in this many messages. Zero means none.
+    #[serde(skip)]
+    message_loss: u64,
     /// `true` if the founders are seeds, so that the cluster manages itself.
     #[serde(skip)]
     has_seeds: bool,
@@ -115,12 +118,25 @@ impl Cluster {
 
     /// Starts the members of a condition behind its links, and makes member 1 the leader.
     pub(crate) async fn start_behind(&mut self, condition: &Condition) -> Result<()> {
+        if condition.packet_loss > 0 {
+            bail!(
+                "the relays of --network lie above TCP, and cannot lose packets; run \
+                 `cargo xtask compare --networks {}`",
+                condition.name
+            );
+        }
         // Relays take the peer addresses, and the members listen at the ports behind them.
         let count = condition.members() as u16;
         self.relay_offset = count;
         let addresses = |id| [id, id + count].map(|id| self.layout.peer_addr(id));
         let links = Links::start(condition, (1..=count).map(addresses).collect()).await?;
-        self.network = Some((links, condition.loss));
+        self.relays = Some(links);
+        self.start_led_by_first(condition).await
+    }
+
+    /// Starts the voters and learners of a condition, and makes member 1 the leader.
+    pub(crate) async fn start_led_by_first(&mut self, condition: &Condition) -> Result<()> {
+        self.message_loss = condition.message_loss;
         self.start_all().await?;
         for _ in 0..condition.learners {
             self.join(&[]).await?;
@@ -137,8 +153,8 @@ impl Cluster {
     /// Lets the members drop messages if their network does. A restart, and the end of a partition,
     /// make them forget that.
     pub(crate) async fn lose_messages(&self) -> Result<()> {
-        if let Some((_, loss @ 1..)) = self.network {
-            let order = format!("* in drop {}", 1.0 / loss as f64);
+        if self.message_loss > 0 {
+            let order = format!("* in drop {}", 1.0 / self.message_loss as f64);
             for id in self.ids() {
                 self.fault(id, &order).await?;
             }

@@ -203,6 +203,7 @@ fn new_layout(up: &Up, binary: PathBuf) -> Result<Layout> {
         base_port,
         policy: up.choice.policy()?,
         allow_faults: true,
+        has_namespaces: false,
     })
 }
 

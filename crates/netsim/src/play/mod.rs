@@ -163,7 +163,11 @@ struct Server {
 struct Step {
     /// Number that the start has returned.
     start: u64,
+    /// Actions for all lanes.
     actions: Vec<Action>,
+    /// Actions for one lane each, with its index.
+    #[serde(default)]
+    lane_actions: Vec<(usize, Action)>,
     micros: u64,
 }
 
@@ -190,7 +194,10 @@ impl Server {
         let own = playing.as_mut().filter(|(start, _)| *start == step.start);
         let (_, playing) = own.ok_or("another tab has started a scene")?;
         for action in step.actions {
-            playing.act(action)?;
+            playing.act(action, None)?;
+        }
+        for (lane, action) in step.lane_actions {
+            playing.act(action, Some(lane))?;
         }
         playing.advance(STEP_MAX.min(Duration::from_micros(step.micros)));
         Ok(json!(playing.frame()))
@@ -198,8 +205,8 @@ impl Server {
 
     /// Returns the table of `cargo xtask networks` for the three policies, in Markdown.
     fn figures(&self, choice: Choice) -> Result<Value, String> {
-        let condition = choice.condition()?;
-        let measure = || table(&measure_all(&choice.policies(), &condition, SEEDS)).markdown();
+        let (condition, policies) = (choice.condition()?, choice.policies()?);
+        let measure = || table(&measure_all(&policies, &condition, SEEDS)).markdown();
         Ok(json!(
             lock(&self.tables).entry(choice).or_insert_with(measure)
         ))

@@ -1,16 +1,30 @@
 // Asks the server for one step of virtual time after another, and draws the three logs.
 // Members count from zero in requests, and from one on the page.
 
-const NAMES = ["Raft", "Multi-Paxos", "Primary-backup"];
-const PRIMARY_BACKUP = 2;
+/** The word of each protocol for the period of one leader. */
+const TERM = { raft: "term", paxos: "ballot", "primary-backup": "epoch" };
+/** Number of colours for terms in page.css. */
+const TERM_COLOURS = 6;
 /** Real time between two steps, and the least for which a message is shown, in milliseconds. */
 const STEP_MS = 50, FLIGHT_MS = 300;
 /** Virtual time that the charts show, in seconds. */
 const CHART_SECONDS = 12;
+/** Virtual time whose writes the logs show, in seconds. */
+const LOG_SECONDS = 4;
 const COLUMNS = ["policy", "requests/s", "p50, ms", "p99, ms", "outage, ms", "lost"];
 
 const $ = (selector, within = document) => within.querySelector(selector);
 const number = (value) => Math.round(value).toLocaleString("en");
+const partsOf = (policy) => {
+  const [protocol, mode, ack] = policy.split("/");
+  return { protocol, mode, ack };
+};
+const policyOf = ({ protocol, mode, ack }) => {
+  if (protocol !== "primary-backup") return `${protocol}/${mode}`;
+  // A primary that can lose writes cannot promise linearizable reads.
+  return `${protocol}/${mode}/${ack}${["one", "none"].includes(ack) ? "/local" : ""}`;
+};
+const presentChoice = () => ({ scene: playing?.choice.scene, policies: playing?.lanes?.map(({ log }) => log.policy) });
 const slowdown = () => Number($("#slowdown").value);
 
 const scenes = await (await fetch("scenes")).json();
@@ -43,7 +57,7 @@ async function run() {
     last = now;
     try {
       if (wanted) await start();
-      else if (playing && !document.hidden && (micros > 0 || playing.actions.length > 0)) await step(micros);
+      else if (playing && !document.hidden && (micros > 0 || playing.actions.length + playing.laneActions.length > 0)) await step(micros);
     } catch (error) {
       playing = undefined;
       report(error);
@@ -56,11 +70,9 @@ async function start() {
   const choice = wanted;
   wanted = undefined;
   const { start, about, round_trips_ms: roundTrips } = await call("start", choice);
-  playing = { choice, start, roundTrips, actions: [], marks: [], shown: 0 };
+  playing = { choice, start, roundTrips, actions: [], laneActions: [], marks: [], shown: 0 };
   $("#about").textContent = about;
   $("#command").textContent = `cargo xtask networks ${scenes[choice.scene].condition}`;
-  $("#mode").value = choice.mode;
-  $("#ack").value = choice.ack;
   await step(0);
   $("#problem").hidden = true;
   $("#lanes").ariaBusy = Boolean(wanted);
@@ -68,22 +80,24 @@ async function start() {
 }
 
 async function step(micros) {
-  const frame = await call("step", { start: playing.start, actions: playing.actions.splice(0), micros });
+  const frame = await call("step", {
+    start: playing.start, actions: playing.actions.splice(0), lane_actions: playing.laneActions.splice(0), micros,
+  });
   const isFirst = !playing.lanes, before = playing.now ?? frame.now;
   playing.lanes ??= build(frame.logs);
   Object.assign(playing, { before, now: frame.now, arrived: performance.now() });
-  for (const { at, action } of frame.done) {
-    playing.marks.push({ at, text: describe(action) });
-    if (action.mode) $("#mode").value = action.mode;
-    if (action.mode || action.ack) measure();
-  }
+  const cuts = frame.done.filter(({ action }) => action.link?.is_cut).length;
+  playing.marks.push(...frame.done.map(({ at, action }) => ({ at, text: cuts > 1 ? "links cut" : describe(action) })));
   frame.logs.forEach((log, index) => {
     const lane = playing.lanes[index];
     lane.log = log;
     lane.samples = lane.samples.concat(log.samples).filter(({ at }) => at > frame.now - CHART_SECONDS);
     if (!isFirst) launch(lane, before);
-    drawLane(lane, index === PRIMARY_BACKUP);
+    drawLane(lane);
   });
+  const hasNewPolicy = frame.done.some(({ action }) => action.mode || action.ack);
+  if (isFirst || hasNewPolicy) showPolicies();
+  if (hasNewPolicy) measure();
   if (isFirst || frame.done.length > 0) showLink();
   if (frame.done.length > 0 || frame.logs[0].samples.length > 0) ["rate", "p99_ms", "lost"].forEach(drawChart);
   if (!wanted) $("#clock").textContent = `${frame.now.toFixed(2)} s`;
@@ -99,14 +113,13 @@ function describe(action) {
 
 /** Shows the table for the scene and the present settings. One measurement runs at a time. */
 async function measure() {
-  const choice = () => ({ scene: playing?.choice.scene, mode: $("#mode").value, ack: $("#ack").value });
   $("#figures").innerHTML = "<tr><td>Measuring…";
-  if (isMeasuring || !playing) return;
+  if (isMeasuring || !playing?.lanes) return;
   isMeasuring = true;
-  const asked = choice(), markdown = await call("figures", asked).catch(report);
+  const asked = presentChoice(), markdown = await call("figures", asked).catch(report);
   isMeasuring = false;
   if (!markdown) return;
-  if (JSON.stringify(asked) !== JSON.stringify(choice())) return measure();
+  if (JSON.stringify(asked) !== JSON.stringify(presentChoice())) return measure();
   const [head, , ...rows] = markdown.trim().split("\n").map((line) => line.split("|").map((cell) => cell.trim()));
   const cells = (tag, row) => COLUMNS.map((name) => `<${tag}>${row[head.indexOf(name)].replaceAll("`", "")}`).join("");
   $("#figures").innerHTML = `<tr>${cells("th", head)}${rows.map((row, index) => `<tr class="c${index}">${cells("td", row)}`).join("")}`;
@@ -138,15 +151,15 @@ function build(logs) {
     <text class="clients" y="${y < 100 ? -4 : 4}" x="${x < 189 ? -49 : 49}"/></g>`);
   $("#link").innerHTML = links.map((link) => `<option>${linkName(link)}`).join("");
   $("#lanes").replaceChildren();
-  return NAMES.map((name, index) => {
+  return logs.map((_, index) => {
     const element = $(".lane", $("#lane").content).cloneNode(true);
     element.classList.add(`c${index}`);
-    $("h2", element).textContent = name;
+    for (const part of ["protocol", "mode", "ack"]) $(`.${part}`, element).onchange = ({ target }) => changePolicy(index, part, target.value);
     $(".network", element).innerHTML = `${wires.join("")}
-      <g class="messages"><path class="control"/><path class="entries"/><path class="lost"/></g>${circles.join("")}`;
+      <g class="messages"><path class="control"/><path class="entries"/></g>${circles.join("")}`;
     $(".logs", element).setAttribute("viewBox", `0 0 380 ${members.length * 14}`);
     $("#lanes").append(element);
-    const lane = { element, places, samples: [], flights: [], span: 32 };
+    const lane = { element, places, samples: [], flights: [], span: 32, terms: [] };
     [lane.members, lane.links] = [".member", ".link"].map((kind) => [...element.querySelectorAll(kind)]);
     lane.members.forEach((circle, member) => {
       circle.onclick = () => act(lane.log.members[member].role === "dead" ? { restart: member } : { kill: member });
@@ -163,26 +176,34 @@ function build(logs) {
 }
 
 /** Returns why a lane takes no writes, or nothing while it does. */
-function standstill({ log: { leader, members, links }, samples }, isPrimaryBackup) {
+function standstill({ log: { policy, leader, members, links }, samples }) {
   if (leader !== null && samples.at(-1).rate > 0) return undefined;
   const lives = (member) => members[member].role !== "dead";
   const sound = links.filter(({ between, is_cut }) => !is_cut && between.every(lives));
   const reached = (member) => sound.filter(({ between }) => between.includes(member)).length + 1;
   const hasMajority = (member) => 2 * reached(member) > members.length;
-  const ack = isPrimaryBackup ? $("#ack").value : "quorum";
+  const { protocol, ack } = partsOf(policy), isPrimaryBackup = protocol === "primary-backup";
   const all = [...members.keys()];
   if (!all.some(lives)) return "All members are dead";
   if (ack === "quorum" && !all.some(hasMajority)) return "No majority: too few members reach each other";
-  if (leader === null) return isPrimaryBackup ? "No primary: waiting for the operator" : "No leader: waiting for an election";
-  if (ack === "quorum" && !hasMajority(leader)) return `Member ${leader + 1} leads, but reaches no majority`;
+  const neighbours = (member) => sound.filter(({ between }) => between.includes(member)).flatMap(({ between }) => between);
+  const isBehind = (member) => 2 * (1 + neighbours(member).filter((other) => other !== member && members[other].last <= members[member].last).length) <= members.length;
+  const able = all.filter(hasMajority), isLed = leader !== null && (ack !== "quorum" || hasMajority(leader));
+  // Only Multi-Paxos lets a member lead that lacks entries of its majority.
+  if (!isLed && ack === "quorum" && protocol !== "paxos" && able.every(isBehind)) {
+    return `Only member ${able.map((member) => member + 1).join(" or ")} reaches a majority, but its log is behind`;
+  }
+  if (!isLed && !isPrimaryBackup) return leader === null ? "No leader: waiting for an election" : `Member ${leader + 1} leads, but reaches no majority`;
+  if (!isLed && ack !== "quorum") return "No primary: waiting for the operator";
+  if (!isLed) return `${leader === null ? "No primary" : "The primary has no majority"}: a backup is promoted after 5 s`;
   if (ack === "all" && reached(leader) < members.length) return "The primary waits for a backup that it cannot reach";
   const isStranded = (member) => member !== leader && members[member].clients > 0 && reached(member) === 1;
   if (all.some(isStranded)) return "Clients wait at a member that is cut off";
   return `Member ${leader + 1} leads, and clients wait for their answers`;
 }
 
-function drawLane(lane, isPrimaryBackup) {
-  const { element, log, samples } = lane;
+function drawLane(lane) {
+  const { element, log, samples } = lane, isPrimaryBackup = partsOf(log.policy).protocol === "primary-backup";
   const title = (role) => (isPrimaryBackup && { leader: "primary", follower: "backup" }[role]) || role;
   log.members.forEach(({ role, load, clients }, index) => {
     const circle = lane.members[index];
@@ -198,7 +219,7 @@ function drawLane(lane, isPrimaryBackup) {
     $("text", lane.links[index]).textContent = is_cut ? "cut" : faults || usual;
   });
   const { lost } = samples.at(-1), second = samples.slice(-4);
-  const reason = standstill(lane, isPrimaryBackup);
+  const reason = standstill(lane);
   $(".state", element).textContent = reason ?? `Member ${log.leader + 1} is the ${title("leader")}`;
   $(".state", element).classList.toggle("bad", Boolean(reason));
   const rate = second.reduce((sum, { rate }) => sum + rate, 0) / second.length;
@@ -206,12 +227,12 @@ function drawLane(lane, isPrimaryBackup) {
   $(".pause", element).textContent = `${number(log.pause_ms)} ms`;
   $(".lost-writes", element).textContent = number(lost);
   $(".lost-writes", element).classList.toggle("bad", lost > 0);
-  lane.span = Math.max(lane.span, rate);
+  lane.span = Math.max(lane.span, LOG_SECONDS * rate);
   drawLogs(lane);
 }
 
-/** Draws the ends of all logs on one scale: a second of writes, or as many as a member lacks. */
-function drawLogs({ element, log: { members }, span: least }) {
+/** Draws the ends of all logs on one scale: the last seconds of writes, or as many as a member lacks. */
+function drawLogs({ element, log: { members, policy }, span: least, terms: known }) {
   const [left, width] = [36, 294], living = members.filter(({ role }) => role !== "dead");
   const end = Math.max(...members.map(({ last }) => last));
   const span = Math.max(least, ...living.map(({ last }) => 1.4 * (end - last)));
@@ -221,12 +242,25 @@ function drawLogs({ element, log: { members }, span: least }) {
   for (let index = Math.ceil(first / cell) * cell; index < first + span; index += cell) {
     gaps += `M${left + x(index)} 0v${members.length * 14}`;
   }
-  const rows = members.map(({ role, last, committed }, row) => {
-    const bar = (kind, length) => `<rect class="${kind}" x="${left}" y="${row * 14 + 2}" width="${length}" height="10"/>`;
-    return `<g class="${role}">${bar("empty", width)}${bar("pending", x(last))}${bar("committed", x(committed))}
+  const shown = new Set();
+  const colour = (name) => {
+    // A term keeps the colour that it got when it first appeared.
+    if (!known.includes(name)) known.push(name);
+    shown.add(name);
+    return `t${known.indexOf(name) % TERM_COLOURS}`;
+  };
+  const rows = members.map(({ role, last, committed, compacted, terms }, row) => {
+    const bar = (kind, from, to) => x(to) > x(from)
+      ? `<rect class="${kind}" x="${left + x(from)}" y="${row * 14 + 2}" width="${x(to) - x(from)}" height="10"/>` : "";
+    const entries = terms.filter((term) => term.last > first).map((term) =>
+      bar(`committed ${colour(term.name)}`, term.first - 1, Math.min(term.last, committed))
+        + bar(`pending ${colour(term.name)}`, Math.max(term.first - 1, committed), term.last));
+    return `<g class="${role}">${bar("empty", first, first + span)}${bar("compacted", 0, compacted)}${entries.join("")}
       <text class="start" y="${row * 14 + 11}">log ${row + 1}</text><text class="end" x="380" y="${row * 14 + 11}">${number(last)}</text></g>`;
   });
   $(".logs", element).innerHTML = `${rows.join("")}<path d="${gaps}"/>`;
+  const key = (name) => `<span><i class="${colour(name)}"></i>${TERM[partsOf(policy).protocol]} ${name}</span>`;
+  $(".terms", element).innerHTML = known.filter((name) => shown.has(name)).map(key).join("");
 }
 
 /** Adds a dot for each kind of message that has left a member in the last step. */
@@ -235,7 +269,7 @@ function launch(lane, at) {
   lane.flights = lane.flights.filter(({ left, seconds }) => left + seconds > at);
   for (const { from, to, flight_ms, ...counts } of lane.log.messages) {
     for (const kind in counts) {
-      const seconds = (kind === "lost" ? 2 * shortest : Math.max(flight_ms, shortest)) / 1000;
+      const seconds = Math.max(flight_ms, shortest) / 1000;
       if (counts[kind] > 0) lane.flights.push({ kind, from: lane.places[from], to: lane.places[to], left: at, seconds });
     }
   }
@@ -250,13 +284,12 @@ function animate() {
   if (time === playing.shown) return;
   playing.shown = time;
   for (const { element, flights } of playing.lanes) {
-    const paths = { entries: "", control: "", lost: "" };
+    const paths = { entries: "", control: "" };
     for (const { kind, from, to, left, seconds } of flights) {
-      const share = kind === "lost" ? 0.7 : Math.min(1, (time - left) / seconds);
+      const share = Math.min(1, (time - left) / seconds);
       // Each direction keeps to its own side of the link.
       const [dx, dy] = [to.x - from.x, to.y - from.y], side = 4 / Math.hypot(dx, dy);
-      paths[kind] += `M${from.x + dx * share - dy * side} ${from.y + dy * share + dx * side}`;
-      paths[kind] += kind === "lost" ? "m-5 -5l10 10m0 -10l-10 10" : "h0";
+      paths[kind] += `M${from.x + dx * share - dy * side} ${from.y + dy * share + dx * side}h0`;
     }
     for (const kind in paths) $(`path.${kind}`, element).setAttribute("d", paths[kind]);
   }
@@ -307,13 +340,33 @@ function pause(wish) {
   $("#pause").textContent = isPaused ? "Play" : "Pause";
 }
 
+/** Changes one part of the policy of a lane. A log cannot change its protocol, so that starts again. */
+function changePolicy(lane, part, value) {
+  if (!playing?.lanes) return;
+  const { scene, policies } = presentChoice();
+  policies[lane] = policyOf({ ...partsOf(policies[lane]), [part]: value });
+  chosen = { scene, policies };
+  if (part === "protocol") choose(chosen);
+  else playing.laneActions.push([lane, { [part]: value }]);
+}
+
+function showPolicies() {
+  const names = playing.lanes.map(({ element, log }, index) => {
+    const parts = partsOf(log.policy);
+    for (const part in parts) $(`.${part}`, element).value = parts[part];
+    $(".ack", element).hidden = parts.protocol !== "primary-backup";
+    return `<span class="c${index}">${parts.protocol}/${parts.mode}</span>`;
+  });
+  $("#key").innerHTML = names.join("");
+}
+
 function showLink() {
   const link = chosenLink();
   if (link) [$("#cut").checked, $("#delay").value, $("#mbit").value] = [link.is_cut, link.delay_ms, link.mbit ?? 0];
 }
 
-scenes.forEach(({ title, ack }, scene) => {
-  const onclick = () => choose({ scene, mode: "push", ack });
+scenes.forEach(({ title }, scene) => {
+  const onclick = () => choose({ scene });
   $("#scenes").append(Object.assign(document.createElement("button"), { textContent: title, onclick }));
 });
 $("#pause").onclick = () => pause(!isPaused);
@@ -324,12 +377,6 @@ $("#cut").onchange = $("#delay").onchange = $("#mbit").onchange = () => {
   const faults = { is_cut: $("#cut").checked, delay_ms: Number($("#delay").value), mbit: Number($("#mbit").value) || null };
   act({ link: { ...chosenLink(), ...faults } });
 };
-for (const setting of ["mode", "ack"]) {
-  $(`#${setting}`).onchange = ({ target: { value } }) => {
-    chosen = { ...chosen, [setting]: value };
-    act({ [setting]: value });
-  };
-}
 
 $("#scenes button").click();
 animate();

@@ -1,72 +1,83 @@
-//! The ready scenes, and one of them being played by all protocols.
+//! The ready scenes, and one of them being played in three lanes.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_core::{Policy, Protocol, ReplicationMode, WriteAck};
-use quorate_netsim::Condition;
+use quorate_core::Policy;
 use quorate_netsim::live::{self, Action, Live, View};
+use quorate_netsim::{Condition, FALLING_BEHIND, Failure, WARM_UP};
 use serde::{Deserialize, Serialize};
 
 /// Time at which every scene ends. The acknowledged writes are kept until then.
 const END: Duration = Duration::from_secs(300);
+/// Time for which the viewer watches a scene before its failure. What precedes it passes at once.
+const LEAD_IN: Duration = Duration::from_secs(1);
 
-/// Condition of `cargo xtask networks`, and an action that shows one difference.
+const PROTOCOLS: [&str; 3] = ["raft/push", "paxos/push", "primary-backup/push"];
+
+/// Condition of `cargo xtask networks`, and three policies that differ under it.
 #[derive(Serialize)]
 pub(super) struct Scene {
     pub(super) title: &'static str,
-    /// One sentence on what to look for.
+    /// What to look for.
     sentence: &'static str,
     pub(super) condition: &'static str,
-    /// Acknowledgement of primary-backup, until the viewer chooses another.
-    pub(super) ack: WriteAck,
-    /// Time that passes at once, so that nobody waits long for the action.
+    /// Policy of each lane, until the viewer chooses another.
+    policies: [&'static str; 3],
+    /// Time of the condition's failure, if the scene shows it. A measurement has it at that time.
     #[serde(skip)]
-    skipped: Duration,
-    /// The action and its time, which is the end of the measurement under this condition.
-    #[serde(skip)]
-    action: Option<(Duration, Action)>,
+    fails_at: Option<Duration>,
 }
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-pub(super) const SCENES: [Scene; 4] = [
+pub(super) const SCENES: [Scene; 5] = [
     Scene {
         title: "A leader dies",
-        sentence: "At 7 s each leader is killed: Raft and Multi-Paxos elect another within a \
-                   second, while primary-backup waits for an operator to promote a backup.",
+        sentence: "At 7 s each leader is killed. Raft and Multi-Paxos elect another within a \
+                   second. Primary-backup has no election: the cluster promotes a backup after 5 s \
+                   without a primary.",
         condition: "regions",
-        ack: WriteAck::Quorum,
-        skipped: ms(6000),
-        action: Some((ms(7000), Action::KillLeader)),
+        policies: PROTOCOLS,
+        fails_at: Some(ms(7000)),
     },
     Scene {
         title: "A link is full",
-        sentence: "Each leader fills its link with four copies of every write, until at 7 s the \
-                   mode becomes auto: it sends one, followers pass it on, and writes quadruple.",
+        sentence: "With push and pull, the leader fills its link with four copies of every write. \
+                   With mixed, it sends one copy and the followers pass that on, so it commits \
+                   four times as much.",
         condition: "narrow5",
-        ack: WriteAck::Quorum,
-        skipped: ms(6000),
-        action: Some((ms(7000), Action::Mode(ReplicationMode::Auto))),
+        policies: ["raft/push", "raft/pull", "raft/mixed"],
+        fails_at: None,
     },
     Scene {
-        title: "Messages are lost",
-        sentence: "On a transport that drops messages, Multi-Paxos sends only the gap again, and \
-                   so writes more; over TCP, which Quorate uses, it has no such gain.",
-        condition: "far-lossy",
-        ack: WriteAck::Quorum,
-        skipped: ms(4000),
-        action: None,
+        title: "A leader is cut off",
+        sentence: "At 7 s each leader loses its links, and can commit nothing. Its clients get \
+                   errors and move on to the new leader. Mend a link, and the old leader's last \
+                   entries are replaced.",
+        condition: "cut-off",
+        policies: PROTOCOLS,
+        fails_at: Some(ms(7000)),
+    },
+    Scene {
+        title: "A partial partition",
+        sentence: "From 7 s on, only member 2 reaches a majority, and its log is behind. \
+                   Multi-Paxos lets it lead and fetch what it lacks. Raft and primary-backup \
+                   refuse it, and stand still.",
+        condition: "partition",
+        policies: PROTOCOLS,
+        fails_at: Some(ms(7000)),
     },
     Scene {
         title: "An acknowledged write is lost",
         sentence: "The primary acknowledges writes before its backups have them, so it is far \
-                   faster, but loses thousands of them when the leaders are killed at 2.25 s.",
+                   faster. At 2.25 s the leaders are killed, and the backup that is promoted 5 s \
+                   later lacks thousands.",
         condition: "narrow5-small",
-        ack: WriteAck::One,
-        skipped: ms(1250),
-        action: Some((ms(2250), Action::KillLeader)),
+        policies: ["raft/push", "paxos/push", "primary-backup/push/one/local"],
+        fails_at: Some(ms(2250)),
     },
 ];
 
@@ -75,27 +86,45 @@ pub(super) const SCENES: [Scene; 4] = [
 pub(super) struct Choice {
     /// Index in [`SCENES`].
     pub(super) scene: usize,
-    pub(super) mode: ReplicationMode,
-    pub(super) ack: WriteAck,
+    /// Policy of each lane, in place of those of the scene.
+    pub(super) policies: Option<[Policy; 3]>,
 }
 
 impl Choice {
-    pub(super) fn condition(self) -> Result<Condition, String> {
-        let scene = SCENES.get(self.scene).ok_or("there is no such scene")?;
-        Condition::named(scene.condition)
+    fn scene(self) -> Result<&'static Scene, String> {
+        Ok(SCENES.get(self.scene).ok_or("there is no such scene")?)
     }
 
-    pub(super) fn policies(self) -> [Policy; 3] {
-        Protocol::ALL.map(|protocol| live::policy(protocol, self.mode, self.ack))
+    pub(super) fn condition(self) -> Result<Condition, String> {
+        Condition::named(self.scene()?.condition)
+    }
+
+    pub(super) fn policies(self) -> Result<[Policy; 3], String> {
+        let parse = |name: &str| name.parse().expect("a scene names policies");
+        Ok(self.policies.unwrap_or(self.scene()?.policies.map(parse)))
     }
 }
 
-/// Scene that is being played. All logs have the same time and get the same actions.
+/// Returns the actions that cause the failure of a condition from `start` on, with their times.
+fn script(condition: &Condition, start: Duration) -> VecDeque<(Duration, Action)> {
+    let cuts = condition.failed_links().into_iter().map(Action::cut);
+    match condition.failure {
+        Failure::Leader => [(start, Action::KillLeader)].into(),
+        Failure::Follower => [(start, Action::Kill(condition.members() - 1))].into(),
+        Failure::CutOff => cuts.map(|cut| (start, cut)).collect(),
+        Failure::Partition => {
+            let later = std::iter::repeat(start + FALLING_BEHIND);
+            std::iter::once(start).chain(later).zip(cuts).collect()
+        }
+    }
+}
+
+/// Scene that is being played. All lanes have the same time and get the same faults.
 pub(super) struct Playing {
     logs: Vec<Box<dyn Live>>,
     now: Duration,
-    /// Action of the scene, until it is done or the viewer causes a fault.
-    planned: Option<(Duration, Action)>,
+    /// Actions of the scene that are still to come. A fault of the viewer cancels them.
+    script: VecDeque<(Duration, Action)>,
     done: Vec<Done>,
 }
 
@@ -112,32 +141,37 @@ pub(super) struct Frame {
     /// Seconds since the clients started.
     now: f64,
     is_over: bool,
-    /// One for each of [`Protocol::ALL`].
+    /// One for each lane.
     pub(super) logs: Vec<View>,
     done: Vec<Done>,
 }
 
 impl Playing {
     pub(super) fn start(choice: Choice) -> Result<Self, String> {
-        let (condition, policies) = (choice.condition()?, choice.policies());
+        let (condition, policies) = (choice.condition()?, choice.policies()?);
         let logs = policies.map(|policy| live::start(policy, &condition));
         let logs: Option<_> = logs.into_iter().collect();
-        let scene = &SCENES[choice.scene];
+        let fails_at = choice.scene()?.fails_at;
         let mut playing = Self {
             logs: logs.ok_or("a protocol has found no leader")?,
             now: Duration::ZERO,
-            planned: scene.action,
+            script: fails_at
+                .map(|at| script(&condition, at))
+                .unwrap_or_default(),
             done: Vec::new(),
         };
-        playing.advance(scene.skipped);
+        // Without a failure, the warm-up passes at once, so that the first frame has figures.
+        playing.advance(fails_at.map_or(WARM_UP, |at| at.saturating_sub(LEAD_IN)));
         Ok(playing)
     }
 
     pub(super) fn advance(&mut self, time: Duration) {
         let end = END.min(self.now + time);
-        if let Some((at, action)) = self.planned.take_if(|(at, _)| *at <= end) {
+        while let Some(&(at, action)) = self.script.front().filter(|(at, _)| *at <= end) {
+            self.script.pop_front();
             self.run_until(at);
-            self.act(action).expect("no scene names a member");
+            self.carry_out(action, None)
+                .expect("a condition names only its own members");
         }
         self.run_until(end);
     }
@@ -152,11 +186,24 @@ impl Playing {
         self.now = end;
     }
 
-    pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
-        self.logs.iter_mut().try_for_each(|log| log.act(action))?;
+    /// Carries out an action of the viewer in one lane, or in all.
+    pub(super) fn act(&mut self, action: Action, lane: Option<usize>) -> Result<(), String> {
+        self.carry_out(action, lane)?;
         // The script would add its fault to that of the viewer, and hide what that one does.
         if !matches!(action, Action::Mode(_) | Action::Ack(_)) {
-            self.planned = None;
+            self.script.clear();
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, action: Action, lane: Option<usize>) -> Result<(), String> {
+        match lane {
+            Some(lane) => self
+                .logs
+                .get_mut(lane)
+                .ok_or("there is no such lane")?
+                .act(action)?,
+            None => self.logs.iter_mut().try_for_each(|log| log.act(action))?,
         }
         let at = self.now.as_secs_f64();
         self.done.push(Done { at, action });

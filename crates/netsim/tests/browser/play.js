@@ -38,55 +38,99 @@ async function look(name) {
   await button("Play").click();
 }
 
+const states = () => page.locator(".state").allTextContents();
+const values = (part) => page.$$eval(`select.${part}`, (all) => all.map((select) => select.value));
+
+/** Waits until the lane with this index says something. */
+const says = (lane, text) => page.locator(`.lane.c${lane} .state`, { hasText: text }).waitFor();
+
 async function leaderDies() {
   await start("A leader dies");
+  for (const kind of ["entries", "control"]) await page.waitForSelector(`path.${kind}[d^=M]`, { state: "attached" });
   await until(9.5);
+  await says(2, "No primary: a backup is promoted after 5 s");
+  // The entries of the new leader have another colour than those of the dead one.
+  for (const lane of [0, 1]) {
+    const fills = (bars) => [...document.querySelectorAll(bars)].map((bar) => getComputedStyle(bar).fill);
+    const colours = await page.evaluate(fills, `.c${lane} .logs .committed`);
+    assert.ok(new Set(colours).size >= 2, `colours: ${colours}`);
+  }
+  await look("leader");
   await writesGoOn();
   await count(".member.dead", 3);
   const [raft, paxos, primaryBackup] = await figures("pause");
-  assert.ok(raft < 1500 && paxos < 1500 && primaryBackup >= 2000, `pauses: ${[raft, paxos, primaryBackup]}`);
-  await look("leader");
+  assert.ok(raft < 1500 && paxos < 1500 && primaryBackup >= 5000, `pauses: ${[raft, paxos, primaryBackup]}`);
 }
 
 async function linkIsFull() {
   await start("A link is full");
-  await until(10);
-  assert.equal(await page.inputValue("#mode"), "auto");
-  // With `push`, the link carries 30 writes a second.
-  for (const rate of await figures("rate")) assert.ok(rate > 90, `${rate} writes a second`);
+  await until(5);
+  assert.deepEqual(await values("mode"), ["push", "pull", "mixed"]);
+  const [push, pull, mixed] = await figures("rate");
+  assert.ok(push < 45 && pull < 45 && mixed > 90, `writes a second: ${[push, pull, mixed]}`);
   await look("full");
+  await page.selectOption(".c0 .mode", "auto");
+  await until((await clock()) + 4);
+  const [auto, stillPull] = await figures("rate");
+  assert.ok(auto > 90 && stillPull < 45, `writes a second: ${[auto, stillPull]}`);
+  await page.selectOption(".c1 .protocol", "paxos");
+  await page.locator(".c1 .terms", { hasText: "ballot" }).waitFor();
+  assert.deepEqual(await values("mode"), ["auto", "pull", "mixed"]);
 }
 
-async function messagesAreLost() {
-  await start("Messages are lost");
-  for (const kind of ["entries", "control", "lost"]) await page.waitForSelector(`path.${kind}[d^=M]`, { state: "attached" });
-  await until(8);
-  await look("lossy");
-  const printed = execFileSync(program, ["networks", "far-lossy"], { encoding: "utf8" }).split("## far-lossy")[1];
+async function leaderIsCutOff() {
+  await start("A leader is cut off");
+  await says(2, "The primary has no majority");
+  await until(10);
+  await look("cut-off");
+  await writesGoOn();
+  await count(".member:nth-last-child(3) .clients:empty", 3);
+  const printed = execFileSync(program, ["networks", "cut-off"], { encoding: "utf8" }).split("## cut-off")[1];
   const [head, , ...rows] = printed.match(/^\|.*/gm).map((line) => line.split("|").map((cell) => cell.trim().replaceAll("`", "")));
   const [names, ...shown] = await page.$$eval("#figures tr", (all) => all.map((row) => [...row.cells].map((cell) => cell.textContent)));
   const expected = rows.filter((row) => row[1].endsWith("/push")).map((row) => names.map((name) => row[head.indexOf(name)]));
   assert.deepEqual(shown, expected);
 }
 
+async function partialPartition() {
+  await start("A partial partition");
+  await until(14);
+  const behind = "Only member 2 reaches a majority, but its log is behind";
+  assert.deepEqual(await states(), [behind, "Member 2 is the leader", behind]);
+  assert.deepEqual((await figures("rate")).map(Boolean), [false, true, false]);
+  await look("partition");
+}
+
 async function writeIsLost() {
   await start("An acknowledged write is lost");
-  await until(5.5);
+  await says(2, "waiting for the operator");
+  await until(9);
   const [raft, paxos, primaryBackup] = await figures("lost-writes");
   assert.ok(raft === 0 && paxos === 0 && primaryBackup > 1000, `lost: ${[raft, paxos, primaryBackup]}`);
   await look("lost");
-  await page.selectOption("#ack", "quorum");
+  await page.selectOption(".c2 .ack", "quorum");
   await start("Replay");
   await until(5);
   await writesGoOn();
   assert.deepEqual(await figures("lost-writes"), [0, 0, 0]);
 }
 
+/** Starts a scene with three members, and pauses it before its script causes a fault. */
+async function startPaused() {
+  console.log("faults of the viewer");
+  // Both clicks fall into one turn of the page, so no time passes between them.
+  await button("A leader is cut off").evaluate((scene) => [scene, document.querySelector("#pause")].forEach((one) => one.click()));
+  await page.waitForSelector("#lanes[aria-busy=false]");
+}
+
 async function faultsByClicks() {
-  await start("Messages are lost");
+  await startPaused();
   await page.click(".c0 .member.leader .number");
   await count(".member.dead", 3);
+  await button("Play").click();
   await writesGoOn();
+  // The viewer's fault has cancelled the script, which would have cut two links by now.
+  await count(".link.cut", 0);
   await count(".member.leader", 3);
   await page.click(".c0 .member.dead .number");
   await count(".member.dead", 0);
@@ -99,20 +143,21 @@ async function faultsByClicks() {
   await page.selectOption("#delay", "50");
   await count(".link.slow", 3);
   await page.selectOption("#mbit", "5");
-  await page.selectOption("#mode", "pull");
+  await page.selectOption(".c0 .mode", "pull");
   await page.getByText("+50 ms, 5 Mbit/s").first().waitFor();
   await writesGoOn();
   assert.deepEqual(await figures("lost-writes"), [0, 0, 0]);
   await look("clicks");
 }
 
-async function leaderIsCutOff() {
-  await start("Messages are lost");
+async function majorityIsLost() {
+  await startPaused();
   for (const index of [0, 1, 2]) {
     await page.selectOption("#link", { index });
     await page.check("#cut");
     await count(".link.cut", 3 * (index + 1));
   }
+  await button("Play").click();
   await page.getByText("No majority: too few").nth(2).waitFor();
   await page.uncheck("#cut");
   await writesGoOn();
@@ -134,7 +179,7 @@ async function main(emptyPage) {
   page = emptyPage;
   await page.goto(address);
   await page.selectOption("#slowdown", "1");
-  for (const scene of [leaderDies, linkIsFull, messagesAreLost, writeIsLost, faultsByClicks, leaderIsCutOff]) await scene();
+  for (const scene of [leaderDies, linkIsFull, leaderIsCutOff, partialPartition, writeIsLost, faultsByClicks, majorityIsLost]) await scene();
   assert.ok(await page.isHidden("#problem"), await page.textContent("#problem"));
 }
 

@@ -6,6 +6,8 @@ mod csv;
 mod faults;
 mod keys;
 mod leader_time;
+#[cfg(target_os = "linux")]
+pub(crate) mod networks;
 mod parts;
 mod plan;
 mod report;
@@ -35,6 +37,10 @@ use crate::workspace::{self, DataDir, Origin};
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
     let usual = workspace::root().join("target/compare");
     let out = args.out.as_ref().unwrap_or(&usual);
+    #[cfg(target_os = "linux")]
+    if let Some(conditions) = &args.networks {
+        return networks::run(args, conditions, out).await.map(|()| true);
+    }
     if args.redraw {
         return conclude(&Results::load(out)?, out, console);
     }

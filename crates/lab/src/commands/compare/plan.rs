@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use clap::ValueEnum;
 use quorate_core::{Durability, Policy};
 use quorate_load::raw::LIMITS_TAKE;
+use quorate_netsim::Condition;
 
 use super::contender::usual_policies;
 use super::faults::{FAULTS, Script};
@@ -35,7 +36,7 @@ pub(crate) struct Args {
     /// Policy to compare: `protocol/mode/write_ack/read_level/durability`, where parts at the end may be left out. Can be repeated
     /// [default: raft, paxos and primary-backup, each with push, pull and mixed].
     #[arg(long = "policy")]
-    policies: Vec<Policy>,
+    pub(super) policies: Vec<Policy>,
     /// Take about ten minutes: short measurements, two rounds.
     #[arg(long)]
     quick: bool,
@@ -44,7 +45,7 @@ pub(crate) struct Args {
     seconds: Option<u64>,
     /// Number of rounds; in each, every server is measured once [default: 5; quick: 2].
     #[arg(long)]
-    rounds: Option<u32>,
+    pub(super) rounds: Option<u32>,
     /// Numbers of clients that each wait for an answer, a list [default: 1,4,16,64,256; quick: 1,16,64,256].
     #[arg(long, value_delimiter = ',')]
     clients: Vec<usize>,
@@ -93,6 +94,21 @@ pub(crate) struct Args {
     /// Measure nothing, and draw the page again from the results in --out.
     #[arg(long)]
     pub(crate) redraw: bool,
+    /// Instead, measure real servers under these conditions of `cargo xtask networks`, a list, with
+    /// rates, delays and losses below TCP. Needs `ip` and `tc`. Takes --policy, --rounds (3 by
+    /// default), --server and --out [default: those of the manual, in about 25 minutes].
+    #[arg(
+        long,
+        value_name = "CONDITION",
+        num_args = 0..,
+        value_delimiter = ',',
+        value_parser = Condition::named,
+        conflicts_with_all = [
+            "quick", "seconds", "clients", "share", "rate", "payload", "members", "fault",
+            "fault_rate", "peers", "parts", "keys", "etcd", "redis", "seed", "redraw",
+        ],
+    )]
+    pub(crate) networks: Option<Vec<Condition>>,
 }
 
 /// Other server.

@@ -114,6 +114,7 @@ impl Args {
             self.fault = match failure {
                 None => vec![Fault::Kill, Fault::Pause],
                 Some(Failure::Leader | Failure::Follower) => vec![Fault::Kill],
+                Some(Failure::CutOff) => vec![Fault::Partition],
                 Some(Failure::Partition) => vec![Fault::PartialPartition],
             };
             let last = (failure == Some(Failure::Follower)).then_some(self.nodes);
