@@ -158,10 +158,12 @@ pub(super) fn views_of<'a>(
     })
 }
 
-/// Returns `true` if each of those hosts names one of these `reasons` for a goal that a log misses.
+/// Returns `true` if there are such hosts, and each names one of these `reasons` for a goal that a log misses.
 pub(super) fn view_says(world: &World<'_>, copy: CopyId, reasons: &[&str]) -> bool {
-    views_of(world, copy).all(|(_, health)| {
-        let mut unmet = health.unmet.iter();
-        unmet.any(|unmet| reasons.iter().any(|reason| unmet.why.contains(reason)))
-    })
+    let mut views = views_of(world, copy).peekable();
+    views.peek().is_some()
+        && views.all(|(_, health)| {
+            let mut unmet = health.unmet.iter();
+            unmet.any(|unmet| reasons.iter().any(|reason| unmet.why.contains(reason)))
+        })
 }
