@@ -2,6 +2,14 @@
 //!
 //! After a start, the catalog may be older than the logs. That is only good for opening those that
 //! are there. All else waits until a quorum has confirmed it.
+//!
+//! A log has one history. It takes no write before the catalog has the id of that history, and from
+//! then on an empty copy joins and never founds. Two kinds of copy must never serve, and are set
+//! aside: a copy of another history, and an outdated copy of a former sole voter.
+//!
+//! Suppose that a log has one copy, on host 1, and a move has made host 2 a full voter. Host 2 may
+//! have accepted writes since, but an outdated disk of host 1 would lead alone and ask nobody. So a
+//! sole voter that restarts during a move waits for the report of the new host.
 
 use std::sync::Arc;
 use std::time::Duration;

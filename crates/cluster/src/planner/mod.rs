@@ -11,6 +11,9 @@
 //! | `restores.rs` | when a restored log serves, or is given up |
 //! | `upgrade.rs` | when the catalog or a kind of machine gets its next version |
 //! | `forecast.rs` | the same choices, for an order that has to name them at once |
+//!
+//! No move lowers the live copies of a log below the wanted number, and none is ordered for a log
+//! without a quorum.
 
 mod balance;
 mod choice;
