@@ -92,6 +92,9 @@ pub struct LogState {
     /// `true` if the last snapshot that it has fetched did not fit on the disk.
     #[doc(hidden)]
     pub lacks_room_to_fetch: bool,
+    /// Host for which it slows the writes down, if it leads.
+    #[doc(hidden)]
+    pub slows_writes_for: Option<NodeId>,
 }
 
 impl LogState {
@@ -114,6 +117,7 @@ impl LogState {
             snapshot_failure: None,
             state_failure: None,
             lacks_room_to_fetch: false,
+            slows_writes_for: None,
         }
     }
 

@@ -145,6 +145,8 @@ pub use replica::{
     TransferCooldown, TransferProgress, TransferReason, UnknownReadLevel,
 };
 pub use replica::{DiskSpace, SnapshotFetch};
+#[doc(hidden)]
+pub use replica::{EntryPage, EntryStamp, EntryTask, MissingEntries, StoredCommands};
 pub use report::{LeadershipError, Report};
 pub use rng::Rng;
 pub use search::partition_from_end;

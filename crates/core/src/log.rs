@@ -146,6 +146,17 @@ pub trait ReplicatedLog: Sized {
         let _ = (snapshot, configured);
     }
 
+    /// Keeps the offer of a snapshot that [`Output::Fetch`] has named, whatever is offered later,
+    /// until the next call.
+    ///
+    /// [`Input::Fetched`] then installs any snapshot that ends with the same entry. So a member can
+    /// finish a long fetch, and can get only the entries that it lacks. The default returns `false`:
+    /// such a log gets whole snapshots, and a new offer ends a fetch.
+    fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool {
+        let _ = snapshot;
+        false
+    }
+
     /// Processes one input and appends the outputs to `out`.
     ///
     /// `now` never goes back. Several inputs may share one `now`.

@@ -180,6 +180,17 @@ pub trait StateMachine: Sized + Send + 'static {
     /// this one replaces when a snapshot is loaded or the state is rebuilt. The default does nothing.
     fn on_replace(&mut self, _former: &mut Self) {}
 
+    /// Frees the data of this machine, because a snapshot is about to replace it. Returns `true` if
+    /// it has done so.
+    ///
+    /// The default returns `false`, so a member has two states in memory while it loads one. After
+    /// `true`, the member applies no command, and gives no read, digest or snapshot, until it calls
+    /// [`Self::on_replace`]. Keep what that needs, and what checks commands and tells versions. A log
+    /// with the durability `memory` never calls this.
+    fn release_state(&mut self) -> bool {
+        false
+    }
+
     /// Returns the part of the machine that saves its state, if the state lives on disk. The default keeps it in memory.
     fn disk_state(&mut self) -> Option<&mut dyn DiskState<Self>> {
         None

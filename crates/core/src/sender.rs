@@ -69,10 +69,13 @@ pub struct SenderInfo {
     pub follows: Option<Epoch>,
     /// `true` if its log is quiet, and its next heartbeat may be 700 ms late. Sent with heartbeats.
     pub rests: bool,
-    /// Bytes that its memory still has for data, if it has a limit. It is full at 0.
+    /// Bytes that its memory still has for data, if it has a limit and does not catch up. It is full at 0.
     pub memory_room: Option<u64>,
-    /// `true` if it leads, and the memory of a voter is full.
+    /// `true` if it leads, and the memory of a member is full.
     pub voter_memory_full: bool,
+    /// Bytes that it has received since a fetch was last complete, and the length of its present
+    /// fetch, while it fetches or loads a snapshot.
+    pub fetched: Option<(u64, u64)>,
 }
 
 const WALL: u8 = 1;
@@ -103,6 +106,7 @@ const COMMITS_EARLY: u8 = 32;
 const RESTS: u8 = 33;
 const MEMORY_ROOM: u8 = 34;
 const VOTER_MEMORY_FULL: u8 = 35;
+const FETCHED: [u8; 2] = [36, 37];
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -137,6 +141,8 @@ impl SenderInfo {
             (RESTS, self.rests.then_some(1)),
             (MEMORY_ROOM, self.memory_room),
             (VOTER_MEMORY_FULL, self.voter_memory_full.then_some(1)),
+            (FETCHED[0], self.fetched.map(|(received, _)| received)),
+            (FETCHED[1], self.fetched.map(|(_, length)| length)),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -160,7 +166,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; VOTER_MEMORY_FULL as usize + 1];
+        let mut facts = [None; FETCHED[1] as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -211,6 +217,7 @@ impl SenderInfo {
             rests: holds(RESTS),
             memory_room: fact(MEMORY_ROOM),
             voter_memory_full: holds(VOTER_MEMORY_FULL),
+            fetched: fact(FETCHED[0]).zip(fact(FETCHED[1])),
         })
     }
 }
@@ -260,6 +267,7 @@ mod tests {
             rests: true,
             memory_room: Some(0),
             voter_memory_full: true,
+            fetched: Some((5, 256)),
         }
     }
 
@@ -295,6 +303,7 @@ mod tests {
             &[30, 1, 4, 31, 0],
             &[32, 1, 1, 33, 1, 1],
             &[34, 0, 35, 1, 1],
+            &[36, 1, 5, 37, 2, 0, 1],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

@@ -19,3 +19,10 @@ pub struct SnapshotMeta {
     /// CRC-32C of the whole stream.
     pub checksum: u32,
 }
+
+impl SnapshotMeta {
+    /// Returns `true` if both end with the same entry, and so hold the same state.
+    pub fn ends_like(&self, other: &Self) -> bool {
+        self.position == other.position && self.epoch == other.epoch
+    }
+}

@@ -5,13 +5,19 @@
 //!
 //! A snapshot may [continue](SnapshotStore::write_after) another one, which is kept as long. Its description is that of both together,
 //! and other members get both as one.
+//!
+//! Such snapshots hold [entries](entries). The latest ones stay also after a complete snapshot has
+//! replaced them, for members that are behind and for feeds.
 
+mod entries;
 mod error;
 mod file;
 mod index;
 mod joined_checksum;
 mod write;
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
@@ -19,7 +25,8 @@ use quorate_core::{ClusterId, Epoch, Position, SnapshotMeta, joined_head};
 
 use crate::Disk;
 use file::SnapshotFile;
-use index::{Index, Kept, Link};
+use index::{Index, Kept};
+use write::Continued;
 
 pub use error::SnapshotError;
 pub use file::SnapshotChunks;
@@ -171,6 +178,9 @@ impl<D: Disk> SnapshotStore<D> {
                 Err(error) => found.reject(error)?,
             }
         }
+        // A complete snapshot loads faster than the entries that it has replaced.
+        let order = |kept: &Kept| (Reverse(kept.file.position), kept.after.is_some());
+        index.kept.sort_by_key(order);
         while let Some(newest) = index.kept.first() {
             let loaded = if index.is_whole(newest) {
                 let meta = index.whole(newest);
@@ -197,7 +207,13 @@ impl<D: Disk> SnapshotStore<D> {
         if found.newest.is_none() && !found.corrupt.is_empty() {
             return Err(SnapshotError::AllCorrupt(found.corrupt));
         }
-        self.lock().kept = index.usable();
+        let replaced = index
+            .kept
+            .first()
+            .map(|newest| index.replaced_entries(newest));
+        let mut own = self.lock();
+        own.kept = index.usable();
+        own.entries = replaced.unwrap_or_default();
         Ok(found)
     }
 
@@ -253,23 +269,8 @@ impl<D: Disk> SnapshotStore<D> {
         let Some(before) = before else {
             return self.write(position, epoch);
         };
-        let link = {
-            let mut index = self.lock();
-            let before = index.find(before).ok_or(SnapshotError::Gone(*before))?;
-            let link = before.link();
-            index.awaited.push(link);
-            link
-        };
-        let writer = SnapshotWriter::begin(self.clone(), (position, epoch), Some(link));
-        if writer.is_err() {
-            self.release(link);
-        }
-        writer
-    }
-
-    /// Allows the removal of a snapshot that an unfinished one continues.
-    fn release(&self, after: Link) {
-        self.lock().awaited.retain(|link| *link != after);
+        let before = Continued::new(self, before)?;
+        SnapshotWriter::begin(self.clone(), (position, epoch), Some(before))
     }
 
     /// Returns `newest` and the snapshots that it continues, oldest first. Together they hold its state.
@@ -302,7 +303,21 @@ impl<D: Disk> SnapshotStore<D> {
     /// # Errors
     /// As [`write`](Self::write).
     pub fn receive(&self, meta: SnapshotMeta) -> Result<SnapshotReceiver<D>, SnapshotError> {
-        SnapshotReceiver::begin(self.clone(), meta)
+        SnapshotReceiver::begin(self.clone(), meta, None)
+    }
+
+    /// Starts to receive a snapshot that holds only what follows `before`, as [`receive`](Self::receive) does.
+    ///
+    /// # Errors
+    /// As [`write_after`](Self::write_after).
+    #[doc(hidden)]
+    pub fn receive_after(
+        &self,
+        before: &SnapshotMeta,
+        meta: SnapshotMeta,
+    ) -> Result<SnapshotReceiver<D>, SnapshotError> {
+        let before = Continued::new(self, before)?;
+        SnapshotReceiver::begin(self.clone(), meta, Some(before))
     }
 
     /// Returns the chunks of a snapshot, without those of the one that it continues. Each is checked.
@@ -342,6 +357,9 @@ impl<D: Disk> SnapshotStore<D> {
         offset: u64,
         len: usize,
     ) -> Result<Bytes, SnapshotError> {
+        if let Some(chunk) = self.read_described(meta, offset, len) {
+            return chunk;
+        }
         let parts: Vec<_> = {
             let index = self.lock();
             let parts = index.parts(meta).into_iter();
@@ -388,9 +406,8 @@ impl<D: Disk> SnapshotStore<D> {
         new.meta = index.whole(&new);
         let meta = new.meta;
         index.kept.insert(0, new);
-        index
-            .kept
-            .sort_by_key(|kept| std::cmp::Reverse(kept.meta.position));
+        index.kept.sort_by_key(|kept| Reverse(kept.meta.position));
+        index.choose_entries();
         let Index {
             kept,
             held,
@@ -408,9 +425,17 @@ impl<D: Disk> SnapshotStore<D> {
             continued.extend(kept.after.filter(|_| stays));
             stays
         });
+        self.remove_unused(&index);
+        meta
+    }
+
+    /// Removes the files of all snapshots that are not in the index.
+    fn remove_unused(&self, index: &Index) {
+        let used = index.kept.iter().chain(&index.entries);
+        let used: BTreeSet<_> = used.map(|kept| &kept.name).collect();
         let names = self.disk.list().unwrap_or_default();
         for name in names.iter().filter(|name| is_snapshot(name)) {
-            if index.kept.iter().any(|kept| kept.name == *name) {
+            if used.contains(name) {
                 continue;
             }
             // A file that remains only wastes space. The next snapshot tries again.
@@ -418,7 +443,6 @@ impl<D: Disk> SnapshotStore<D> {
                 tracing::warn!(%error, name, "cannot remove an old snapshot; its space stays in use");
             }
         }
-        meta
     }
 
     /// Returns a temporary name that no other writer of this store uses.

@@ -11,6 +11,7 @@ mod crash;
 mod damage;
 mod descriptors;
 mod direct;
+mod entries;
 mod growth;
 mod inline_commit;
 mod inspect;

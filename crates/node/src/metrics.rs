@@ -204,6 +204,9 @@ impl<S: StateMachine> Node<S> {
         let left = fetch.map_or(0, |fetch| fetch.snapshot.bytes - fetch.stored);
         let help = "Bytes that are missing of the snapshot that this member fetches";
         text.one("snapshot_fetch_left_bytes", "gauge", help, left);
+        let help = "1 if this leader slows the writes down, so that a member can catch up";
+        let is_slowed = u8::from(self.slows_writes_for().is_some());
+        text.one("writes_slowed", "gauge", help, is_slowed);
         let check = self.file_check();
         let help = "Files that were damaged at the last check, until the member has replaced them";
         text.one("files_damaged", "gauge", help, check.damaged.len());

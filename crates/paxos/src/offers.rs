@@ -12,6 +12,8 @@ pub(crate) struct Snapshots {
     pub(crate) newest: Option<Offer>,
     /// Offers worth fetching, the newest last. At most [`Self::OFFERS_MAX`].
     pub(crate) offered: Vec<Offer>,
+    /// The offer that is being fetched, which later ones do not displace.
+    kept: Option<Offer>,
     /// This member has just been restored. Slots that its journal knows to be chosen must still be delivered.
     pub(crate) restored: bool,
     /// The journal does not know yet that the snapshot reaches further than its records.
@@ -30,6 +32,7 @@ impl Snapshots {
         Self {
             newest,
             offered: Vec::new(),
+            kept: None,
             restored: true,
             unwritten,
             reported: false,
@@ -50,6 +53,24 @@ impl Snapshots {
             self.offered.remove(0);
         }
         self.offered.push(offer);
+    }
+
+    /// Keeps the offer of this snapshot. Returns `false` if it is not remembered.
+    pub(crate) fn keep(&mut self, snapshot: SnapshotMeta) -> bool {
+        let mut offers = self.offered.iter().chain(&self.kept);
+        self.kept = offers.find(|offer| offer.meta == snapshot).cloned();
+        self.kept.is_some()
+    }
+
+    /// Removes the offer that this snapshot fulfils, and returns it with `snapshot` in its place.
+    pub(crate) fn take_offer(&mut self, snapshot: SnapshotMeta) -> Option<Offer> {
+        let kept = self.kept.take_if(|offer| offer.meta.ends_like(&snapshot));
+        let index = self.offered.iter().position(|offer| offer.meta == snapshot);
+        let offer = index.map(|index| self.offered.remove(index)).or(kept)?;
+        Some(Offer {
+            meta: snapshot,
+            ..offer
+        })
     }
 
     /// Returns `meta` as an offer, if it can replace the last one: it reaches as far and includes the same configuration.

@@ -15,7 +15,7 @@ use quorate_core::parts::DiskCursor;
 use quorate_core::{
     Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, Mark, NodeId,
     Outbox, Output, Participation, PeerStatus, PersistedState, Position, Ranges, Rejection,
-    ReplicatedLog, RestoreError, RoleKind, SenderInfo, Status,
+    ReplicatedLog, RestoreError, RoleKind, SenderInfo, SnapshotMeta, Status,
 };
 use smallvec::SmallVec;
 
@@ -398,6 +398,10 @@ impl ReplicatedLog for Paxos {
 
     fn too_far(&self) -> Option<Duration> {
         self.elector.too_far
+    }
+
+    fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool {
+        self.snapshots.keep(snapshot)
     }
 
     fn deadline(&self) -> Option<Instant> {

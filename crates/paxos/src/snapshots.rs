@@ -73,11 +73,9 @@ impl Paxos {
 
     /// Installs a durable snapshot, which replaces all slots up to its end. Later slots stay, because their votes may count.
     pub(crate) fn on_fetched(&mut self, now: Instant, snapshot: SnapshotMeta, out: &mut Out) {
-        let offered = &mut self.snapshots.offered;
-        let Some(index) = offered.iter().position(|offer| offer.meta == snapshot) else {
+        let Some(offer) = self.snapshots.take_offer(snapshot) else {
             return;
         };
-        let offer = offered.swap_remove(index);
         let leads = matches!(self.proposer, Proposer::Leading(_));
         // A leader has all chosen slots, or will have them soon.
         if leads || snapshot.position <= self.acceptor.slots.settled() {

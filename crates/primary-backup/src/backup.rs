@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use crate::member::{Out, PrimaryBackup};
 use crate::message::{Holding, Missing, behind_base, first, length, spans, without};
-use crate::role::{Backup, Offer, Role};
+use crate::role::{Backup, KeptOffer, Offer, Role};
 use crate::{Append, Message, Point, Record, Run};
 
 impl PrimaryBackup {
@@ -346,14 +346,30 @@ impl PrimaryBackup {
         }
     }
 
-    /// Returns the last offer by the primary of this very epoch, or the one that can replace it, if it is this snapshot.
+    /// Returns the offer by the primary of this very epoch that this snapshot fulfils: the last one, the
+    /// one that can replace it, or the one that is kept.
     fn offered(&self, snapshot: SnapshotMeta) -> Option<Offer> {
         let Role::Backup(backup) = &self.role else {
             return None;
         };
         let known = [backup.offered.as_ref(), backup.held.as_deref()];
         let mut known = known.into_iter().flatten();
-        known.find(|offer| offer.meta == snapshot).cloned()
+        let known = known.find(|offer| offer.meta == snapshot).cloned();
+        let kept = self.state.kept.as_deref();
+        let kept = kept.filter(|kept| kept.epoch == self.agreed.standing.epoch);
+        known.or_else(|| kept?.offer.fulfilled_by(snapshot))
+    }
+
+    /// Keeps the offer of this snapshot. Returns `false` if the present primary has not made it.
+    pub(crate) fn keep_offered(&mut self, snapshot: SnapshotMeta) -> bool {
+        let epoch = self.agreed.standing.epoch;
+        let offer = self.offered(snapshot);
+        let kept = offer.map(|offer| Box::new(KeptOffer { epoch, offer }));
+        if let Some(former) = core::mem::replace(&mut self.state.kept, kept) {
+            // Its last chunk may be on the way to the disk.
+            self.state.seek(&former.offer);
+        }
+        self.state.kept.is_some()
     }
 
     /// Handles a snapshot of another member that reaches at least as far as the primary's offer.

@@ -322,6 +322,10 @@ impl ReplicatedLog for PrimaryBackup {
         self.take_back_log(log, out)
     }
 
+    fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool {
+        self.keep_offered(snapshot)
+    }
+
     fn expect_snapshot(
         &mut self,
         meta: SnapshotMeta,

@@ -1,5 +1,7 @@
 //! Restores a member from its journal, and writes the records that allow old ones to be deleted.
 
+use alloc::boxed::Box;
+
 use quorate_core::parts::{
     ChainedLog, ConfigurationHistory, DiskCursor, MemberList, Replay, RoundTrips,
 };
@@ -12,7 +14,7 @@ use smallvec::SmallVec;
 
 use crate::epoch::{NOBODY, RESTORED, is_sane, is_unappointed};
 use crate::member::{Agreed, Out, PrimaryBackup};
-use crate::role::{Backup, Offer, Role};
+use crate::role::{Backup, KeptOffer, Offer, Role};
 use crate::{ConfigError, Configured, Point, PrimaryBackupConfig, Record, Run, Standing};
 
 impl PrimaryBackup {
@@ -296,6 +298,7 @@ pub(crate) struct State {
     pub(crate) unwritten: bool,
     /// The last few snapshots that this member began to fetch, under any primary.
     pub(crate) sought: SmallVec<[Offer; 1]>,
+    pub(crate) kept: Option<Box<KeptOffer>>,
     /// A snapshot that arrived when its primary was none any more. No snapshot that ends before it can be stored beside it.
     /// It may be used once the present primary shows that its log goes through there.
     pub(crate) spare: Option<Offer>,
@@ -323,11 +326,12 @@ impl State {
 
     /// Keeps a durable snapshot that the present primary has not offered.
     pub(crate) fn keep(&mut self, snapshot: SnapshotMeta) {
-        let is_it = |sought: &Offer| sought.meta == snapshot;
-        let Some(index) = self.sought.iter().position(is_it) else {
+        let kept = self.kept.as_deref().map(|kept| &kept.offer);
+        let mut offers = self.sought.iter().chain(kept);
+        let Some(sought) = offers.find_map(|offer| offer.fulfilled_by(snapshot)) else {
             return;
         };
-        let sought = self.sought.swap_remove(index);
+        self.sought.retain(|offer| offer.meta != snapshot);
         let kept = self.spare.as_ref().map(|spare| spare.meta.position);
         if kept.is_none_or(|kept| kept < snapshot.position) {
             (self.spare, self.hints_left) = (Some(sought), Self::HINTS);

@@ -46,7 +46,7 @@ pub(crate) struct Backup {
     pub(crate) verified: Position,
     /// The last position that was acknowledged to the primary.
     pub(crate) acknowledged: Position,
-    /// The snapshot that the primary offered last. Only this one, or `held`, may replace the state.
+    /// The snapshot that the primary offered last.
     pub(crate) offered: Option<Offer>,
     /// Snapshot of another member that can replace the offered one.
     pub(crate) held: Option<Box<Offer>>,
@@ -67,6 +67,24 @@ pub(crate) struct Offer {
     pub(crate) lost: bool,
     /// Last configuration in the snapshot.
     pub(crate) configured: Option<Configured>,
+}
+
+/// Offer that is being fetched, which later ones do not displace.
+#[derive(Clone, Debug)]
+pub(crate) struct KeptOffer {
+    /// Epoch of the primary that has made it.
+    pub(crate) epoch: Epoch,
+    pub(crate) offer: Offer,
+}
+
+impl Offer {
+    /// Returns this offer with `snapshot` in its place, if both end with the same entry.
+    pub(crate) fn fulfilled_by(&self, snapshot: SnapshotMeta) -> Option<Self> {
+        self.meta.ends_like(&snapshot).then(|| Self {
+            meta: snapshot,
+            ..self.clone()
+        })
+    }
 }
 
 /// A member's questions before it leads in an epoch of its own.

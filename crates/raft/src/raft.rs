@@ -321,6 +321,10 @@ impl ReplicatedLog for Raft {
         self.take_back_log(log, out)
     }
 
+    fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool {
+        self.snapshots.keep(snapshot)
+    }
+
     fn expect_snapshot(
         &mut self,
         snapshot: SnapshotMeta,

@@ -11,6 +11,8 @@ pub(crate) struct Snapshots {
     pub(crate) newest: Option<SnapshotMeta>,
     /// The last few that were offered and asked for, the newest at the end.
     offered: SmallVec<[Offered; 1]>,
+    /// The offer that is being fetched, which later ones do not displace.
+    kept: Option<Offered>,
     /// `true` if the journal does not know yet that the log begins after the newest snapshot.
     pub(crate) unwritten: bool,
 }
@@ -31,6 +33,7 @@ impl Snapshots {
         Self {
             newest,
             offered: SmallVec::new(),
+            kept: None,
             unwritten,
         }
     }
@@ -71,12 +74,23 @@ impl Snapshots {
         serves
     }
 
-    /// Returns the offer of this snapshot, if it is remembered, and forgets all offers then.
+    /// Keeps the offer of this snapshot. Returns `false` if it is not remembered.
+    pub(crate) fn keep(&mut self, snapshot: SnapshotMeta) -> bool {
+        let mut offers = self.offered.iter().chain(&self.kept);
+        self.kept = offers.find(|offer| offer.snapshot == snapshot).cloned();
+        self.kept.is_some()
+    }
+
+    /// Returns the offer that this snapshot fulfils, if it is remembered, and forgets all offers then.
     pub(crate) fn take_offer(&mut self, snapshot: &SnapshotMeta) -> Option<Offered> {
-        let is_it = |one: &Offered| one.snapshot == *snapshot;
-        let index = self.offered.iter().position(is_it)?;
-        let offered = self.offered.swap_remove(index);
+        let offered = self.offered.iter().find(|one| one.snapshot == *snapshot);
+        let kept = self
+            .kept
+            .as_ref()
+            .filter(|one| one.snapshot.ends_like(snapshot));
+        let offer = offered.or(kept)?.clone();
         self.offered.clear();
-        Some(offered)
+        self.kept = None;
+        Some(offer)
     }
 }

@@ -203,6 +203,17 @@ impl SimDisk {
         }
     }
 
+    /// Runs reads that are no calls of the member: no planned fault strikes or counts them.
+    pub(crate) fn without_faults<R>(&self, read: impl FnOnce() -> R) -> R {
+        let planned = std::mem::take(&mut self.state.borrow_mut().planned);
+        let calls = self.state.borrow().calls;
+        let result = read();
+        let mut state = self.state.borrow_mut();
+        state.planned = planned;
+        state.calls = calls;
+        result
+    }
+
     /// Gives the files of a log on this disk the type of a whole one, so that the code of a member is compiled once.
     #[allow(dead_code, reason = "unused without the protocols")]
     pub(crate) fn showing(&self, view: LogDisk<Self>) -> Self {

@@ -42,6 +42,10 @@ pub(crate) struct AnyMachine {
     applied: RefCell<Vec<AppliedCommand>>,
     damage: Cell<Option<Damage>>,
     has_rejected: Cell<bool>,
+    /// Bytes that each snapshot has beside the state, so that this counts as large.
+    padding: usize,
+    /// `true` once the state counts as freed. The checks can still see it.
+    is_released: bool,
 }
 
 pub(crate) struct AppliedCommand {
@@ -79,7 +83,18 @@ impl AnyMachine {
             applied: RefCell::default(),
             damage: Cell::default(),
             has_rejected: Cell::default(),
+            padding: 0,
+            is_released: false,
         }
+    }
+
+    pub(crate) fn padded(self, padding: usize) -> Self {
+        Self { padding, ..self }
+    }
+
+    /// Fails the run if the state is freed.
+    pub(crate) fn assert_present(&self) {
+        assert!(!self.is_released, "a released state is not used");
     }
 
     pub(crate) fn downcast<S: StateMachine>(&self) -> &S {
@@ -172,6 +187,7 @@ macro_rules! machine {
             })*
 
             fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply {
+                self.assert_present();
                 self.applied.get_mut().push(AppliedCommand {
                     position: at.position,
                     fingerprint: fingerprint(0, command),
@@ -197,17 +213,25 @@ macro_rules! machine {
             }
 
             fn snapshot(&self) -> AnySnapshot {
+                self.assert_present();
+                let mut head = vec![0; 1 + self.padding];
+                head[0] = u8::from(self.is_lost());
                 AnySnapshot {
-                    is_wrong: Some(self.is_lost()),
+                    head: Some(head.into()),
                     source: self.machine.snapshot(),
                 }
             }
 
             fn restore(chunks: Chunks<'_>) -> Result<Self, MalformedSnapshot> {
-                let is_wrong = chunks.next().is_some_and(|first| first[..] == [1]);
+                let head = chunks.next().ok_or(MalformedSnapshot("it is empty"))?;
                 let this = Self::of((constructors().restore)(chunks)?);
-                this.damage.set(is_wrong.then_some(Damage::Lasting));
-                Ok(this)
+                this.damage.set((head[0] == 1).then_some(Damage::Lasting));
+                Ok(this.padded(head.len() - 1))
+            }
+
+            fn release_state(&mut self) -> bool {
+                self.is_released = true;
+                true
             }
 
             fn digest(&self) -> u64 {
@@ -228,9 +252,9 @@ machine! {
     fn wakeup(&self) -> Option<Timestamp>;
 }
 
-/// Snapshot of a machine, behind one byte that is 1 if its state is wrong.
+/// Snapshot of a machine, behind one byte that is 1 if its state is wrong, and its padding.
 pub(crate) struct AnySnapshot {
-    is_wrong: Option<bool>,
+    head: Option<Bytes>,
     source: Box<dyn SnapshotSource>,
 }
 
@@ -240,9 +264,9 @@ impl SnapshotSource for AnySnapshot {
     }
 
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
-        let first = self.is_wrong.take();
-        let first = first.map(|is_wrong| vec![u8::from(is_wrong)].into());
-        first.or_else(|| self.source.next_chunk(bytes_max))
+        self.head
+            .take()
+            .or_else(|| self.source.next_chunk(bytes_max))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Plan of a run. It contains everything that is drawn from the seed, except for the random numbers of the network.
 
 mod bandwidth;
+mod catching_up;
 mod changes;
 mod clocks;
 mod cluster;

@@ -45,6 +45,7 @@ use std::time::Duration;
 use quorate_core::{NodeId, RequestError, Rng};
 use quorate_host::engine::SnapshotTask;
 
+use self::checks::LargeState;
 use self::cluster::KeeperEvent;
 pub(crate) use self::cluster::Managed;
 use self::connections::{Connection, Packet};
@@ -143,6 +144,7 @@ pub(crate) struct World<'a> {
     /// `true` if an operator has left the cluster without a quorum of intact disks, by a request
     /// that was based on an old configuration. The cluster may then stop forever.
     is_stranded: bool,
+    large_state: Option<LargeState>,
     /// Digest of the final state machine.
     state: Option<u64>,
     /// Last number that a process or a run of a log has got.
@@ -296,6 +298,7 @@ impl<'a> World<'a> {
             phase: Phase::Faults,
             moved: Moment::START,
             is_stranded: false,
+            large_state: LargeState::of(extra),
             state: None,
             runs: 0,
             events: 0,

@@ -9,6 +9,7 @@ macro_rules! each_log {
     };
 }
 
+mod catching_up;
 mod cluster;
 mod conformance;
 mod determinism;

@@ -204,6 +204,7 @@ impl Keeper {
             committed: tracker.commit_index(state).map(CommitIndex),
             is_blocked: waited >= STALL,
             version: state.version,
+            slows_writes_for: state.slows_writes_for,
         })
     }
 

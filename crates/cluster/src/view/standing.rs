@@ -94,7 +94,15 @@ impl View<'_> {
             return Stall::CutOff(leader).explain(host);
         }
         let closed = CopyReport::default();
-        report.copies.get(&copy).unwrap_or(&closed).explain(host)
+        let why = report.copies.get(&copy).unwrap_or(&closed).explain(host);
+        let leader = self.leader(copy, log);
+        let lead = leader.and_then(|leader| self.heard.copy(leader, copy)?.lead());
+        if lead.is_some_and(|lead| lead.slows_writes_for == Some(host)) {
+            return format!(
+                "{why}. Writes are slowed down to half its speed until it has caught up"
+            );
+        }
+        why
     }
 }
 
@@ -118,6 +126,11 @@ impl CopyReport {
             (Condition::Held(why), _) => format!("is closed: {why}"),
             (_, Some(Pace::Stalled(stall))) => return stall.explain(host),
             (Condition::Closed, _) => "is being opened".to_owned(),
+            (Condition::Fetching { stored, size, .. }, _) => {
+                let percent = u128::from(*stored) * 100 / u128::from(*size).max(1);
+                let mebibytes = size.div_ceil(1 << 20);
+                format!("catches up: it has fetched {percent} % of {mebibytes} MiB")
+            }
             _ => "catches up".to_owned(),
         };
         format!("the copy on host {host} {state}")

@@ -10,7 +10,7 @@ macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
-            expect_snapshot, on_in_transit, stored_with);
+            expect_snapshot, keep_offer, on_in_transit, stored_with);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -42,6 +42,11 @@ macro_rules! forward_log {
             configured: Option<($crate::Position, $crate::Configuration)>,
         ) {
             $crate::ReplicatedLog::expect_snapshot(&mut self.$log, snapshot, configured);
+        }
+    };
+    (@keep_offer $log:tt) => {
+        fn keep_offer(&mut self, snapshot: $crate::SnapshotMeta) -> bool {
+            $crate::ReplicatedLog::keep_offer(&mut self.$log, snapshot)
         }
     };
     (@peers $log:tt) => {

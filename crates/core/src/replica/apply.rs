@@ -14,6 +14,9 @@ const PREFETCHED: u64 = 16;
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Applies committed entries, up to about `bytes_max` bytes of commands. Returns `true` if there are more.
     pub fn apply(&mut self, bytes_max: u64, out: &mut Effects<L, S>) -> bool {
+        if self.replay_entries(bytes_max, out) {
+            return true;
+        }
         self.requeue(bytes_max);
         let mut bytes = 0;
         while bytes < bytes_max && self.condition.may_apply() {
@@ -48,6 +51,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.backlog.bytes
     }
 
+    /// Returns how many bytes [`Self::apply`] has before it, also of a snapshot with entries.
+    #[doc(hidden)]
+    pub fn unapplied_bytes(&self) -> u64 {
+        self.backlog.bytes + self.replay_bytes()
+    }
+
     /// Returns the reason why the state machine cannot continue, or `None` if it can.
     ///
     /// With a reason, the driver must end the member once it has carried out the effects so far.
@@ -55,7 +64,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.condition.halted(|| self.state.machine.halted())
     }
 
-    fn apply_run(&mut self, run: &Committed, out: &mut Effects<L, S>) {
+    pub(super) fn apply_run(&mut self, run: &Committed, out: &mut Effects<L, S>) {
         assert_eq!(
             run.first,
             self.state.applied.next(),

@@ -1,4 +1,4 @@
-//! The feed of changes: applied commands, read from the log.
+//! The feed of changes: applied commands, read from the log or from the entries on disk.
 //!
 //! A reader asks for the commands from a log index on, so nothing is queued for it and it never
 //! holds up the member. The log also has entries that were not applied, such as commands that were
@@ -12,11 +12,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::Replica;
+use super::{EntryPage, Replica};
 use crate::parts::list_limit;
 use crate::{
-    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, StateMachine, Timestamp,
-    fields,
+    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, SnapshotMeta, StateMachine,
+    Timestamp, fields,
 };
 
 /// Log indexes of commands that had no effect. All members skip the same ones, but remember them
@@ -151,7 +151,43 @@ impl AppliedCommands {
     }
 }
 
+/// Applied commands that the log has dropped, and that the driver may find among the entries on disk.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct StoredCommands {
+    /// Log index of the first entry.
+    pub first: Position,
+    /// Snapshot that the entries lead to.
+    pub upto: SnapshotMeta,
+    skipped: Ranges,
+}
+
+impl StoredCommands {
+    /// Returns the applied commands in the page that begins at [`Self::first`].
+    pub fn in_page(self, page: EntryPage) -> AppliedCommands {
+        AppliedCommands {
+            next: page.last().next(),
+            time_before: page.before.time,
+            runs: page.runs,
+            skipped: self.skipped,
+        }
+    }
+}
+
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Returns where to read on after [`Self::applied_commands`] has returned `None`.
+    #[doc(hidden)]
+    pub fn stored_commands(&self, from: Position) -> Option<StoredCommands> {
+        let (skipped, first) = (&self.state.bookkeeping.skipped, from.max(Position(1)));
+        let upto = self.snapshots.newest()?;
+        let is_known = first > skipped.after && upto.position <= self.applied_for_reads();
+        (is_known && self.snapshots.shares_entries()).then(|| StoredCommands {
+            first,
+            upto,
+            skipped: skipped.ranges.clone(),
+        })
+    }
+
     /// Returns the applied commands in about `bytes_max` bytes of the log, from `from` on, or `None`
     /// if the log has dropped that index.
     ///

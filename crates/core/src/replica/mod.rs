@@ -47,7 +47,7 @@ mod timers;
 mod write;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::time::Duration;
@@ -59,7 +59,7 @@ pub use self::config::ReplicaConfig;
 pub(crate) use self::digest::mix;
 pub use self::event::{AutoPromotionProgress, Clock, Effect, Effects, Event};
 pub use self::failure::RequestError;
-pub use self::feed::AppliedCommands;
+pub use self::feed::{AppliedCommands, StoredCommands};
 use self::health::Healths;
 pub use self::health::{Health, HealthConfig, TransferCooldown, TransferProgress, TransferReason};
 use self::log_time::timekeeping::Timekeeping;
@@ -74,9 +74,12 @@ use self::read::rounds::Reads;
 use self::saves::Saves;
 #[doc(hidden)]
 pub use self::session::table::SessionLimits;
+pub use self::snapshot::entries::{EntryPage, EntryStamp};
 pub use self::snapshot::fetch_progress::SnapshotFetch;
 pub use self::snapshot::image::{Restored, SnapshotStream};
+use self::snapshot::install::Installing;
 pub use self::snapshot::joined::joined_head;
+pub use self::snapshot::missing::{EntryTask, MissingEntries};
 use self::snapshot::schedule::Snapshots;
 use self::snapshot::send_queue::Serving;
 pub use self::space::DiskSpace;
@@ -84,6 +87,7 @@ use self::state::{Backlog, Panics, State};
 use self::write::early_commit::EarlyCommits;
 use self::write::notices::Notices;
 use self::write::queue::Writes;
+use self::write::throttle::Throttle;
 use self::write::versions::Versions;
 use crate::{
     Configuration, Epoch, Input, Instant, LinkStatus, NodeId, Outbox, Output, Position, Rejection,
@@ -103,6 +107,9 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     writes: Writes,
     reads: Reads,
     snapshots: Snapshots,
+    installing: Installing,
+    entry_tasks: VecDeque<EntryTask>,
+    throttle: Throttle,
     promotions: Promotions,
     serving: Serving,
     health: Healths,
@@ -165,6 +172,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             writes: Writes::new(&config),
             reads: Reads::new(&config),
             snapshots: Snapshots::new(&config, stored, state.configured()),
+            installing: Installing::default(),
+            entry_tasks: VecDeque::new(),
+            throttle: Throttle::default(),
             promotions: Promotions::default(),
             serving: Serving::new(&config),
             health: Healths::new(config.health, config.life),
@@ -204,6 +214,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.reads
             .gather(clock.now, self.leading.status.leader.is_some());
         self.follow_distance();
+        self.follow_receivers(clock.now);
         self.release_waiting(clock, out);
         self.hand_over(clock, out);
         self.seek_readmission(clock, out);
@@ -266,15 +277,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                     fetch.on_stored(upto);
                 }
             }
-            Event::Fetched { snapshot } => {
-                self.snapshots.fetch = None;
-                self.step_log(now, Input::Fetched { snapshot }, out);
-            }
-            Event::FetchFailed { snapshot } => {
-                if self.fetch_of(snapshot).is_some() {
-                    self.snapshots.give_up();
-                }
-            }
+            Event::Fetched { snapshot } => self.on_fetched(now, snapshot, out),
+            Event::FetchFailed { snapshot } => self.on_fetch_failed(snapshot),
         }
     }
 
@@ -438,6 +442,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.promotions = Promotions::default();
             self.writes.intake.on_leadership();
             self.disks.on_leadership(status.last);
+            self.throttle = Throttle::default();
             self.leading.advance = None;
             self.comparison.on_leadership();
             // An appointed leader goes on from its own log. A later snapshot on its disk would keep it from storing its own.

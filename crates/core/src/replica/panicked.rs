@@ -67,9 +67,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn discard_state(&mut self, out: &mut Effects<L, S>) -> bool {
         self.fail_pending(out);
         self.backlog.clear();
+        // Fetched entries would continue a state that is wrong, or run the command that has panicked.
+        (self.snapshots.fetch).take_if(|fetch| !fetch.is_whole());
         if let Some(snapshot) = self.snapshots.newest() {
             self.condition.on_reload(snapshot);
-            out.push(Effect::Load { snapshot });
+            self.load(snapshot, out);
             return true;
         }
         self.restart_state()

@@ -45,7 +45,7 @@ pub enum ReplicaMessage<M> {
         /// Log index, or the reason for a rejection.
         answer: Result<Position, Rejection>,
     },
-    /// Asks for a chunk of a snapshot, or for entries that the sender has lost.
+    /// Asks for a chunk of a snapshot, for entries that the sender has lost, or for a description of those that it lacks.
     ChunkRequest {
         /// Snapshot. With a length of zero, it names the last of the lost entries.
         snapshot: SnapshotMeta,
@@ -75,8 +75,8 @@ pub enum ReplicaMessage<M> {
         /// Snapshot of the sender and the log index of the last configuration in it. `None` if it has no suitable one.
         held: Option<(SnapshotMeta, Position)>,
     },
-    /// Tells the leader that the sender fetches an equivalent snapshot from another member, so that the leader keeps the log
-    /// after its offer.
+    /// Tells the leader that the sender fetches a snapshot from another member, or loads one, so that the leader keeps the
+    /// entries that are written meanwhile.
     Hold {
         /// Snapshot that the leader offered.
         snapshot: SnapshotMeta,

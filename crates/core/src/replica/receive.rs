@@ -25,6 +25,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.on_version(from, &parcel, &info);
         self.on_digests(from, &info);
         self.on_disks(now, from, &info);
+        self.on_receiver(now, from, &info);
         if parcel.heartbeat_kind().is_some() {
             self.early_commits.on_heartbeat(from, &info);
         }
@@ -143,6 +144,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.describe_early_commit(to, parcel, &mut info);
         self.describe_state(&mut info);
         self.describe_disks(clock.now, &mut info);
+        self.describe_fetch(&mut info);
         self.log.describe(&mut info);
         info
     }

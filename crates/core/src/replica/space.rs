@@ -7,7 +7,8 @@
 //! a part of that file. Further ones wait. They are refused once a quorum needs a full disk.
 //!
 //! Memory needs no reserve, but a stricter rule. A member applies whatever is committed, also if the
-//! others were a quorum without it. So the leader refuses such commands once any voter is full.
+//! others were a quorum without it. So the leader refuses such commands once any member is full.
+//! A member that fetches or loads a snapshot needs memory for that, and does not count meanwhile.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -38,7 +39,7 @@ pub struct DiskSpace {
     pub is_exhausted: bool,
     /// `true` if this member has no [room in memory](Replica::set_memory_room).
     pub is_memory_full: bool,
-    /// `true` if the leader knows a voter without room in memory.
+    /// `true` if the leader knows a member without room in memory, with or without a vote.
     pub is_voter_memory_full: bool,
 }
 
@@ -106,7 +107,7 @@ struct Unwritten {
     start: Position,
 }
 
-/// Proposal that waits for the reserves, or behind one that does.
+/// Proposal that waits for the reserves or for the [throttle](super::write::throttle), or behind one that does.
 #[derive(Debug)]
 struct Waiting {
     proposal: Proposal,
@@ -148,8 +149,10 @@ impl Disks {
         };
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.front().map(|waiting| waiting.until)
+    /// Returns the time at which the first waiting proposal is refused, or its `turn` comes.
+    pub(super) fn deadline(&self, turn: Option<Instant>) -> Option<Instant> {
+        let until = self.waiting.front()?.until;
+        Some(turn.map_or(until, |turn| turn.min(until)))
     }
 }
 
@@ -169,8 +172,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Records how many bytes of data still fit into memory, and tells the other members. There is
     /// no limit by default.
     ///
-    /// At 0, commands that add data fail with [`RequestError::NO_MEMORY`]: on all members if this one
-    /// votes. Committed commands are still applied.
+    /// At 0, commands that add data fail with [`RequestError::NO_MEMORY`]: on all members, unless
+    /// this one fetches or loads a snapshot. Committed commands are still applied.
     pub const fn set_memory_room(&mut self, bytes: Option<u64>) {
         self.disks.memory_room = bytes;
     }
@@ -190,8 +193,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let has_space = |id| self.has_space(now, id);
             let is_quorum_full = self.is_any_full()
                 && (self.configuration().quorum()).is_ok_and(|quorum| !quorum.reached(has_space));
-            let is_full_voter = |(id, room)| room == 0 && self.configuration().votes(id);
-            (is_quorum_full, self.memory_room(now).any(is_full_voter))
+            let is_full_member = |(id, room)| room == 0 && self.configuration().contains(id);
+            (is_quorum_full, self.memory_room(now).any(is_full_member))
         } else {
             let leader = self.leading.status.leader.and_then(|id| told.get(&id));
             leader.map_or((false, false), |it| {
@@ -268,11 +271,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (exceeds || lags) && self.leads() && !self.disk_space(now).stops_all()
     }
 
-    /// Proposes or refuses a batch, or lets it wait until earlier ones are written.
+    /// Proposes or refuses a batch, or lets it wait until earlier ones are written and its turn has come.
     pub(super) fn offer(&mut self, clock: Clock, proposal: Proposal, out: &mut Effects<L, S>) {
         let (now, batch) = (clock.now, &proposal.batch);
         let is_first = self.disks.waiting.is_empty();
-        if is_first && !(self.exceeds_reserve(now, batch) && self.adds_data(batch)) {
+        let waits = self.throttle.holds_back(now)
+            || (self.exceeds_reserve(now, batch) && self.adds_data(batch));
+        if is_first && !waits {
             return self.decide(clock, &proposal, out);
         }
         if !is_first && self.disks.waiting_bytes + batch.bytes() > self.config.budget.commands {
@@ -301,7 +306,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
         }
         while let Some(first) = self.disks.waiting.front() {
-            let waits = first.adds_data && self.exceeds_reserve(now, &first.proposal.batch);
+            let waits = self.throttle.holds_back(now)
+                || (first.adds_data && self.exceeds_reserve(now, &first.proposal.batch));
             if waits && now < first.until {
                 return;
             }
@@ -322,7 +328,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     pub(super) fn describe_disks(&self, now: Instant, info: &mut SenderInfo) {
         info.disk_full = self.disks.is_full;
-        info.memory_room = self.disks.memory_room;
+        info.memory_room = self.disks.memory_room.filter(|_| !self.is_catching_up());
         if self.leads() {
             let space = self.disk_space(now);
             info.quorum_full = space.is_quorum_full;

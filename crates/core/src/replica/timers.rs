@@ -27,7 +27,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.version_deadline(),
             self.takeover_deadline(),
             self.health.deadline(),
-            self.disks.deadline(),
+            self.disks.deadline(self.throttle.deadline()),
         ];
         earliest(deadlines)
     }

@@ -155,6 +155,14 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     fn wakeup(&self) -> Option<Timestamp> {
         None
     }
+
+    /// Frees the data, because a snapshot is about to replace it. Returns `true` if it has done so.
+    ///
+    /// Clear the large collections here, and keep the version in force. With the default, a copy that
+    /// gets a whole snapshot has two states in memory while it loads that.
+    fn release_state(&mut self) -> bool {
+        false
+    }
 }
 
 impl<T: TypedStateMachine> StateMachine for T {
@@ -227,6 +235,10 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     fn wakeup(&self) -> Option<Timestamp> {
         TypedStateMachine::wakeup(self)
+    }
+
+    fn release_state(&mut self) -> bool {
+        TypedStateMachine::release_state(self)
     }
 
     fn snapshot(&self) -> Serialized<T> {

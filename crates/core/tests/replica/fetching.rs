@@ -155,7 +155,7 @@ fn a_snapshot_that_nobody_has_any_more_is_given_up_until_one_is_offered() {
 
 /// A snapshot was once deleted while a slow member was fetching it, so the transfer started again forever.
 #[test]
-fn what_another_member_fetches_stays_with_the_log_behind_it_until_it_is_there() {
+fn what_another_member_fetches_stays_on_disk_until_it_is_there_but_holds_no_log_back() {
     let mut bench = Bench::with(|config| config.snapshot_every_bytes = 1);
     bench.order(Order::Lead(1));
     let mut number = 0;
@@ -181,13 +181,13 @@ fn what_another_member_fetches_stays_with_the_log_behind_it_until_it_is_there() 
     };
     bench.receive(3, request);
     assert_eq!(next(&mut bench), (vec![snapshot(2)], 2));
-    assert_eq!(next(&mut bench), (vec![snapshot(2)], 2));
+    assert_eq!(next(&mut bench), (vec![snapshot(2)], 3));
     bench.after(30_000);
-    assert_eq!(next(&mut bench), (vec![snapshot(2)], 2));
+    assert_eq!(next(&mut bench), (vec![snapshot(2)], 4));
     bench.order(Order::Matched(2));
     assert_eq!(
         next(&mut bench),
-        (vec![snapshot(2)], 2),
+        (vec![snapshot(2)], 5),
         "it lacks the entries behind it"
     );
     bench.order(Order::Matched(6));
@@ -196,46 +196,7 @@ fn what_another_member_fetches_stays_with_the_log_behind_it_until_it_is_there() 
 }
 
 #[test]
-fn the_log_is_not_held_for_a_snapshot_that_is_not_here_any_more() {
-    let mut bench = Bench::with(|config| config.snapshot_every_bytes = 1);
-    bench.order(Order::Lead(1));
-    for number in 0..3 {
-        bench.order(Order::Commit(foreign(2, number, &[b"a"])));
-        let snapshot = snapshot(number + 1);
-        bench.event(Event::SnapshotStored { snapshot });
-    }
-    // The offer of the first snapshot arrived late, when it was deleted.
-    let (to, gone, offset) = (NodeId(3), snapshot(1), 0);
-    let request = ReplicaMessage::ChunkRequest {
-        snapshot: gone,
-        offset,
-        length: 10,
-    };
-    bench.receive(3, request);
-    bench.order(Order::Commit(foreign(2, 3, &[b"a"])));
-    let snapshot = snapshot(4);
-    bench.event(Event::SnapshotStored { snapshot });
-    let forgotten = |bench: &Bench| bench.replica.log().compacted().map(|at| at.0);
-    assert_eq!(
-        forgotten(&bench),
-        Some(1),
-        "nobody knows yet that it is gone"
-    );
-    bench.event(Event::ChunkRead {
-        to,
-        snapshot: gone,
-        offset,
-        data: None,
-    });
-    assert_eq!(
-        forgotten(&bench),
-        Some(3),
-        "else the log would offer it again for ever"
-    );
-}
-
-#[test]
-fn another_member_sends_what_serves_as_well_and_the_leader_keeps_the_log_behind_its_offer() {
+fn another_member_sends_what_serves_as_well_and_the_leader_is_told_to_keep_its_entries() {
     let mut bench = seeking();
     let sought = bench.seen();
     let seek = |to| format!("Send to {to}: Seek {{ sought: Position(9) }}");
@@ -339,29 +300,6 @@ fn a_member_names_the_snapshot_it_holds_unless_it_has_enough_receivers_or_doubts
     );
     assert_eq!(answer(&mut bench, 3, 1), None, "4 is being served");
     assert_eq!(answer(&mut bench, 4, 1), Some((snapshot, Position::ZERO)));
-}
-
-#[test]
-fn the_log_stays_behind_an_offer_as_long_as_a_member_fetches_elsewhere_what_stands_for_it() {
-    let mut bench = Bench::with(|config| {
-        config.snapshot_every_bytes = 1;
-        config.snapshot_receivers_max = 0;
-    });
-    bench.order(Order::Lead(1));
-    let mut number = 0;
-    let mut next = |bench: &mut Bench| {
-        bench.order(Order::Commit(foreign(2, number, &[b"a"])));
-        number += 1;
-        let snapshot = snapshot(number);
-        bench.event(Event::SnapshotStored { snapshot });
-        bench.replica.log().compacted().unwrap_or_default().0
-    };
-    assert_eq!([next(&mut bench), next(&mut bench)], [0, 1]);
-    let snapshot = snapshot(2);
-    bench.receive(3, ReplicaMessage::Hold { snapshot });
-    assert_eq!([next(&mut bench), next(&mut bench)], [2, 2]);
-    bench.order(Order::Matched(4));
-    assert_eq!(next(&mut bench), 4);
 }
 
 #[test]

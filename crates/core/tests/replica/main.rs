@@ -1,6 +1,7 @@
 //! Tests of the replica with a scripted log: its guarantees to clients hold whatever the log does.
 #![allow(clippy::unwrap_used, reason = "a test may stop at the first surprise")]
 
+mod catching_up;
 mod comparison;
 mod crowd;
 mod early_commit;
@@ -20,6 +21,7 @@ mod scroll;
 mod sessions;
 mod space;
 mod support;
+mod throttle;
 mod versions;
 mod wishes;
 

@@ -91,6 +91,11 @@ impl StateMachine for Scroll {
         self.note.is_some().then_some(self)
     }
 
+    fn release_state(&mut self) -> bool {
+        self.lines.clear();
+        true
+    }
+
     fn adds_data(&self, command: &[u8]) -> bool {
         command.starts_with(b"+")
     }

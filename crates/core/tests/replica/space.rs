@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Batch, Epoch, NodeId, Rejection, ReplicaMessage, SenderInfo};
+use quorate_core::{Batch, Configuration, Epoch, NodeId, Rejection, ReplicaMessage, SenderInfo};
 
 use crate::order::Order;
 use crate::support::{Bench, foreign};
@@ -116,7 +116,7 @@ fn report_memory(bench: &mut Bench, from: u64, room: u64) {
 fn one_voter_with_full_memory_stops_writes_but_not_deletes_until_it_has_room() {
     let mut bench = leader(&[1, 2, 3]);
     report_memory(&mut bench, 4, 0);
-    assert_eq!(bench.submit(1, b"+").handed().len(), 1, "4 has no vote");
+    assert_eq!(bench.submit(1, b"+").handed().len(), 1, "4 is no member");
     report_memory(&mut bench, 3, 0);
     assert_eq!(
         bench.submit(2, b"+").seen(),
@@ -135,6 +135,19 @@ fn one_voter_with_full_memory_stops_writes_but_not_deletes_until_it_has_room() {
     assert_eq!(bench.submit(3, b"delete").handed().len(), 1);
     report_memory(&mut bench, 3, 1);
     assert_eq!(bench.submit(4, b"+").handed().len(), 1);
+}
+
+#[test]
+fn a_member_without_a_vote_stops_writes_as_a_voter_does() {
+    let mut bench = leader(&[1, 2, 3]);
+    let voters = [1, 2, 3].map(NodeId);
+    bench.order(Order::Members(Configuration::founding(
+        &voters,
+        &[NodeId(4)],
+    )));
+    report_memory(&mut bench, 4, 0);
+    let refused = bench.submit(1, b"+").seen();
+    assert_eq!(refused, [format!("Fail 1: {NO_MEMORY}")]);
 }
 
 #[test]

@@ -7,8 +7,8 @@ use quorate_core::{
     Batch, BatchBuilder, ByteBudget, Clock, CommandId, Committed, Configuration, Effect, Effects,
     Epoch, Event, Input, Instant, Life, Mark, NodeId, Outbox, Output, PeerStatus, PersistedState,
     Position, ReadLevel, ReadOptions, Record, Rejection, Replica, ReplicaConfig, ReplicaMessage,
-    ReplicatedLog, Report, RestoreError, Restored, RoleKind, Serial, SessionCall, Status,
-    SurvivingLog, Ticket, Timestamp, VisitBatches,
+    ReplicatedLog, Report, RestoreError, Restored, RoleKind, Serial, SessionCall, SnapshotMeta,
+    Status, SurvivingLog, Ticket, Timestamp, VisitBatches,
 };
 use serde::{Deserialize, Serialize};
 
@@ -319,6 +319,10 @@ impl ReplicatedLog for Scripted {
 
     fn take_back(&mut self, _: Instant, log: SurvivingLog, _: &mut Outbox<Self>) -> bool {
         self.taken_back = Some(log);
+        true
+    }
+
+    fn keep_offer(&mut self, _: SnapshotMeta) -> bool {
         true
     }
 

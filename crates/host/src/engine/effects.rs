@@ -1,8 +1,8 @@
 //! Execution of effects: records, messages, snapshot tasks and answers.
 
 use quorate_core::{
-    Clock, Effect, Event, NodeId, ReplicaMessage, ReplicatedLog, RequestError, SenderInfo,
-    StateMachine, VisitBatches, encode, encode_with_info,
+    Clock, Effect, EntryTask, Event, NodeId, ReplicaMessage, ReplicatedLog, RequestError,
+    SenderInfo, StateMachine, VisitBatches, encode, encode_with_info,
 };
 
 use super::sharing::FILLER;
@@ -21,6 +21,13 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         for effect in effects.drain(..) {
             driver.observe_effect(&effect, &self.replica);
             self.perform(clock, effect, driver);
+        }
+        while let Some(task) = self.replica.next_entry_task() {
+            let is_queued = driver.queue_snapshot_task(SnapshotTask::Entries(task));
+            // Another member asks again, but this one cannot go on without its entries.
+            if let (false, EntryTask::Read { first, upto }) = (is_queued, task) {
+                (self.replica).on_entries_read(first, upto, None, &mut self.effects);
+            }
         }
         // A refused snapshot task is an event. The next call performs its effects.
         std::mem::swap(&mut self.effects, &mut effects);
@@ -106,14 +113,20 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         effect: Effect<L, S>,
         driver: &mut impl Driver<L, S>,
     ) {
-        let task = SnapshotTask::of(effect);
+        let task = match SnapshotTask::of(effect) {
+            SnapshotTask::Receive { snapshot } => match self.replica.continued_by(snapshot) {
+                Some(base) => SnapshotTask::ReceiveEntries { snapshot, base },
+                None => SnapshotTask::Receive { snapshot },
+            },
+            task => task,
+        };
         let refusal = match &task {
             SnapshotTask::Take { .. } => Some(Event::SnapshotFailed),
-            &(SnapshotTask::Receive { snapshot } | SnapshotTask::Write { snapshot, .. }) => {
-                Some(Event::FetchFailed { snapshot })
-            }
+            &(SnapshotTask::Receive { snapshot }
+            | SnapshotTask::ReceiveEntries { snapshot, .. }
+            | SnapshotTask::Write { snapshot, .. }) => Some(Event::FetchFailed { snapshot }),
             // The other member asks again.
-            SnapshotTask::Read { .. } | SnapshotTask::Load { .. } => None,
+            _ => None,
         };
         let is_load = matches!(task, SnapshotTask::Load { .. });
         if driver.queue_snapshot_task(task) {

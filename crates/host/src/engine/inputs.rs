@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Clock, Event, Mark, NodeId, ReadOptions, ReplicaMessage, ReplicatedLog,
-    ReplicationMode, Restored, SenderInfo, SessionCall, SessionId, SnapshotMeta, StateMachine,
-    Ticket,
+    Change, Clock, EntryPage, Event, Mark, MissingEntries, NodeId, Position, ReadOptions,
+    ReplicaMessage, ReplicatedLog, ReplicationMode, Restored, SenderInfo, SessionCall, SessionId,
+    SnapshotMeta, StateMachine, Ticket,
 };
 
-use super::{Driver, Engine, Update};
+use super::{Driver, Engine, SnapshotTask, Update};
 
 /// Sender of a message, the message, and the facts that came with it.
 pub type Arrival<M> = (NodeId, (ReplicaMessage<M>, SenderInfo));
@@ -89,7 +89,8 @@ pub enum Notice<S> {
         /// Length of the part, in bytes.
         upto: u64,
     },
-    /// The snapshot being fetched is complete, verified and durable.
+    /// The snapshot being fetched is complete, verified and durable. If it holds only entries, this
+    /// describes it together with the snapshots that it continues.
     Fetched(SnapshotMeta),
     /// The snapshot being fetched could not be stored.
     FetchFailed(SnapshotMeta),
@@ -103,6 +104,26 @@ pub enum Notice<S> {
     Founded,
     /// The snapshot being fetched does not fit on the disk.
     NoRoomToFetch(SnapshotMeta),
+    /// The entries that another member lacks were looked up.
+    #[doc(hidden)]
+    EntriesDescribed {
+        /// That member.
+        to: NodeId,
+        /// Snapshot with the last of them.
+        upto: SnapshotMeta,
+        /// Their description. `None` if one is not on disk.
+        found: Option<MissingEntries>,
+    },
+    /// Entries that lead to an installed snapshot were read.
+    #[doc(hidden)]
+    EntriesRead {
+        /// Log index of the first.
+        first: Position,
+        /// That snapshot.
+        upto: SnapshotMeta,
+        /// The entries. `None` if one is not on disk.
+        page: Option<EntryPage>,
+    },
 }
 
 /// Request of a client or an operator. The driver chooses the ticket, which the answer repeats.
@@ -195,7 +216,13 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
 
     fn on_notice(&mut self, clock: Clock, notice: Notice<S>, driver: &mut impl Driver<L, S>) {
         let event = match notice {
-            Notice::SnapshotStored(snapshot) => Event::SnapshotStored { snapshot },
+            Notice::SnapshotStored(snapshot) => {
+                if self.space.is_full {
+                    // The space of deleted data has to come back.
+                    driver.queue_snapshot_task(SnapshotTask::ForgetEntries);
+                }
+                Event::SnapshotStored { snapshot }
+            }
             Notice::SnapshotFailed | Notice::Undecodable => {
                 let is_undecodable = matches!(notice, Notice::Undecodable);
                 self.space
@@ -217,12 +244,23 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             },
             Notice::Received { snapshot, upto } => Event::Received { snapshot, upto },
             Notice::Fetched(snapshot) => Event::Fetched { snapshot },
-            Notice::FetchFailed(snapshot) => Event::FetchFailed { snapshot },
+            Notice::FetchFailed(snapshot) => {
+                self.replica.on_fetch_refused(snapshot);
+                Event::FetchFailed { snapshot }
+            }
             Notice::NoRoomToFetch(snapshot) => {
                 self.space.on_no_room_to_fetch(self.replica.snapshot());
                 Event::FetchFailed { snapshot }
             }
+            Notice::EntriesDescribed { to, upto, found } => {
+                let out = &mut self.effects;
+                return (self.replica).on_entries_described(clock.now, to, upto, found, out);
+            }
+            Notice::EntriesRead { first, upto, page } => {
+                return (self.replica).on_entries_read(first, upto, page, &mut self.effects);
+            }
             Notice::Loaded(restored) => {
+                self.replica.on_snapshot_dropped();
                 self.replica.loaded(*restored, &mut self.effects);
                 let failed = self.replica.failed_command().cloned();
                 return driver.io().on_update(Update::FailedCommand(failed));
@@ -230,6 +268,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Notice::FilesDamaged => {
                 // If the state is not usable now, the next check asks again.
                 self.replica.request_snapshot();
+                driver.queue_snapshot_task(SnapshotTask::ForgetEntries);
                 return;
             }
             Notice::RecordsDamaged => return self.replace_records(clock),

@@ -27,7 +27,8 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use quorate_core::{
-    Clock, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog, StateMachine,
+    Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog,
+    StateMachine,
 };
 
 use self::apply_pace::ApplyPace;
@@ -84,7 +85,10 @@ pub enum End {
 
 impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Creates the engine of a recovered replica, whose journal ends at `durable`.
-    pub fn new(replica: Replica<L, S>, durable: Mark, config: EngineConfig) -> Self {
+    pub fn new(mut replica: Replica<L, S>, durable: Mark, config: EngineConfig) -> Self {
+        if config.durability != Durability::Memory {
+            replica.share_entries();
+        }
         Self {
             replica,
             effects: Vec::new(),
@@ -256,7 +260,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     fn apply(&mut self, now: Instant, io: &mut dyn Io) -> bool {
         let most = self.config.limits.apply_bytes_per_turn;
         let bytes_max = self.apply_pace.bytes(most);
-        let waiting = self.replica.backlog_bytes();
+        let waiting = self.replica.unapplied_bytes();
         let (replica, effects) = (&mut self.replica, &mut self.effects);
         let mut applied = Ok(false);
         io.apply(now, self.apply_pace.is_slow(), &mut || {
@@ -266,7 +270,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let panic = match applied {
             Ok(more) => {
                 if waiting > 0 {
-                    let bytes = waiting.saturating_sub(replica.backlog_bytes());
+                    let bytes = waiting.saturating_sub(replica.unapplied_bytes());
                     self.apply_pace.on_applied(bytes, io.now().since(now), more);
                 }
                 return more;

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Effect, Epoch, MalformedSnapshot, NodeId, Position, ReplicatedLog, Restored, SnapshotMeta,
-    SnapshotSource, SnapshotStream, StateMachine,
+    Effect, EntryTask, Epoch, MalformedSnapshot, NodeId, Position, ReplicatedLog, Restored,
+    SnapshotMeta, SnapshotSource, SnapshotStream, StateMachine,
 };
 use quorate_journal::{
     Disk, SnapshotChunks, SnapshotError, SnapshotReceiver, SnapshotStore, SnapshotWriter,
@@ -60,6 +60,20 @@ pub enum SnapshotTask<P> {
         /// That snapshot.
         snapshot: SnapshotMeta,
     },
+    /// Prepares to receive a snapshot that holds only entries.
+    #[doc(hidden)]
+    ReceiveEntries {
+        /// That snapshot.
+        snapshot: SnapshotMeta,
+        /// Snapshot of this member that it continues.
+        base: SnapshotMeta,
+    },
+    /// Reads or describes entries on disk.
+    #[doc(hidden)]
+    Entries(EntryTask),
+    /// Removes the entries that this member does not need itself.
+    #[doc(hidden)]
+    ForgetEntries,
 }
 
 impl<P> SnapshotTask<P> {
@@ -148,7 +162,7 @@ pub trait SnapshotIo<D: Disk, S> {
         false
     }
 
-    /// Notes that this snapshot is about to arrive from its first byte on.
+    /// Notes that this whole snapshot is about to arrive from its first byte on.
     fn on_receiving(&mut self, _snapshot: SnapshotMeta) {}
 
     /// Notes that a chunk of it was stored.
@@ -160,12 +174,27 @@ pub trait SnapshotIo<D: Disk, S> {
 pub struct SnapshotWorker<D: Disk, S: StateMachine> {
     store: SnapshotStore<D>,
     own: Option<Own<D, S::Snapshot>>,
-    incoming: Option<SnapshotReceiver<D>>,
+    incoming: Option<Incoming<D>>,
+}
+
+/// Snapshot of another member that is being stored.
+struct Incoming<D: Disk> {
+    receiver: SnapshotReceiver<D>,
+    /// Snapshot of this member that it continues, if it holds only entries.
+    base: Option<SnapshotMeta>,
 }
 
 /// Snapshot of this member's state that is being written.
 struct Own<D: Disk, P> {
     writer: SnapshotWriter<D>,
+    image: SnapshotStream<P>,
+    /// Complete snapshot that comes next, if `image` holds the entries that it replaces.
+    complete: Option<Complete<P>>,
+}
+
+struct Complete<P> {
+    position: Position,
+    epoch: Epoch,
     image: SnapshotStream<P>,
 }
 
@@ -216,15 +245,25 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
                 to,
                 snapshot,
                 offset,
-                data: self.read(&snapshot, offset, length)?,
+                data: readable(self.store.read_chunk(&snapshot, offset, length as usize))?,
             })),
-            SnapshotTask::Receive { snapshot } => self.receive(snapshot, io),
+            SnapshotTask::Receive { snapshot } => self.receive(snapshot, None, io),
+            SnapshotTask::ReceiveEntries { snapshot, base } => {
+                self.receive(snapshot, Some(base), io)
+            }
+            SnapshotTask::Entries(task) => self.read_entries(task),
+            SnapshotTask::ForgetEntries => {
+                self.store.forget_entries();
+                Ok(None)
+            }
             SnapshotTask::Write {
                 snapshot,
                 offset,
                 data,
             } => self.write_received(snapshot, offset, data, io),
             SnapshotTask::Load { snapshot } => {
+                // It would keep the old state in memory.
+                self.own = None;
                 let loaded = io.load(&self.store, snapshot)?;
                 let state = loaded.map_err(|why| SnapshotFailure::Malformed(snapshot, why))?;
                 tracing::info!(position = %snapshot.position, "state replaced by a snapshot");
@@ -239,20 +278,59 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             return Ok(None);
         };
         let Some(chunk) = own.image.next_chunk(chunk_bytes) else {
-            return own.writer.finish().map_or_else(not_taken, |snapshot| {
-                let (position, bytes) = (snapshot.position, snapshot.bytes);
-                tracing::info!(%position, bytes, "snapshot taken");
-                Ok(Some(Notice::SnapshotStored(snapshot)))
-            });
+            return self.end(own.writer.finish(), own.complete);
         };
         let mut written = own.writer.write(&chunk);
         if written.is_ok() && io.on_written(chunk.len()) {
             written = own.writer.verify();
         }
-        written.map_or_else(not_taken, |()| {
-            self.own = Some(own);
-            Ok(None)
-        })
+        if let Err(error) = written {
+            drop(own.writer);
+            return self.end(Err(error), own.complete);
+        }
+        self.own = Some(own);
+        Ok(None)
+    }
+
+    /// Reports a snapshot that is stored or has failed, or goes on with the `complete` one behind it.
+    fn end(
+        &mut self,
+        stored: Result<SnapshotMeta, SnapshotError>,
+        complete: Option<Complete<S::Snapshot>>,
+    ) -> Step<S> {
+        if let Err(error) = &stored {
+            self.make_room_after(error);
+        }
+        match (stored, complete) {
+            (Err(error), _) if error.is_fatal() => Err(error.into()),
+            // This member does not need the replaced entries itself, so they may be missing.
+            (
+                _,
+                Some(Complete {
+                    position,
+                    epoch,
+                    image,
+                }),
+            ) => self.open(position, epoch, image, None),
+            (Ok(snapshot), None) => {
+                let (position, bytes) = (snapshot.position, snapshot.bytes);
+                tracing::info!(%position, bytes, "snapshot taken");
+                // A fetch that the log has overtaken would keep the snapshot that it continues.
+                (self.incoming).take_if(|incoming| incoming.receiver.meta().position < position);
+                Ok(Some(Notice::SnapshotStored(snapshot)))
+            }
+            (Err(error), None) => {
+                tracing::warn!(%error, "snapshot not taken: trying again later");
+                Ok(Some(Notice::SnapshotFailed))
+            }
+        }
+    }
+
+    /// Stops keeping entries for other members if the disk is full.
+    fn make_room_after(&self, error: &SnapshotError) {
+        if matches!(error, SnapshotError::Full { .. }) {
+            self.store.forget_entries();
+        }
     }
 
     fn begin(
@@ -267,43 +345,76 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
             return Ok(Some(Notice::Undecodable));
         }
         tracing::debug!(%position, "writing a snapshot");
-        let follows = image.follows();
-        let begun = self.store.write_after(follows.as_ref(), position, epoch);
-        begun.map_or_else(not_taken, |writer| {
-            io.on_writing();
-            self.own = Some(Own { writer, image });
-            Ok(None)
-        })
+        io.on_writing();
+        let Some(replaced) = image.take_replaced() else {
+            return self.open(position, epoch, image, None);
+        };
+        let complete = Complete {
+            position,
+            epoch,
+            image,
+        };
+        self.open(position, epoch, replaced, Some(complete))
     }
 
-    fn read(
-        &self,
-        snapshot: &SnapshotMeta,
-        offset: u64,
-        length: u32,
-    ) -> Result<Option<Bytes>, SnapshotError> {
-        match self.store.read_chunk(snapshot, offset, length as usize) {
-            Ok(data) => Ok(Some(data)),
-            Err(error) if error.is_fatal() => Err(error),
-            Err(SnapshotError::Gone(_)) => Ok(None),
-            Err(error) => {
-                tracing::error!(%error, "cannot read a snapshot for another member");
+    /// Creates the file for `image`.
+    fn open(
+        &mut self,
+        position: Position,
+        epoch: Epoch,
+        image: SnapshotStream<S::Snapshot>,
+        complete: Option<Complete<S::Snapshot>>,
+    ) -> Step<S> {
+        let follows = image.follows();
+        match self.store.write_after(follows.as_ref(), position, epoch) {
+            Ok(writer) => {
+                self.own = Some(Own {
+                    writer,
+                    image,
+                    complete,
+                });
                 Ok(None)
             }
+            Err(error) => self.end(Err(error), complete),
         }
     }
 
-    /// Prepares to receive `snapshot`. Chunks received earlier are kept.
-    fn receive(&mut self, snapshot: SnapshotMeta, io: &mut dyn SnapshotIo<D, S>) -> Step<S> {
+    fn read_entries(&self, task: EntryTask) -> Step<S> {
+        Ok(Some(match task {
+            EntryTask::Describe { to, first, upto } => Notice::EntriesDescribed {
+                to,
+                upto,
+                found: readable(self.store.describe_entries(first, &upto))?.flatten(),
+            },
+            EntryTask::Read { first, upto } => Notice::EntriesRead {
+                first,
+                upto,
+                page: readable(self.store.read_entries(first, &upto))?.flatten(),
+            },
+        }))
+    }
+
+    /// Prepares to receive `snapshot`, which may continue `base`. Chunks received earlier are kept.
+    fn receive(
+        &mut self,
+        snapshot: SnapshotMeta,
+        base: Option<SnapshotMeta>,
+        io: &mut dyn SnapshotIo<D, S>,
+    ) -> Step<S> {
         let known = self.incoming.take();
-        let known = known.filter(|incoming| incoming.meta() == snapshot);
-        let incoming = match known.map_or_else(|| self.store.receive(snapshot), Ok) {
-            Ok(incoming) => incoming,
-            Err(error) => return not_received(snapshot, error),
+        let known = known.filter(|known| known.receiver.meta() == snapshot && known.base == base);
+        let receiver = match (known, base) {
+            (Some(known), _) => Ok(known.receiver),
+            (None, Some(base)) => self.store.receive_after(&base, snapshot),
+            (None, None) => self.store.receive(snapshot),
         };
-        let upto = incoming.received_upto();
-        self.incoming = Some(incoming);
-        if upto == 0 {
+        let receiver = match receiver {
+            Ok(receiver) => receiver,
+            Err(error) => return self.not_received(snapshot, error),
+        };
+        let upto = receiver.received_upto();
+        self.incoming = Some(Incoming { receiver, base });
+        if upto == 0 && base.is_none() {
             io.on_receiving(snapshot);
         }
         Ok(Some(Notice::Received { snapshot, upto }))
@@ -316,49 +427,61 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
         data: Bytes,
         io: &mut dyn SnapshotIo<D, S>,
     ) -> Step<S> {
-        // The chunk may belong to a snapshot that was replaced by another one.
-        let Some(mut incoming) = self.incoming.take_if(|one| one.meta() == snapshot) else {
-            return Ok(None);
+        let incoming = self.incoming.take_if(|one| one.receiver.meta() == snapshot);
+        let Some(mut incoming) = incoming else {
+            // Its snapshot was replaced or overtaken. A replica that still fetches it must not wait.
+            return Ok(Some(Notice::FetchFailed(snapshot)));
         };
-        let upto = match incoming.write(offset, &data) {
+        let upto = match incoming.receiver.write(offset, &data) {
             Ok(upto) => upto,
-            Err(error) => return not_received(snapshot, error),
+            Err(error) => return self.not_received(snapshot, error),
         };
-        io.on_received(offset, data);
-        if !incoming.is_complete() {
+        if incoming.base.is_none() {
+            io.on_received(offset, data);
+        }
+        if !incoming.receiver.is_complete() {
             self.incoming = Some(incoming);
             return Ok(Some(Notice::Received { snapshot, upto }));
         }
-        if let Err(error) = incoming.finish() {
-            return not_received(snapshot, error);
-        }
+        let stored = match incoming.receiver.finish() {
+            Ok(stored) => stored,
+            Err(error) => return self.not_received(snapshot, error),
+        };
         let (position, bytes) = (snapshot.position, snapshot.bytes);
-        tracing::info!(%position, bytes, "snapshot fetched");
-        Ok(Some(Notice::Fetched(snapshot)))
+        if incoming.base.is_some() {
+            tracing::info!(%position, bytes, "missing entries fetched");
+        } else {
+            tracing::info!(%position, bytes, "snapshot fetched");
+        }
+        Ok(Some(Notice::Fetched(stored)))
+    }
+
+    /// Reports that a received snapshot could not be stored. The leader offers one again, unless the
+    /// disk failed.
+    fn not_received(&self, snapshot: SnapshotMeta, error: SnapshotError) -> Step<S> {
+        if error.is_fatal() {
+            return Err(error.into());
+        }
+        self.make_room_after(&error);
+        tracing::warn!(%error, "received snapshot not stored: waiting for another offer");
+        Ok(Some(match error {
+            SnapshotError::Full { .. } => Notice::NoRoomToFetch(snapshot),
+            _ => Notice::FetchFailed(snapshot),
+        }))
     }
 }
 
-/// Reports that this member's snapshot could not be written. It is tried again later, unless the
-/// disk failed.
-fn not_taken<S>(error: SnapshotError) -> Step<S> {
-    if error.is_fatal() {
-        return Err(error.into());
+/// Returns what was read, or `None` if its file is deleted or damaged. Fails only if the disk has.
+fn readable<T>(read: Result<T, SnapshotError>) -> Result<Option<T>, SnapshotError> {
+    match read {
+        Ok(read) => Ok(Some(read)),
+        Err(error) if error.is_fatal() => Err(error),
+        Err(SnapshotError::Gone(_)) => Ok(None),
+        Err(error) => {
+            tracing::error!(%error, "cannot read a snapshot for a member that is behind");
+            Ok(None)
+        }
     }
-    tracing::warn!(%error, "snapshot not taken: trying again later");
-    Ok(Some(Notice::SnapshotFailed))
-}
-
-/// Reports that a received snapshot could not be stored. The leader offers one again, unless the
-/// disk failed.
-fn not_received<S>(snapshot: SnapshotMeta, error: SnapshotError) -> Step<S> {
-    if error.is_fatal() {
-        return Err(error.into());
-    }
-    tracing::warn!(%error, "received snapshot not stored: waiting for another offer");
-    Ok(Some(match error {
-        SnapshotError::Full { .. } => Notice::NoRoomToFetch(snapshot),
-        _ => Notice::FetchFailed(snapshot),
-    }))
 }
 
 /// Loads a snapshot as a state, with those that it continues.

@@ -5,9 +5,9 @@
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
 
-use quorate_core::{Clock, Event, ReplicatedLog, SnapshotMeta, StateMachine};
+use quorate_core::{Clock, Event, NodeId, ReplicatedLog, SnapshotMeta, StateMachine};
 
-use super::{Driver, Engine};
+use super::{Driver, Engine, SnapshotTask};
 
 /// Space on this member's disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct Space {
     pub(super) is_unstorable: bool,
     /// Set while the log takes no entries.
     is_stopped: bool,
-    is_full: bool,
+    pub(super) is_full: bool,
     /// Set if the last snapshot could not be written.
     snapshot_failed: Option<Failed>,
     /// Set if the last snapshot was not written, because its type could not decode it.
@@ -38,6 +38,8 @@ pub struct Troubles {
     pub state: Option<&'static str>,
     /// `true` if the last snapshot that it has fetched did not fit on the disk.
     pub lacks_room_to_fetch: bool,
+    /// Member for which this leader slows the writes down.
+    pub slows_writes_for: Option<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +115,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             snapshot: undecodable.or(lasts(space.snapshot_failed).then_some(NO_ROOM)),
             state: differs.or(undecodable.filter(|_| space.is_unstorable)),
             lacks_room_to_fetch: lasts(space.unfetched),
+            slows_writes_for: self.replica.slows_writes_for(),
         }
     }
 
@@ -127,6 +130,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         let newest = self.replica.snapshot();
         if let Some(is_full) = self.space.follow_full(newest, is_half_full) {
             self.replica.set_disk_full(is_full);
+            if is_full {
+                driver.queue_snapshot_task(SnapshotTask::ForgetEntries);
+            }
         }
         let available = !self.space.no_room || driver.io().has_reserve();
         if self.space.follow_available(available) {

@@ -2,6 +2,7 @@
 
 use quorate_core::{Position, SnapshotMeta, joined_head};
 
+use super::entries::Readers;
 use super::joined_checksum::joined_checksum;
 
 /// Identity of a snapshot that another one continues: its last log index, and the checksum of its file's content.
@@ -11,6 +12,9 @@ pub(super) type Link = (Position, u32);
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) kept: Vec<Kept>,
+    /// Snapshots with the latest entries, without a gap. Those that they continue may be deleted.
+    pub(super) entries: Vec<Kept>,
+    pub(super) readers: Readers,
     /// Older snapshots that must not be removed.
     pub(super) held: Vec<SnapshotMeta>,
     /// Snapshots that unfinished ones continue.
@@ -63,6 +67,70 @@ impl Index {
         let mut parts: Vec<_> = newest.flat_map(|newest| self.chain(newest)).collect();
         parts.reverse();
         parts
+    }
+
+    /// Returns the files with the entries up to the last one of `end`, newest first and without a gap.
+    pub(super) fn entry_files(&self, end: &SnapshotMeta) -> Vec<&Kept> {
+        let is_last = |kept: &&Kept| kept.after.is_some() && kept.file.ends_like(end);
+        let mut files: Vec<_> = match self.kept.iter().find(is_last) {
+            Some(last) => self.chain(last).collect(),
+            None => Vec::new(),
+        };
+        // A complete snapshot has replaced the earlier entries. Its epoch tells them from entries
+        // at the same log indexes that were lost.
+        let complete = files.pop_if(|oldest| oldest.after.is_none());
+        let end = complete.map_or(*end, |complete| complete.file);
+        if complete.is_some() || files.is_empty() {
+            let earlier = self.entries.iter();
+            files.extend(earlier.skip_while(|kept| !kept.file.ends_like(&end)));
+        }
+        let is_damaged = |kept: &&Kept| self.readers.is_damaged(kept);
+        files.truncate(files.iter().position(is_damaged).unwrap_or(files.len()));
+        files
+    }
+
+    /// Chooses the entries that stay on disk, also behind a complete snapshot.
+    ///
+    /// They weigh as much as the state, because a member that lacks more needs fewer bytes with a
+    /// whole snapshot. While a member fetches, they may grow by the length of what it fetches: less
+    /// than that is written meanwhile, if it is to catch up at all.
+    pub(super) fn choose_entries(&mut self) {
+        let Some(newest) = self.kept.first() else {
+            return;
+        };
+        let state = self.chain(newest).last().map_or(0, |kept| kept.file.bytes);
+        let fetched = self.held.iter().map(|held| held.bytes).max();
+        let mut room = state.saturating_add(fetched.unwrap_or(0));
+        let fits = |kept: &&Kept| {
+            let left = room.checked_sub(kept.file.bytes);
+            room = left.unwrap_or(0);
+            left.is_some()
+        };
+        let files = self.entry_files(&newest.file).into_iter();
+        self.entries = files.take_while(fits).cloned().collect();
+    }
+
+    /// Returns the entries that a complete snapshot has replaced, among all files of the directory.
+    ///
+    /// Call this only at a start. Later, [`Self::entries`] knows what the files no longer show.
+    pub(super) fn replaced_entries<'a>(&'a self, newest: &'a Kept) -> Vec<Kept> {
+        let has_entries = |kept: &&Kept| kept.after.is_some();
+        let replaced_by = |complete: &Kept| {
+            let mut files = self.kept.iter().filter(has_entries);
+            files.find(|kept| kept.file.ends_like(&complete.file))
+        };
+        let before = |kept: &&'a Kept| match self.chain(kept).nth(1) {
+            Some(before) if before.after.is_some() => Some(before),
+            Some(complete) => replaced_by(complete),
+            // That complete snapshot is deleted, so all before it is, except for such entries.
+            None => {
+                let mut files = self.kept.iter().filter(has_entries);
+                let end = kept.after?.0;
+                files.find(|kept| kept.file.position == end && !self.is_whole(kept))
+            }
+        };
+        let last = self.chain(newest).last().and_then(replaced_by);
+        std::iter::successors(last, before).cloned().collect()
     }
 
     /// Returns `true` if all snapshots that this one continues are there.

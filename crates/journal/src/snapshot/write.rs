@@ -19,6 +19,36 @@ const SYNC_BYTES: u64 = 2 << 20;
 /// The same for a received snapshot. Each sync stops the transfer, and the member needs the snapshot more urgently than its journal.
 const RECEIVED_SYNC_BYTES: u64 = 16 << 20;
 
+/// Snapshot that an unfinished one continues. The store keeps it until this is dropped.
+pub(super) struct Continued<D: Disk> {
+    store: SnapshotStore<D>,
+    link: Link,
+}
+
+impl<D: Disk> Continued<D> {
+    pub(super) fn new(
+        store: &SnapshotStore<D>,
+        snapshot: &SnapshotMeta,
+    ) -> Result<Self, SnapshotError> {
+        let mut index = store.lock();
+        let kept = index.find(snapshot).ok_or(SnapshotError::Gone(*snapshot))?;
+        let link = kept.link();
+        index.awaited.push(link);
+        let store = store.clone();
+        Ok(Self { store, link })
+    }
+}
+
+impl<D: Disk> Drop for Continued<D> {
+    fn drop(&mut self) {
+        let awaited = &mut self.store.lock().awaited;
+        // An own snapshot and a received one can continue the same.
+        if let Some(at) = awaited.iter().position(|link| *link == self.link) {
+            awaited.swap_remove(at);
+        }
+    }
+}
+
 /// Snapshot that is being written. Dropping it before [`finish`](Self::finish) removes the file.
 pub struct SnapshotWriter<D: Disk> {
     store: SnapshotStore<D>,
@@ -27,7 +57,7 @@ pub struct SnapshotWriter<D: Disk> {
     /// Metadata so far. `bytes` includes those in `pending`.
     meta: SnapshotMeta,
     /// Snapshot that this one continues.
-    after: Option<Link>,
+    after: Option<Continued<D>>,
     seed: u32,
     chunks: u32,
     offset: u64,
@@ -49,7 +79,7 @@ impl<D: Disk> SnapshotWriter<D> {
     pub(super) fn begin(
         store: SnapshotStore<D>,
         named: (Position, Epoch),
-        after: Option<Link>,
+        after: Option<Continued<D>>,
     ) -> Result<Self, SnapshotError> {
         let temp = store.temp();
         Self::begin_as(store, named, after, temp, |disk, temp| {
@@ -64,11 +94,12 @@ impl<D: Disk> SnapshotWriter<D> {
     fn continued(
         store: SnapshotStore<D>,
         meta: &SnapshotMeta,
+        after: Option<Continued<D>>,
         part: String,
         there: bool,
     ) -> Result<Self, SnapshotError> {
         let named = (meta.position, meta.epoch);
-        let mut this = Self::begin_as(store, named, None, part, |disk, part| {
+        let mut this = Self::begin_as(store, named, after, part, |disk, part| {
             let file = if there {
                 disk.open(part)
             } else {
@@ -110,7 +141,7 @@ impl<D: Disk> SnapshotWriter<D> {
     fn begin_as(
         store: SnapshotStore<D>,
         (position, epoch): (Position, Epoch),
-        after: Option<Link>,
+        after: Option<Continued<D>>,
         temp: String,
         open: impl FnOnce(&D, &str) -> std::io::Result<(D::File, Option<PageWriter>)>,
     ) -> Result<Self, SnapshotError> {
@@ -127,7 +158,7 @@ impl<D: Disk> SnapshotWriter<D> {
             position,
             epoch,
             chunk: store.chunk,
-            after,
+            after: after.as_ref().map(|after| after.link),
         };
         let header = header.encode();
         let opened = open(&store.disk, &temp);
@@ -210,7 +241,7 @@ impl<D: Disk> SnapshotWriter<D> {
             name,
             meta: self.meta,
             file: self.meta,
-            after: self.after,
+            after: self.after.as_ref().map(|after| after.link),
         }))
     }
 
@@ -281,9 +312,6 @@ impl<D: Disk> SnapshotWriter<D> {
 
 impl<D: Disk> Drop for SnapshotWriter<D> {
     fn drop(&mut self) {
-        if let Some(after) = self.after {
-            self.store.release(after);
-        }
         // After a rename there is no such file. After a disk failure, the next start removes it.
         if !self.stays {
             drop(self.store.disk.remove(&self.temp));
@@ -324,6 +352,7 @@ impl<D: Disk> SnapshotReceiver<D> {
     pub(super) fn begin(
         store: SnapshotStore<D>,
         meta: SnapshotMeta,
+        after: Option<Continued<D>>,
     ) -> Result<Self, SnapshotError> {
         let part = part_name(&meta);
         let names = store.disk.list();
@@ -334,7 +363,7 @@ impl<D: Disk> SnapshotReceiver<D> {
             removed.map_err(SnapshotError::io("remove", other))?;
         }
         let there = names.contains(&part);
-        let writer = SnapshotWriter::continued(store, &meta, part, there)?;
+        let writer = SnapshotWriter::continued(store, &meta, after, part, there)?;
         Ok(Self { writer, meta })
     }
 

@@ -356,6 +356,11 @@ impl StateMachine for KvStore {
         snapshot::restore(chunks)
     }
 
+    fn release_state(&mut self) -> bool {
+        self.clear();
+        true
+    }
+
     fn on_replace(&mut self, former: &mut Self) {
         self.observers = std::mem::take(&mut former.observers);
         self.observers.each(|it| it.on_gap());

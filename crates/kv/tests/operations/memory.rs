@@ -49,6 +49,14 @@ fn a_full_follower_stops_writes_to_all_logs_until_keys_are_deleted() {
         }
     }
     assert!((16..192).contains(&keys), "{keys} MiB were taken");
+    let info = small.ask("INFO memory\n");
+    let mebibytes = |name: &str| {
+        let value = info.lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap().parse::<usize>().unwrap() >> 20
+    };
+    let data = mebibytes("used_memory_dataset:");
+    assert!((keys / 2..=keys + 1).contains(&data), "{keys} MiB: {info}");
+    assert!(data < mebibytes("used_memory:"), "{info}");
     small.until("SELECT 1\nSTRLEN 000\n", "+OK\r\n:1048576\r\n");
     for key in (0..keys).filter(|key| key % 4 != 0) {
         until(|| {

@@ -169,6 +169,34 @@ fn members_are_updated_one_by_one_under_load() {
     update_from(FIRST_VERSION);
 }
 
+#[test]
+#[ignore = "builds old versions: cargo xtask upgrade"]
+fn members_catch_up_by_snapshots_from_other_versions() {
+    for commit in [FOURTH_VERSION, THIRD_VERSION, SECOND_VERSION, FIRST_VERSION] {
+        let old = build(commit);
+        let old = old.to_str().unwrap();
+        catch_up(old, NEW);
+        catch_up(NEW, old);
+    }
+}
+
+/// Lets a member miss entries that the two others have dropped, when it has a snapshot of its own.
+fn catch_up(senders: &str, receiver: &str) {
+    let cluster = Cluster::new();
+    let often = ["--snapshot-every-bytes", "65536"];
+    let start = |program, id| Member::ready(&mut cluster.founder(program, id, &often));
+    let (first, _second, late) = (start(senders, 1), start(senders, 2), start(receiver, 3));
+    let value = "v".repeat(4000);
+    let write = |keys: std::ops::Range<usize>| {
+        keys.for_each(|key| first.until(&format!("SET {key} {value}\n"), "+OK\r\n"));
+    };
+    write(0..300);
+    late.until("DBSIZE\n", ":300\r\n");
+    late.stop();
+    write(300..400);
+    start(receiver, 3).until("DBSIZE\n", ":400\r\n");
+}
+
 /// Waits until all members show the same id of their history.
 fn agree_on_a_history(members: &[Member]) {
     let history = |member: &Member| {

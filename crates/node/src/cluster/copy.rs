@@ -47,6 +47,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.snapshot_failure = troubles.snapshot;
         state.state_failure = troubles.state;
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
+        state.slows_writes_for = troubles.slows_writes_for;
         state.is_full = space.is_full || space.is_memory_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         state

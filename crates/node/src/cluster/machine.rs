@@ -188,6 +188,7 @@ erase! {
     fn replay(&mut self, batches: Batches<'_>) -> Option<(ApplyContext, Batch)>;
     fn apply_switch(&mut self, at: ApplyContext, version: u16);
     fn advance(&mut self, time: Timestamp);
+    fn release_state(&mut self) -> bool;
 }
 
 /// Snapshot of any machine.

@@ -28,6 +28,9 @@ impl<S> News<S> {
             Self::Snapshots(Notice::ChunkRead { data, .. }) => {
                 256 + data.as_ref().map_or(0, Bytes::len)
             }
+            Self::Snapshots(Notice::EntriesRead { page, .. }) => {
+                256 + page.as_ref().map_or(0, |page| page.weight() as usize)
+            }
             _ => 256,
         }
     }

@@ -27,7 +27,7 @@ impl<S: StateMachine> Node<S> {
     /// changes. There is no limit by default.
     ///
     /// At 0, commands that [add data](StateMachine::adds_data) fail with [`RequestError::NO_MEMORY`]:
-    /// on all members if this one votes. Committed commands are still applied, so leave room for
+    /// on all members, unless this one fetches or loads a snapshot. Committed commands are still applied, so leave room for
     /// those that are under way.
     pub fn set_memory_room(&self, bytes: u64) {
         let MemoryRoom(room) = &self.handle.memory_room;

@@ -10,6 +10,7 @@ pub(crate) mod backup;
 pub(crate) mod comparison;
 pub(crate) mod contacts;
 pub(crate) mod engine;
+pub(crate) mod feed_page;
 pub(crate) mod halted;
 pub(crate) mod inputs;
 pub(crate) mod io;

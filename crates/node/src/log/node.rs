@@ -359,7 +359,8 @@ impl<S: StateMachine> Node<S> {
     /// Runs `look` on this member's current state and last applied position, without any guarantee of consistency.
     ///
     /// It also works without a leader, which helps with diagnosis. After a restart, the state may be older than what
-    /// this member showed before.
+    /// this member showed before. While the machine has [released](StateMachine::release_state) its
+    /// state, `look` sees what is left of it, at position zero.
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
@@ -386,13 +387,16 @@ impl<S: StateMachine> Node<S> {
     /// Returns the digest of the state at the last applied position.
     ///
     /// # Errors
-    /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    /// [`RequestError::Overloaded`], also while the state is [released](StateMachine::release_state),
+    /// or [`RequestError::Stopped`].
     pub fn digest(&self) -> impl Future<Output = Result<Digest, RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
         let pushed = self.push(Request::Digest { answer });
+        let retry_after = self.retry_after();
         async move {
             pushed?;
-            fate.await.map_err(|_| RequestError::Stopped)
+            let digest = fate.await.map_err(|_| RequestError::Stopped)?;
+            digest.ok_or(RequestError::Overloaded { retry_after })
         }
     }
 

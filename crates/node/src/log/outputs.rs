@@ -2,24 +2,26 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Clock, Replica, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket,
+    Clock, Position, Replica, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket,
 };
 use quorate_host::engine::{Answer, Driver, Io, Request as Call, SnapshotTask, WriteKind};
+use quorate_journal::SnapshotStore;
 use tokio::sync::oneshot;
 
 use crate::log::backup::Backup;
+use crate::log::feed_page::FeedPage;
 use crate::log::io::LogIo;
 use crate::log::orders::OrderError;
 use crate::log::pending::PendingRequests;
 use crate::log::request::{Applied, Digest, PeerProgress, Request, Waiter, tell};
 use crate::log::snapshot_thread::SnapshotThread;
-
-/// Bytes of the log that the reader of a feed gets at once.
-const PAGE_BYTES: u64 = 256 << 10;
+use crate::runtime::any_disk::AnyDisk;
 
 /// Outputs of the event loop. Nothing here blocks.
 pub(crate) struct Outputs<S: StateMachine> {
     pub(crate) snapshots: SnapshotThread<S::Snapshot>,
+    /// The files of that thread, for feeds.
+    store: SnapshotStore<AnyDisk>,
     pub(crate) io: LogIo,
     waiting: PendingRequests<Waiter<S>>,
     /// Requests for a copy of the state.
@@ -27,9 +29,14 @@ pub(crate) struct Outputs<S: StateMachine> {
 }
 
 impl<S: StateMachine> Outputs<S> {
-    pub(crate) const fn new(io: LogIo, snapshots: SnapshotThread<S::Snapshot>) -> Self {
+    pub(crate) const fn new(
+        io: LogIo,
+        snapshots: SnapshotThread<S::Snapshot>,
+        store: SnapshotStore<AnyDisk>,
+    ) -> Self {
         Self {
             snapshots,
+            store,
             io,
             waiting: PendingRequests::new(),
             backups: Vec::new(),
@@ -93,14 +100,18 @@ impl<S: StateMachine> Outputs<S> {
     ) {
         match question {
             Request::Feed { from, answer } => {
-                tell(answer, replica.applied_commands(from, PAGE_BYTES));
+                tell(answer, FeedPage::find(replica, &self.store, from));
             }
             // Dropping the request answers it as `Stopped`.
             Request::Inspect { .. } | Request::Digest { .. } if replica.is_rebuilding() => {}
+            Request::Inspect { look } if replica.is_released() => {
+                look(replica.machine(), Position::ZERO);
+            }
             Request::Inspect { look } => look(replica.machine(), replica.applied()),
+            Request::Digest { answer } if replica.is_released() => tell(answer, None),
             Request::Digest { answer } => {
                 let (applied, digest) = (replica.applied(), replica.digest());
-                tell(answer, Digest { applied, digest });
+                tell(answer, Some(Digest { applied, digest }));
             }
             Request::Backup { answer } => {
                 replica.request_save();

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    AppliedCommands, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp,
-    ReplicationMode, RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
+    Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp, ReplicationMode,
+    RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
 };
 pub(crate) use quorate_host::engine::WriteKind;
 use quorate_journal::JournalError;
 use tokio::sync::oneshot;
 
 use crate::log::backup::Backup;
+use crate::log::feed_page::FeedPage;
 use crate::log::orders::{Order, Outcome};
 
 /// Result of a command that was applied.
@@ -95,7 +96,7 @@ pub(crate) enum Request<S: StateMachine> {
     },
     Feed {
         from: Position,
-        answer: oneshot::Sender<Option<AppliedCommands>>,
+        answer: oneshot::Sender<FeedPage>,
     },
     Read {
         call: ReadOptions,
@@ -105,7 +106,7 @@ pub(crate) enum Request<S: StateMachine> {
         look: Look<S>,
     },
     Digest {
-        answer: oneshot::Sender<Digest>,
+        answer: oneshot::Sender<Option<Digest>>,
     },
     Backup {
         answer: oneshot::Sender<Option<Backup<S::Snapshot>>>,

@@ -6,8 +6,9 @@ use std::task::Waker;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use quorate_core::{MalformedSnapshot, Restored, SnapshotMeta, SnapshotSource, StateMachine};
+use quorate_core::{
+    EntryTask, MalformedSnapshot, Restored, Restorer, SnapshotMeta, SnapshotSource, StateMachine,
+};
 use quorate_handoff::{BatchReceiver, BatchSender, batch_queue};
 use quorate_host::engine::{Notice, SnapshotFailure, SnapshotIo, SnapshotTask, SnapshotWorker};
 use quorate_journal::{SnapshotError, SnapshotStore};
@@ -17,7 +18,7 @@ use crate::error::StopReason;
 use crate::log::inputs::News;
 use crate::log::parts::Alert;
 use crate::log::snapshot_bandwidth::{Bandwidth, HeldReads};
-use crate::log::snapshot_loading::{ArrivingState, Loader, load};
+use crate::log::snapshot_loading::load;
 use crate::log::snapshot_pace::Pace;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::on_demand::{OnDemand, Work};
@@ -80,7 +81,10 @@ impl Weight {
         };
         Self {
             bytes: OVERHEAD + data,
-            reads: usize::from(matches!(task, SnapshotTask::Read { .. })),
+            reads: usize::from(matches!(
+                task,
+                SnapshotTask::Read { .. } | SnapshotTask::Entries(_)
+            )),
         }
     }
 }
@@ -100,7 +104,7 @@ impl Backlog {
 impl<P: SnapshotSource> SnapshotThread<P> {
     pub(crate) fn start<S: StateMachine<Snapshot = P>>(
         store: SnapshotStore<AnyDisk>,
-        loader: Loader<S>,
+        restore: Restorer<S>,
         news: BatchSender<News<S>>,
         bandwidth: Option<Arc<Bandwidth>>,
     ) -> Self {
@@ -111,9 +115,8 @@ impl<P: SnapshotSource> SnapshotThread<P> {
         let work = SnapshotWork {
             worker: SnapshotWorker::new(store),
             io: ThreadIo {
-                loader,
+                restore,
                 pace: Pace::new(Instant::now()),
-                arriving: None,
                 stopping: Arc::clone(&stopping.0),
             },
             tasks: receiver,
@@ -137,13 +140,15 @@ impl<P: SnapshotSource> SnapshotThread<P> {
         self.thread.resume();
     }
 
-    /// Queues a task. Returns `false` if too many are queued. [`SnapshotTask::Load`] is always
-    /// accepted, because there is at most one.
+    /// Queues a task. Returns `false` if too many are queued. Those that bring the state to an
+    /// installed snapshot are always accepted, because there is at most one.
     pub(crate) fn push(&mut self, task: SnapshotTask<P>) -> bool {
         let backlog = &self.backlog;
         let has_room = match &task {
-            SnapshotTask::Load { .. } => true,
-            SnapshotTask::Read { .. } => backlog.reads.load(Ordering::Relaxed) < READS_MAX,
+            SnapshotTask::Load { .. } | SnapshotTask::Entries(EntryTask::Read { .. }) => true,
+            SnapshotTask::Read { .. } | SnapshotTask::Entries(_) => {
+                backlog.reads.load(Ordering::Relaxed) < READS_MAX
+            }
             _ => backlog.bytes.load(Ordering::Relaxed) < TASK_BYTES_MAX,
         };
         if has_room {
@@ -229,11 +234,10 @@ impl<S: StateMachine> Work for SnapshotWork<S> {
                 let due = self.held.due_in(Instant::now());
                 match park::wait(&mut self.tasks, &self.waker, due.or(Some(LINGER))) {
                     Err(_) => break,
-                    Ok(false) if self.io.arriving.is_none() && due.is_none() => return true,
+                    Ok(false) if due.is_none() => return true,
                     Ok(_) => {}
                 }
             }
-            self.io.arriving.take_if(|state| state.is_abandoned());
             self.tasks.take(&mut tasks);
             for task in tasks.drain(..) {
                 if self.held.repeats(&task) {
@@ -254,10 +258,8 @@ impl<S: StateMachine> Work for SnapshotWork<S> {
 
 /// Clocks and further threads for the work on snapshots.
 struct ThreadIo<S> {
-    loader: Loader<S>,
+    restore: Restorer<S>,
     pace: Pace,
-    /// State in the incoming snapshot, or in the last one.
-    arriving: Option<ArrivingState<S>>,
     stopping: Arc<AtomicBool>,
 }
 
@@ -267,11 +269,8 @@ impl<S: StateMachine> SnapshotIo<AnyDisk, S> for ThreadIo<S> {
         store: &SnapshotStore<AnyDisk>,
         snapshot: SnapshotMeta,
     ) -> Result<Result<Restored<S>, MalformedSnapshot>, SnapshotError> {
-        if let Some(state) = self.arriving.take().filter(|state| state.is(snapshot)) {
-            return Ok(state.finish());
-        }
         loop {
-            match load(store, snapshot, &*self.loader.restore) {
+            match load(store, snapshot, &*self.restore) {
                 // Too many files are open. Loading again loses nothing, and the member needs this
                 // state.
                 Err(error @ SnapshotError::Full { .. })
@@ -291,15 +290,5 @@ impl<S: StateMachine> SnapshotIo<AnyDisk, S> for ThreadIo<S> {
 
     fn on_written(&mut self, bytes: usize) -> bool {
         self.pace.on_written(bytes)
-    }
-
-    fn on_receiving(&mut self, snapshot: SnapshotMeta) {
-        self.arriving = self.loader.begin(snapshot);
-    }
-
-    fn on_received(&mut self, offset: u64, chunk: Bytes) {
-        if let Some(state) = &mut self.arriving {
-            state.add(offset, chunk);
-        }
     }
 }

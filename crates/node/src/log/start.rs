@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::StateMachine;
+use quorate_core::{Restorer, StateMachine};
 use quorate_handoff::batch_queue;
 use quorate_host::RecoveryError;
 use quorate_journal::StreamId;
@@ -21,7 +21,7 @@ use crate::log::node::Run;
 use crate::log::orders::Orders;
 use crate::log::outputs::Outputs;
 use crate::log::parts::{Alerts, Connected, LogParts, Opened, RunIdentity};
-use crate::log::snapshot_loading::{self, Loader};
+use crate::log::snapshot_loading;
 use crate::log::snapshot_thread::SnapshotThread;
 use crate::log::stages::{StageTimes, Stages};
 use crate::log::task::Started;
@@ -50,7 +50,7 @@ pub(crate) struct NewRun<S: StateMachine> {
 struct Found<S: StateMachine> {
     identity: RunIdentity,
     member: Recovered<S>,
-    loader: Loader<S>,
+    restore: Restorer<S>,
     disk: AnyDisk,
     stream: Option<StreamId>,
 }
@@ -70,8 +70,9 @@ impl<S: StateMachine> Log<S> {
         let (identity, member) = (found.identity, found.member);
         let (sender, news) = batch_queue(lane_limits::bytes(config.replica.budget.notices));
         let bandwidth = parts.bandwidth.clone();
+        let store = member.snapshots.clone();
         let snapshots =
-            SnapshotThread::start(member.snapshots, found.loader, sender.clone(), bandwidth);
+            SnapshotThread::start(member.snapshots, found.restore, sender.clone(), bandwidth);
         let alerts: Alerts = Arc::new(move |alert| {
             let news = News::Alert(alert);
             let weight = news.weight();
@@ -105,7 +106,11 @@ impl<S: StateMachine> Log<S> {
                 durable: None,
                 alarm: Alarm::new(parts.clocks),
             },
-            outputs: Outputs::new(self.io(identity, &connected, members, verifier), snapshots),
+            outputs: Outputs::new(
+                self.io(identity, &connected, members, verifier),
+                snapshots,
+                store,
+            ),
             checked: None,
         };
         run.applying = started.outputs.io.heartbeats.applying(parts.clocks);
@@ -131,10 +136,7 @@ impl<S: StateMachine> Log<S> {
                 incarnation: store.incarnation(),
                 life: store.life(),
             },
-            loader: Loader {
-                restore: state.restore.clone(),
-                in_memory: state.in_memory,
-            },
+            restore: state.restore.clone(),
             disk,
             stream: store.stream(),
             member: (self.program.recover)(store, state, &self.parts)?,

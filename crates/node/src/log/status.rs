@@ -132,6 +132,11 @@ impl<S: StateMachine> Node<S> {
     pub fn snapshot_fetch(&self) -> Option<SnapshotFetch> {
         self.handle.storage.borrow().fetch
     }
+
+    /// Returns the member for which this leader slows the writes down, so that it can catch up.
+    pub fn slows_writes_for(&self) -> Option<NodeId> {
+        self.handle.storage.borrow().troubles.slows_writes_for
+    }
 }
 
 /// Publishes status and leadership to the handles of a log. It passes from one run to the next.

@@ -24,7 +24,8 @@ use crate::{Applied, Client, Node};
 
 /// Applied commands from a log index on: in order, and each once.
 ///
-/// The feed reads the log when it is asked, so a slow reader costs the member nothing. Log indexes
+/// The feed reads the log when it is asked, so a slow reader costs the member nothing. Behind the log
+/// it reads the entries on disk, which weigh about as much as the state. Log indexes
 /// are the same on all members. To continue after a restart, or on another member, store
 /// [`Feed::cursor`] together with the effects of the commands, and pass it to [`Node::resume_feed`]
 /// or [`Client::resume_feed`](crate::Client::resume_feed). Indexes without an applied command
@@ -205,7 +206,7 @@ pub struct FeedEntry<C> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FeedError {
-    /// The log has dropped this index. [`Feed::skip_to_state`] returns the state to start from.
+    /// The member has dropped this index, also on disk. [`Feed::skip_to_state`] returns the state to start from.
     #[error("the log has dropped index {0}: start from the state that `skip_to_state` returns")]
     Dropped(Position),
     /// The log has lost the entry before this index, which the feed has read, and holds another one
@@ -460,7 +461,9 @@ impl<S: StateMachine> Node<S> {
     ) -> Result<Option<AppliedCommands>, RequestError> {
         let (answer, found) = oneshot::channel();
         self.push(Request::Feed { from, answer })?;
-        found.await.map_err(|_| RequestError::Stopped)
+        let page = found.await.map_err(|_| RequestError::Stopped)?;
+        let retry_after = self.retry_after();
+        page.read(RequestError::Overloaded { retry_after }).await
     }
 }
 

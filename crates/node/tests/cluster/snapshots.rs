@@ -70,6 +70,42 @@ async fn a_follower_that_was_away_for_long_fetches_a_snapshot() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_has_missed_a_twentieth_of_the_state_gets_at_most_a_tenth() {
+    const NAMES: usize = 2000;
+    let mut cluster = Cluster::start_tuned(3, often).await;
+    let leader = cluster.member(cluster.leader().await).clone();
+    let write = async |numbers: std::ops::Range<usize>| {
+        for first in numbers.step_by(10) {
+            let names = (first..first + 10).map(long_name);
+            for pending in names.map(|name| leader.propose(name)).collect::<Vec<_>>() {
+                pending.await.unwrap();
+            }
+        }
+    };
+    write(0..NAMES).await;
+    cluster.agree().await;
+    let follower = cluster.follower().await;
+    cluster.member(follower).snapshot().await.unwrap();
+    let last = status(&cluster.stop_member(follower).await).log.last;
+    // Complete snapshots do not replace the entries, and let the log drop them.
+    for half in [0..NAMES / 40, NAMES / 40..NAMES / 20] {
+        write(half).await;
+        leader.snapshot().await.unwrap();
+    }
+    assert!(status(&leader).log.compacted > last);
+    let back = cluster.start_member(follower).await.unwrap();
+    cluster.agree().await;
+    let received: u64 = back.links().iter().map(|lane| lane.bytes_received).sum();
+    let state = status(&leader).snapshot.unwrap().bytes;
+    assert!(received < state / 10, "{received} of {state} bytes");
+    // What it has stored gives the same state.
+    cluster.stop_member(follower).await;
+    cluster.start_member(follower).await.unwrap();
+    cluster.agree().await;
+    cluster.stop().await;
+}
+
 /// Slows down transfers to about two seconds, in which many newer snapshots are taken.
 fn slowly(config: &mut NodeConfig, raft: &mut RaftConfig) {
     often(config, raft);

@@ -368,6 +368,11 @@ impl<L: ReplicatedLog> ReplicatedLog for Learner<L> {
         self.feed(now, out);
     }
 
+    fn keep_offer(&mut self, _: SnapshotMeta) -> bool {
+        // A learner installs any snapshot that is ahead of it.
+        true
+    }
+
     fn deadline(&self) -> Option<Instant> {
         Some(self.pulling.deadline())
     }

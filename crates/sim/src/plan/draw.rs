@@ -8,9 +8,9 @@ use quorate_core::Rng;
 pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
-    Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, bandwidth, changes,
-    clocks, damage, deposed, disks, distance, leases, orders, outages, promises, renames, repairs,
-    returns, shortage, traps, votes,
+    Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, bandwidth,
+    catching_up, changes, clocks, damage, deposed, disks, distance, leases, orders, outages,
+    promises, renames, repairs, returns, shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -115,6 +115,7 @@ impl ExtendedPlan {
             }
             let mut rng = Rng::new(seed ^ 0x6f75_7461_6765);
             outages::draw(&mut rng, &mut extended, options.learners);
+            catching_up::draw(&mut Rng::new(seed ^ 0x6361_7463_6800), &mut extended);
         }
         extended
     }

@@ -94,6 +94,14 @@ pub enum ExtraFaultKind {
         /// Rate of each host.
         bytes_per_second: u64,
     },
+    /// During the whole run, the state is large and snapshots travel slowly. Between the start of
+    /// this fault and the end of all faults, every voter must catch up while the clients write.
+    LargeState {
+        /// Size of a snapshot of the empty state.
+        bytes: usize,
+        /// Rate at which each member sends snapshots.
+        snapshot_bytes_per_second: u64,
+    },
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -122,6 +130,7 @@ impl ExtraFaultKind {
             Self::Host { .. } => "host with several logs",
             Self::Cluster(_) => "cluster",
             Self::NarrowLinks { .. } => "narrow links",
+            Self::LargeState { .. } => "large state",
             Self::ReplaceVoters => "all voters replaced",
             Self::CutFromVoters => "leader cut off from voters",
             Self::DamageState { .. } | Self::CorruptState { .. } => "damaged state",
@@ -179,6 +188,7 @@ impl ExtendedPlan {
             | ExtraFaultKind::Host { .. }
             | ExtraFaultKind::Cluster(_)
             | ExtraFaultKind::NarrowLinks { .. }
+            | ExtraFaultKind::LargeState { .. }
             | ExtraFaultKind::DamageState { .. }
             | ExtraFaultKind::DamageSnapshots
             | ExtraFaultKind::DamageJournals

@@ -209,6 +209,10 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.last_configuration())
     }
 
+    fn keep_offer(&mut self, snapshot: SnapshotMeta) -> bool {
+        either!(self, log => log.keep_offer(snapshot))
+    }
+
     fn expect_snapshot(
         &mut self,
         snapshot: SnapshotMeta,

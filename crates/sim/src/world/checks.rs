@@ -3,10 +3,12 @@
 //!
 //! | file | checks |
 //! |---|---|
+//! | `catching_up.rs` | that members catch up with a large state under load |
 //! | `directory.rs` | what a directory keeps over starts, removals and damage |
 //! | `history.rs` | who founds a history, who holds an id, and who may talk to whom |
 //! | `progress.rs` | the bounds of hosts, and service and equal states after the faults |
 
+mod catching_up;
 mod directory;
 mod history;
 mod progress;
@@ -15,6 +17,7 @@ use std::time::Duration;
 
 use quorate_core::{Batch, NodeId, Participation, Position, RoleKind, StateMachine};
 
+pub(super) use self::catching_up::LargeState;
 pub(super) use self::directory::Facts;
 use super::io::Answering;
 use super::journal::{Reserve, SMALL_RESERVE};
@@ -100,6 +103,10 @@ impl World<'_> {
         }
         self.check_rest(at, history)?;
         self.check_state(at, history)?;
+        self.follow_catching_up();
+        if self.running(at).state.slows_writes {
+            self.trace.mark("a leader slowed the writes for a member");
+        }
         self.read_feed(at, history)
     }
 
@@ -284,7 +291,8 @@ impl World<'_> {
     /// Reads the next page of the feed of changes, after some of the events. So the reader is slow
     /// at times. Each process is read from the first log index on.
     fn read_feed(&mut self, at: At, history: usize) -> Verdict {
-        let running = self.hosts[at.host].slots[at.log].running.as_mut();
+        let host = &mut self.hosts[at.host];
+        let running = host.slots[at.log].running.as_mut();
         let running = running.expect("the log is open");
         let (from, compacted) = (running.feed, running.state.status.compacted);
         let checkers = &mut self.histories[history].checkers;
@@ -293,11 +301,24 @@ impl World<'_> {
         if !self.events.is_multiple_of(7) || checkers.is_lossy() {
             return Ok(());
         }
-        let found = running.engine.applied_commands(from, self.events % 2000);
+        let mut found = running.engine.applied_commands(from, self.events % 2000);
+        if found.is_none()
+            && let Some(stored) = running.engine.stored_commands(from)
+        {
+            let store = running.snapshots.store();
+            let page = host
+                .disk
+                .without_faults(|| store.read_entries(stored.first, &stored.upto));
+            found = page.ok().flatten().map(|page| stored.in_page(page));
+            if found.is_some() {
+                self.trace.mark("a feed read entries from disk");
+            }
+        }
         checkers.on_feed(at.host, from, found.as_ref())?;
         running.feed = match found {
             Some(found) => found.next(),
-            None if from <= compacted => compacted.next(),
+            // The disk may have some of the entries that the log has dropped.
+            None if from <= compacted => from.plus((compacted.get() - from.get()) / 2 + 1),
             None => running.state.applied.next(),
         };
         Ok(())

@@ -19,6 +19,10 @@ impl World<'_> {
         let one = &mut self.logs[log];
         let goes_on = one.crowd.workload.goes_on();
         let asks = match self.phase {
+            // The rest of such a run would only take time.
+            Phase::Faults if self.large_state.is_some_and(|large| large.is_met()) => {
+                return self.after(Duration::from_secs(1), Event::Client { log, client });
+            }
             Phase::Faults | Phase::Managing => one.load != Load::Quiet || !one.has_replied,
             Phase::Healing { .. } if goes_on => {
                 return self.after(Duration::from_millis(100), Event::Client { log, client });

@@ -8,7 +8,8 @@ use quorate_cluster::{LogState, Peer};
 use quorate_core::{
     AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Effect, Epoch, Instant,
     Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog,
-    Retention, RoleKind, StateMachine, Status, Ticket, decode, decode_with_info, encode,
+    Retention, RoleKind, StateMachine, Status, StoredCommands, Ticket, decode, decode_with_info,
+    encode,
 };
 use quorate_host::engine::{
     Answer, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request, SnapshotTask,
@@ -104,6 +105,7 @@ pub(super) struct State {
     pub(super) has_read_index: bool,
     pub(super) has_switched: bool,
     pub(super) has_taken_back: bool,
+    pub(super) slows_writes: bool,
     /// `true` if messages with entries wait for the engine to accept them.
     pub(super) has_waiting_entries: bool,
     pub(super) has_waiting_requests: bool,
@@ -122,6 +124,7 @@ pub(super) trait AnyEngine {
     /// Returns the present view, unless that is `known`.
     fn new_view(&self, known: &View) -> Option<View>;
     fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands>;
+    fn stored_commands(&self, from: Position) -> Option<StoredCommands>;
     fn request_snapshot(&mut self) -> Option<Position>;
     /// Returns the last entry that a follower has confirmed to this leader.
     fn matched(&self, follower: NodeId) -> Position;
@@ -292,6 +295,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             has_read_index: replica.has_read_index(),
             has_switched: replica.has_switched(),
             has_taken_back: replica.has_taken_back(),
+            slows_writes: replica.slows_writes_for().is_some(),
             has_waiting_entries: !self.inputs.entries.is_empty(),
             has_waiting_requests: !self.inputs.requests.is_empty(),
         }
@@ -312,6 +316,10 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
 
     fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands> {
         self.engine.replica().applied_commands(from, bytes_max)
+    }
+
+    fn stored_commands(&self, from: Position) -> Option<StoredCommands> {
+        self.engine.replica().stored_commands(from)
     }
 
     fn request_snapshot(&mut self) -> Option<Position> {
@@ -345,6 +353,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         state.snapshot_failure = troubles.snapshot;
         state.state_failure = troubles.state;
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
+        state.slows_writes_for = troubles.slows_writes_for;
         let space = replica.disk_space(Instant::ZERO);
         state.is_exhausted = space.is_full && space.is_exhausted;
         if let Some(now) = now {

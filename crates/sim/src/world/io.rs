@@ -172,6 +172,7 @@ impl TurnIo<'_> {
                 }
             }
             Answer::Read { state, stamp, .. } => {
+                state.assert_present();
                 let output = self.workload.query(request, state);
                 Output::Read {
                     request,

@@ -52,6 +52,7 @@ impl World<'_> {
         match std::mem::replace(&mut self.phase, Phase::Done) {
             Phase::Faults => {
                 self.check_old_disks()?;
+                self.check_caught_up()?;
                 self.heal();
                 if self.family == Family::Faults {
                     self.logs[0].crowd.reach = self.core.into();

@@ -321,11 +321,15 @@ impl<'a> World<'a> {
     fn prepare(&mut self, at: At, store: Store<SimDisk>, cluster: Cluster) -> Result<Start, Exit> {
         self.enter_program(at);
         let (id, limits) = (self.id_of(at), self.plan.session_limits());
+        let large = self.large_state;
         let empty = self.logs[at.log].crowd.workload.machine();
+        let empty = empty.padded(large.map_or(0, |large| large.bytes));
         let mut state =
             store.load_state(empty, &|files, one, _| Loader(limits).load(files, one))?;
         state.restored = state.restored.keeping(limits);
-        let replica = replica_config(id, self.plan);
+        let mut replica = replica_config(id, self.plan);
+        replica.snapshot_bytes_per_second =
+            large.map_or(0, |large| large.snapshot_bytes_per_second);
         let mut engine = EngineConfig::new(replica.budget);
         engine.limits.apply_bytes_per_turn = self.plan.around.apply_bytes;
         engine.limits.snapshot_retry = Duration::from_millis(300);
@@ -365,7 +369,7 @@ impl<'a> World<'a> {
             replica,
             engine,
             retention,
-            entries_percent: self.plan.entries_percent(id),
+            entries_percent: self.entries_percent(at),
             now: self.hosts[at.host].clock.monotonic(self.now),
         })
     }

@@ -34,6 +34,14 @@ impl SnapshotIo<SimDisk, AnyMachine> for Loader {
 }
 
 impl World<'_> {
+    /// Returns the argument of `Replica::store_entries`. A large state has that of the node.
+    pub(super) fn entries_percent(&self, at: At) -> Option<u64> {
+        match self.large_state {
+            Some(_) => Some(100),
+            None => self.plan.entries_percent(self.id_of(at)),
+        }
+    }
+
     /// Schedules a task behind those that the thread has.
     pub(super) fn queue_snapshot_task(&mut self, at: At, task: SnapshotTask<AnySnapshot>) {
         let micros = match &task {
@@ -46,6 +54,10 @@ impl World<'_> {
             SnapshotTask::Load { .. } => {
                 self.trace.mark("a snapshot was installed");
                 2_000
+            }
+            SnapshotTask::ReceiveEntries { .. } => {
+                self.trace.mark("only the missing entries were fetched");
+                500
             }
             SnapshotTask::Write { .. } => 1,
             _ => 500,
@@ -103,6 +115,9 @@ impl World<'_> {
                     history.checkers.on_snapshot(at.host, snapshot.position);
                 }
             }
+            Notice::EntriesRead { page: Some(_), .. } => {
+                self.trace.mark("fetched entries were applied to the state");
+            }
             Notice::SnapshotFailed => self.line(at, |_| "no snapshot stored".to_owned()),
             Notice::FetchFailed(snapshot) | Notice::NoRoomToFetch(snapshot) => {
                 self.line(at, |_| format!("not fetched: {snapshot:?}"));
@@ -133,7 +148,7 @@ impl World<'_> {
         }
         self.trace
             .mark("a snapshot was fetched with those that it continues");
-        let can_load = self.plan.entries_percent(self.id_of(at)).is_some();
+        let can_load = self.entries_percent(at).is_some();
         let what = || "it has fetched several as one".to_owned();
         self.ensure(can_load, at, "a member can load what it fetches", what)
     }

@@ -171,6 +171,11 @@ impl Condition {
         self.may_read() || urgent && !self.is_loading() && !self.is_rebuilding()
     }
 
+    /// Returns `true` if entries from another member would lead from this state to the right one.
+    pub(super) const fn may_extend(&self) -> bool {
+        self.may_read() && !self.is_halted() && self.panicked.is_none()
+    }
+
     /// Returns `true` if the digests of the state may be compared with those of other members.
     pub(super) const fn may_compare(&self) -> bool {
         !self.rebuilding

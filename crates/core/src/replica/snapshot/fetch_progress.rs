@@ -5,21 +5,75 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Instant, NodeId, SnapshotMeta};
+use crate::{Epoch, Instant, NodeId, Position, SnapshotMeta};
 
 /// Progress of the snapshot that a member fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotFetch {
-    /// The snapshot, with its length.
+    /// The snapshot, with its length. It may hold only the entries that the member lacks.
     pub snapshot: SnapshotMeta,
     /// Member that sends it.
     pub from: NodeId,
     /// Bytes that are stored.
     pub stored: u64,
-    /// Number of snapshots that this member has begun to fetch since it last applied an entry. It
-    /// rises while the leader drops its log faster than a snapshot arrives.
+    /// Number of fetches since the shortest one, or since this member last applied an entry of its
+    /// log. It rises while clients write faster than the data arrives.
     pub attempt: u64,
+}
+
+/// Fetches since this member last applied an entry of its log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rounds {
+    /// Length of the shortest, in bytes.
+    shortest: Option<u64>,
+    /// Number of fetches from that one on.
+    attempts: u64,
+    /// Length of the last, in bytes.
+    pub(super) bytes: u64,
+    /// Last log index of the last.
+    position: Position,
+    /// Bytes that have arrived since a fetch was last complete.
+    pub(super) received: u64,
+    /// `true` if the last is complete.
+    pub(super) is_complete: bool,
+    /// `true` if one could not be stored, and none was complete since.
+    pub(super) has_failed: bool,
+}
+
+impl Rounds {
+    /// Records that the transfer of `snapshot` begins.
+    pub(super) fn on_transfer(&mut self, snapshot: SnapshotMeta) {
+        if self.shortest.is_none_or(|bytes| snapshot.bytes < bytes) {
+            self.shortest = Some(snapshot.bytes);
+            self.attempts = 1;
+        } else if snapshot.position != self.position {
+            self.attempts += 1;
+        }
+        self.position = snapshot.position;
+        self.bytes = snapshot.bytes;
+        if core::mem::take(&mut self.is_complete) {
+            self.received = 0;
+        }
+    }
+
+    pub(super) fn attempt(&self) -> u64 {
+        self.attempts.max(1)
+    }
+}
+
+/// Part of a snapshot that a fetch gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// The sender has yet to say if it has the entries behind this member's snapshot `base`.
+    Undecided { base: SnapshotMeta },
+    /// The entries behind `base`. Their stream has the description `entries`.
+    Entries {
+        base: SnapshotMeta,
+        entries: SnapshotMeta,
+    },
+    /// The whole state.
+    Whole,
 }
 
 /// Search for a snapshot that can replace an offered one.
@@ -46,7 +100,12 @@ impl Seeking {
 /// request.
 #[derive(Debug)]
 pub(crate) struct Fetch {
-    pub(crate) snapshot: SnapshotMeta,
+    /// Snapshot that the log has asked for.
+    pub(super) wanted: SnapshotMeta,
+    pub(super) part: Part,
+    /// Member that has made the last offer, and the epoch then. `None` unless the log
+    /// [keeps](crate::ReplicatedLog::keep_offer) the offer.
+    pub(super) kept: Option<(NodeId, Epoch)>,
     /// Offered snapshot that this one replaces.
     pub(super) instead_of: Option<SnapshotMeta>,
     pub(super) from: NodeId,
@@ -70,6 +129,8 @@ pub(crate) struct Fetch {
 /// Next action of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
+    /// Ask the sender if it has the entries behind this snapshot.
+    AskForEntries(SnapshotMeta),
     /// Request this chunk.
     Ask(Piece),
     /// Wait for a chunk or a timeout.
@@ -99,7 +160,9 @@ impl Fetch {
 
     pub(crate) const fn new(snapshot: SnapshotMeta, from: NodeId) -> Self {
         Self {
-            snapshot,
+            wanted: snapshot,
+            part: Part::Whole,
+            kept: None,
             instead_of: None,
             from,
             ready: false,
@@ -113,9 +176,46 @@ impl Fetch {
         }
     }
 
+    /// Returns the description of the bytes that are transferred.
+    pub(crate) const fn snapshot(&self) -> SnapshotMeta {
+        match self.part {
+            Part::Entries { entries, .. } => entries,
+            Part::Undecided { .. } | Part::Whole => self.wanted,
+        }
+    }
+
+    /// Returns `true` if the whole state is transferred.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.part == Part::Whole
+    }
+
+    /// Decides which part is transferred.
+    pub(super) const fn choose(&mut self, part: Part) {
+        self.part = part;
+        self.again = None;
+        self.silent = 0;
+    }
+
+    /// Returns `false` once the sender and the next one have been silent.
+    pub(super) const fn is_advancing(&self) -> bool {
+        self.silent <= Self::SILENT_TURN
+    }
+
+    /// Returns `true` if this fetch goes on although `from` has made another offer.
+    ///
+    /// A new leader is known to be there, so it takes over from a sender that is late.
+    pub(super) fn outlasts_offer(&mut self, from: NodeId) -> bool {
+        let (is_advancing, is_punctual) = (self.is_advancing(), self.silent == 0);
+        let Some((offerer, _)) = &mut self.kept else {
+            return false;
+        };
+        let is_same = core::mem::replace(offerer, from) == from;
+        is_punctual || (is_same && is_advancing)
+    }
+
     pub(super) const fn progress(&self, attempt: u64) -> SnapshotFetch {
         SnapshotFetch {
-            snapshot: self.snapshot,
+            snapshot: self.snapshot(),
             from: self.from,
             stored: self.stored,
             attempt,
@@ -130,14 +230,14 @@ impl Fetch {
 
     /// Returns `true` if this fetch replaces `offered`.
     ///
-    /// It does if its snapshot reaches at least as far, because the leader keeps the log after its offer. It does not if its
+    /// It does if its snapshot reaches at least as far. It does not if its
     /// sender and the next one are silent, because the member with the offer is known to be there.
     pub(crate) fn serves(&mut self, offered: SnapshotMeta) -> bool {
-        let silent = self.silent > Self::SILENT_TURN;
+        let silent = !self.is_advancing();
         let Some(known) = self.instead_of.as_mut().filter(|_| !silent) else {
             return false;
         };
-        let serves = *known == offered || self.snapshot.position >= offered.position;
+        let serves = *known == offered || self.wanted.position >= offered.position;
         if serves {
             *known = offered;
         }
@@ -147,7 +247,8 @@ impl Fetch {
     /// Handles an offer of the same snapshot. The fetch switches to `from` unless another member is sending.
     pub(crate) fn on_offer(&mut self, from: NodeId) {
         self.lacking.retain(|id| *id != from);
-        if self.from != from && (self.silent > 0 || self.arrived == 0) {
+        let is_bound = matches!(self.part, Part::Entries { .. }) && self.is_advancing();
+        if self.from != from && !is_bound && (self.silent > 0 || self.arrived == 0) {
             (self.from, self.silent) = (from, 0);
         }
     }
@@ -183,7 +284,7 @@ impl Fetch {
     pub(crate) fn on_piece(&mut self, offset: u64, data: Bytes) {
         let known = |(at, _): &(u64, Bytes)| *at == offset;
         let lacks = (self.arrived..self.asked).contains(&offset) && !self.ahead.iter().any(known);
-        let fits = !data.is_empty() && data.len() as u64 <= self.snapshot.bytes - offset;
+        let fits = !data.is_empty() && data.len() as u64 <= self.snapshot().bytes - offset;
         let few = (self.ahead.len() as u64) < Self::PIECES;
         if lacks && fits && (few || offset == self.arrived) {
             self.ahead.push((offset, data));
@@ -213,19 +314,27 @@ impl Fetch {
             if self.silent > Self::SILENT_MAX {
                 return Question::GiveUp;
             }
-            if self.silent.is_multiple_of(Self::SILENT_TURN) {
+            // Only the sender has these very entries on disk.
+            if self.silent.is_multiple_of(Self::SILENT_TURN) && self.is_whole() {
                 return Question::Turn;
             }
         }
+        if let Part::Undecided { base } = self.part {
+            if self.again.is_some() {
+                return Question::Later;
+            }
+            self.again = Some(now + patience);
+            return Question::AskForEntries(base);
+        }
         let flying = (self.asked - self.stored).div_ceil(u64::from(chunk));
-        if !self.ready || self.asked >= self.snapshot.bytes || flying >= Self::PIECES {
+        if !self.ready || self.asked >= self.snapshot().bytes || flying >= Self::PIECES {
             return Question::Later;
         }
-        let rest = self.snapshot.bytes - self.asked;
+        let rest = self.snapshot().bytes - self.asked;
         let length = u32::try_from(rest).unwrap_or(u32::MAX).min(chunk);
         let piece = Piece {
             from: self.from,
-            snapshot: self.snapshot,
+            snapshot: self.snapshot(),
             offset: self.asked,
             length,
         };

@@ -26,8 +26,8 @@ use super::recent::SnapshotSizes;
 use crate::replica::session::table::{Session, SessionLimits, Sessions};
 use crate::replica::write::switch::latest_version;
 use crate::{
-    Committed, Configuration, EncodingError, Epoch, MalformedSnapshot, Position, SnapshotMeta,
-    SnapshotSource, StateMachine, Timestamp,
+    Configuration, EncodingError, Epoch, MalformedSnapshot, Position, SnapshotMeta, SnapshotSource,
+    StateMachine, Timestamp,
 };
 
 /// Content of a snapshot being taken.
@@ -39,6 +39,8 @@ pub struct SnapshotStream<P> {
     machine: Option<P>,
     /// Entries behind another snapshot, which are the only content.
     entries: Option<EntryStream>,
+    /// Entries since the last snapshot, which a complete one replaces.
+    replaced: Option<EntryStream>,
 }
 
 /// First frame of a snapshot without the state.
@@ -57,17 +59,31 @@ impl<P: SnapshotSource> SnapshotStream<P> {
             sessions: Some(bookkeeping.sessions.all().collect::<Vec<_>>().into_iter()),
             machine,
             entries: None,
+            replaced: None,
         }
     }
 
-    /// Creates the stream of a snapshot that holds the entries behind `after`.
-    pub(crate) fn of_entries(after: SnapshotMeta, runs: Vec<Committed>) -> Self {
+    /// Creates the stream of a snapshot that holds only entries.
+    pub(super) const fn of_entries(entries: EntryStream) -> Self {
         Self {
             head: None,
             sessions: None,
             machine: None,
-            entries: Some(EntryStream::new(after, runs)),
+            entries: Some(entries),
+            replaced: None,
         }
+    }
+
+    /// Adds the entries since the last snapshot to a complete one.
+    pub(super) fn replacing(self, replaced: Option<EntryStream>) -> Self {
+        Self { replaced, ..self }
+    }
+
+    /// Removes the entries that this complete snapshot replaces, as a snapshot with the same last
+    /// entry. A driver stores that one first, so that the entries on disk have no gap.
+    #[doc(hidden)]
+    pub fn take_replaced(&mut self) -> Option<Self> {
+        self.replaced.take().map(Self::of_entries)
     }
 
     /// Returns the snapshot that this one continues, because it holds only entries. `None` if it is complete.

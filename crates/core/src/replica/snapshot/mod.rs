@@ -4,16 +4,18 @@
 //! 2. The driver writes it to disk and reports [`Event::SnapshotStored`](crate::Event). The log may then compact what the
 //!    snapshot before it covers.
 //! 3. A member that needs compacted entries is offered a snapshot. `fetch` gets it from another member, in pieces that `serve`
-//!    sends.
-//! 4. The log installs it: [`Effect::Load`] asks the driver to read it back, and [`Replica::loaded`] replaces the state.
+//!    sends. If possible, it gets only the `missing` entries.
+//! 4. The log installs it, and `install` brings the state there.
 
 pub(crate) mod bookkeeping;
-pub(super) mod entries;
+pub(crate) mod entries;
 mod fetch;
 pub(crate) mod fetch_progress;
 mod frame;
 pub(crate) mod image;
+pub(crate) mod install;
 pub(crate) mod joined;
+pub(crate) mod missing;
 pub(crate) mod recent;
 pub(crate) mod replay;
 pub(crate) mod schedule;
@@ -23,9 +25,9 @@ mod serve;
 use self::image::{Restored, SnapshotStream};
 use self::recent::SnapshotSizes;
 use self::schedule::SnapshotContent;
+use super::Replica;
 use super::event::{Effect, Effects};
 use super::state::State;
-use super::{Replica, ReplicaConfig};
 use crate::{Epoch, Input, Instant, Position, ReplicatedLog, SnapshotMeta, StateMachine, Status};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -44,13 +46,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         };
         self.state.bookkeeping.author.get_or_insert(self.config.id);
         let book = &mut self.state.bookkeeping;
-        book.skipped.forget_upto(self.leading.status.compacted);
+        if matches!(
+            content,
+            SnapshotContent::State(None) | SnapshotContent::InPlace
+        ) {
+            // No entries before this snapshot stay on disk, so a feed reaches only as far as the log.
+            book.skipped.forget_upto(self.leading.status.compacted);
+        }
         let image = match content {
-            SnapshotContent::State => {
-                SnapshotStream::new(book, Some(self.state.machine.snapshot()))
+            SnapshotContent::State(replaced) => {
+                SnapshotStream::new(book, Some(self.state.machine.snapshot())).replacing(replaced)
             }
             SnapshotContent::InPlace => SnapshotStream::new(book, None),
-            SnapshotContent::Entries(after, runs) => SnapshotStream::of_entries(after, runs),
+            SnapshotContent::Entries(entries) => SnapshotStream::of_entries(entries),
         };
         out.push(Effect::TakeSnapshot {
             position: applied,
@@ -120,7 +128,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Stops keeping snapshots for members that have caught up or are silent.
     ///
     /// A member that has only just loaded its snapshot still needs the entries that the newest one
-    /// covers. Without them it would fetch that one too, and perhaps never catch up.
+    /// covers.
     fn settle_receivers(&mut self, now: Instant) {
         let (leads, peers) = (self.leads(), self.log.peers());
         let covered = self
@@ -157,8 +165,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Frees the entries that the newest snapshot includes, because other logs need the memory. Requests another snapshot if
     /// at least `bytes` were applied since that one.
     ///
-    /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier. If `bytes`
-    /// is zero, the log also drops the entries that it has kept for a member that fetches an older snapshot.
+    /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier.
     pub fn shrink_log(&mut self, now: Instant, bytes: u64, out: &mut Effects<L, S>) {
         if self.condition.is_loading() {
             return;
@@ -169,14 +176,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             .newest()
             .filter(|newest| newest.position > compacted)
         {
-            let (upto, snapshot) = (newest.position, newest);
-            if bytes == 0 && !self.is_rebuilding() && !self.comparison.is_undecided() {
-                self.step_log(now, Input::Compact { upto, snapshot }, out);
-            } else {
-                // A log without further commands stores no snapshot, which would do this.
-                self.settle_receivers(now);
-                self.compact(now, (upto, snapshot), out);
-            }
+            self.compact(now, (newest.position, newest), out);
         }
         if self.snapshots.applied_since() >= bytes {
             self.snapshots.hasten(self.state.applied);
@@ -193,10 +193,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             // The log must reach back to the snapshot from which the state is rebuilt. `relieve` compacts it later.
             return;
         }
-        // A member that fetches an older snapshot needs the log after that one.
-        let held = self.serving.held();
-        let held = held.iter().map(|snapshot| snapshot.position).min();
-        let upto = held.map_or(upto, |held| held.min(upto));
         // A member that returns needs the log for an opinion of its own. A log that fills up drops
         // what the snapshot covers all the same.
         let upto = if self.comparison.is_undecided() {
@@ -205,42 +201,5 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             upto
         };
         self.step_log(now, Input::Compact { upto, snapshot }, out);
-    }
-
-    pub(crate) fn on_install(&mut self, snapshot: SnapshotMeta, out: &mut Effects<L, S>) {
-        let leads = self.saves.on_install(snapshot.position, self.state.applied);
-        assert!(leads, "an installed snapshot leads ahead");
-        self.backlog.clear();
-        self.panics.initial = None;
-        self.comparison.on_install();
-        self.skip_entries(snapshot);
-        self.snapshots.on_installed(snapshot);
-        self.condition.on_install(snapshot);
-        out.push(Effect::Load { snapshot });
-    }
-
-    /// Replaces the state by the one that [`Effect::Load`] requested.
-    pub fn loaded(&mut self, mut restored: Restored<S>, out: &mut Effects<L, S>) {
-        if self.condition.loading() != restored.snapshot {
-            return;
-        }
-        let Some(snapshot) = restored.snapshot else {
-            return;
-        };
-        let (lacks_state, sizes) = (restored.lacks_state, restored.sizes);
-        restored.machine.on_replace(&mut self.state.machine);
-        self.state = State::of(restored);
-        self.condition.on_replaced();
-        let configured = self.state.configured();
-        self.snapshots.on_loaded(configured, lacks_state, sizes);
-        self.snapshots.on_rebuilding();
-        self.note_author(snapshot);
-        // The snapshot includes some of this member's own commands, but not their replies.
-        let ReplicaConfig { id, life, .. } = self.config;
-        let origins = &self.state.bookkeeping.origins;
-        self.writes.settle_if(
-            |sequence| origins.contains(id, life, sequence),
-            |ticket, failure| out.push(Effect::Fail { ticket, failure }),
-        );
     }
 }

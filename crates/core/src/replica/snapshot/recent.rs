@@ -4,6 +4,9 @@
 //! weigh as much as that one, the next is complete again. So each entry is stored a limited number of times.
 //!
 //! If the size of the state is known, a complete snapshot also waits until it saves a third of the space.
+//!
+//! The entries that a complete snapshot replaces are stored beside it, unless the state is smaller
+//! than they are. So a member that is behind can get them across that snapshot.
 
 use alloc::vec::Vec;
 
@@ -15,7 +18,11 @@ pub(crate) struct RecentEntries {
     /// Largest weight of all entries since the last complete snapshot, in percent of its length. Zero if the driver cannot store
     /// entries.
     percent: u64,
-    /// Log index before the first entry. `None` if entries are missing, or weigh too much.
+    /// `true` if the driver stores the entries that a complete snapshot replaces.
+    pub(super) stores_replaced: bool,
+    /// `true` if the next snapshot has to be complete.
+    pub(super) is_complete_due: bool,
+    /// Log index before the first entry. `None` if entries are missing, or will not be stored.
     after: Option<Position>,
     runs: Vec<Committed>,
     weight: u64,
@@ -65,9 +72,11 @@ impl RecentEntries {
         self.weight += weight;
         self.runs.push(run);
         let SnapshotSizes { complete, entries } = self.sizes;
+        let is_state_smaller = state_bytes.unwrap_or(complete + entries) < self.weight;
         let entries = entries + self.weight;
         let saves_space = state_bytes.is_none_or(|state| state < (complete + entries) / 3 * 2);
-        if saves_space && entries > complete / 100 * self.percent {
+        self.is_complete_due |= saves_space && entries > complete / 100 * self.percent;
+        if self.is_complete_due && (is_state_smaller || !self.stores_replaced) {
             self.restart(None);
         }
     }
@@ -89,6 +98,12 @@ impl RecentEntries {
     /// Records that a complete snapshot is being taken. Until its length is known, that of the last one counts.
     pub(super) const fn on_copy(&mut self) {
         self.sizes.entries = 0;
+        self.is_complete_due = false;
+    }
+
+    /// Records that `bytes` of entries from another member were stored behind the newest snapshot.
+    pub(super) const fn on_received(&mut self, bytes: u64) {
+        self.sizes.entries += bytes;
     }
 
     /// Records that the snapshot is stored. `bytes` is its length if it is complete.
@@ -107,6 +122,7 @@ impl RecentEntries {
     /// Records the lengths of the snapshots from which the state was loaded.
     pub(super) const fn on_loaded(&mut self, sizes: SnapshotSizes) {
         self.sizes = sizes;
+        self.is_complete_due = false;
     }
 }
 

@@ -40,18 +40,7 @@ impl<S: StateMachine> Restored<S> {
             is_readable &= runs.is_some();
             runs
         });
-        let entries = entries.flat_map(|Runs { mut first, runs }| {
-            runs.into_iter().map(move |(epoch, batch)| {
-                let run = Committed {
-                    first,
-                    epoch,
-                    batch,
-                };
-                first = run.last().next();
-                run
-            })
-        });
-        let replayed = self.replay(entries);
+        let replayed = self.replay(entries.flat_map(Runs::committed));
         let (at, state) = replayed.map_err(|_| {
             MalformedSnapshot(
                 "it lacks an entry, or holds one that this program cannot apply: install the version that wrote it",

@@ -1,8 +1,7 @@
 //! Schedule of snapshots, and the newest one.
 
-use alloc::vec::Vec;
-
-use super::fetch_progress::{Fetch, Seeking};
+use super::entries::EntryStream;
+use super::fetch_progress::{Fetch, Rounds, Seeking};
 use super::recent::{RecentEntries, SnapshotSizes};
 use crate::replica::ReplicaConfig;
 use crate::{Committed, Instant, Position, SnapshotMeta};
@@ -10,12 +9,12 @@ use crate::{Committed, Instant, Position, SnapshotMeta};
 /// Content of a snapshot that is due.
 #[derive(Debug)]
 pub(crate) enum SnapshotContent {
-    /// The whole state.
-    State,
+    /// The whole state, and the entries since the last snapshot if they are stored beside it.
+    State(Option<EntryStream>),
     /// Only the replica's own part, because the machine keeps the state on disk.
     InPlace,
-    /// The entries behind this snapshot.
-    Entries(SnapshotMeta, Vec<Committed>),
+    /// The entries behind the last snapshot.
+    Entries(EntryStream),
 }
 
 /// Snapshots of this member.
@@ -48,8 +47,9 @@ pub(crate) struct Snapshots {
     covered: Position,
     pub(crate) fetch: Option<Fetch>,
     pub(crate) seeking: Option<Seeking>,
-    /// Number of fetches since the last applied entry, and the log index of the last one.
-    pub(super) attempts: (u64, Position),
+    pub(super) rounds: Rounds,
+    /// Snapshot behind which fetched entries could not be stored, although the disk had room.
+    pub(super) failed_base: Option<SnapshotMeta>,
     /// Offer whose substitute could not be fetched. If it is offered again, it is fetched itself.
     substitute_failed: Option<SnapshotMeta>,
 }
@@ -79,7 +79,8 @@ impl Snapshots {
             covered: Position::ZERO,
             fetch: None,
             seeking: None,
-            attempts: (0, Position::ZERO),
+            rounds: Rounds::default(),
+            failed_base: None,
             substitute_failed: None,
         }
     }
@@ -91,10 +92,26 @@ impl Snapshots {
         self.joins = !on_disk;
     }
 
+    /// Lets members send each other the entries on their disks.
+    pub(super) const fn share_entries(&mut self) {
+        self.recent.stores_replaced = true;
+    }
+
+    /// Returns `true` if this member keeps entries on disk, sends them, and can apply those of others.
+    pub(crate) const fn shares_entries(&self) -> bool {
+        self.recent.stores_replaced && self.joins
+    }
+
+    /// Returns the newest snapshot, if entries from another member can continue it.
+    pub(super) fn base(&self) -> Option<SnapshotMeta> {
+        let is_usable = !self.is_unreadable && self.failed_base != self.newest;
+        self.newest.filter(|_| self.shares_entries() && is_usable)
+    }
+
     /// Records applied entries, their weight in bytes, and the size of the state after them if it is known.
     pub(crate) fn on_applied(&mut self, run: Committed, bytes: u64, state_bytes: Option<u64>) {
         self.since += bytes;
-        self.attempts = (0, Position::ZERO);
+        self.rounds = Rounds::default();
         self.recent.push(run, bytes, state_bytes);
     }
 
@@ -157,8 +174,8 @@ impl Snapshots {
     }
 
     /// Lets the next snapshot continue no other.
-    pub(crate) fn complete_next(&mut self) {
-        self.recent.restart(None);
+    pub(crate) const fn complete_next(&mut self) {
+        self.recent.is_complete_due = true;
     }
 
     /// Returns the content of a snapshot at `applied`, which then counts as started. `None` if none is due.
@@ -177,13 +194,15 @@ impl Snapshots {
         let is_wanted = self.copy_wanted.is_some_and(|from| from <= applied);
         let follows = self.newest.filter(|_| self.recent.follow(self.newest));
         let runs = self.recent.take(applied);
-        let content = match follows {
-            _ if is_wanted => SnapshotContent::State,
-            _ if on_disk => SnapshotContent::InPlace,
-            Some(newest) => SnapshotContent::Entries(newest, runs),
-            None => SnapshotContent::State,
+        let entries = follows.map(|newest| EntryStream::new(newest, runs));
+        let content = match entries {
+            _ if on_disk && !is_wanted => SnapshotContent::InPlace,
+            Some(entries) if !is_wanted && !self.recent.is_complete_due => {
+                SnapshotContent::Entries(entries)
+            }
+            entries => SnapshotContent::State(entries.filter(|_| self.shares_entries())),
         };
-        let is_copy = matches!(content, SnapshotContent::State);
+        let is_copy = matches!(content, SnapshotContent::State(_));
         if on_disk {
             self.recent.restart(None);
         } else if is_copy {
@@ -237,6 +256,11 @@ impl Snapshots {
         self.recent.restart(None);
     }
 
+    /// Records that the driver has dropped the snapshot that it was writing, if there was one.
+    pub(super) const fn on_dropped(&mut self) {
+        self.taking = None;
+    }
+
     /// Ends the pause after a failure once its time has passed.
     pub(crate) fn on_tick(&mut self, now: Instant) {
         self.again = self.again.filter(|again| *again > now);
@@ -264,6 +288,13 @@ impl Snapshots {
     ) {
         (self.configured, self.lacks_state) = (configured, lacks_state);
         self.recent.on_loaded(sizes);
+    }
+
+    /// Records that the state has reached the installed snapshot by `bytes` of its entries.
+    pub(super) const fn on_extended(&mut self, configured: Position, bytes: u64) {
+        self.configured = configured;
+        self.lacks_state = true;
+        self.recent.on_received(bytes);
     }
 
     /// Returns the newest durable snapshot for another member, and the log index of the last configuration in it. It contains the

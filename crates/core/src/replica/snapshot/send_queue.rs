@@ -98,7 +98,7 @@ impl Serving {
         self.receivers.iter().filter(served).count() >= self.receivers_max
     }
 
-    /// Records that `to` fetches a replacement for `snapshot` from another member.
+    /// Records that `to` will need `snapshot` or the entries behind it, but asks for no chunk now.
     pub(crate) fn hold(&mut self, now: Instant, to: NodeId, snapshot: SnapshotMeta) {
         self.receivers.retain(|_, one| one.asked + HELD > now);
         let receiver = Receiver {
@@ -133,7 +133,7 @@ impl Serving {
         }
     }
 
-    /// Returns all snapshots being fetched. They and the log after them must be kept.
+    /// Returns all snapshots being fetched. They must be kept, and so must the entries behind them.
     pub(crate) fn held(&self) -> Vec<SnapshotMeta> {
         let mut held: Vec<SnapshotMeta> = Vec::new();
         for receiver in self.receivers.values() {

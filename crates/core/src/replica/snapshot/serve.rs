@@ -8,8 +8,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::entries::holds_entries;
 use super::image::is_in_place;
 use super::joined::is_joined;
+use super::missing::is_question;
 use super::send_queue::Asked;
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
@@ -50,6 +52,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Queues a chunk that another member asks for.
     pub(crate) fn on_chunk_request(&mut self, now: Instant, asked: Asked, out: &mut Effects<L, S>) {
+        if is_question(asked.snapshot) {
+            return self.on_missing_question(now, &asked, out);
+        }
         if asked.snapshot.bytes == 0 {
             return self.on_entries_request(&asked, out);
         }
@@ -88,7 +93,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let is_readable = |data: &Bytes| {
-            offset > 0 || !is_in_place(data) || is_joined(data) && self.serving.reads_joined(to)
+            let has_parts = is_joined(data) && self.serving.reads_joined(to);
+            // Only a member that has asked for the missing entries knows the description of their stream.
+            offset > 0 || !is_in_place(data) || has_parts || holds_entries(data)
         };
         let lacks_state = data.as_ref().is_some_and(|data| !is_readable(data));
         let data = data.filter(|_| !lacks_state);
@@ -113,8 +120,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Handles a request for a snapshot that is deleted or damaged.
     ///
-    /// The log is no longer kept for this receiver. It may be kept for others and still reach back to that snapshot, so the
-    /// log must be told not to offer it again.
+    /// The log may still reach back to that snapshot, so it must be told not to offer it again.
     fn on_lack_here(
         &mut self,
         now: Instant,
@@ -124,10 +130,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ) {
         self.serving.lack(to, snapshot);
         self.snapshots.on_unreadable(snapshot);
-        let newest = self.snapshots.newest();
-        if let Some(newest) = newest.filter(|newest| newest.position > snapshot.position) {
-            self.compact(now, (self.snapshots.covered(), newest), out);
-        }
         self.step_log(now, Input::Gone { snapshot }, out);
     }
 }

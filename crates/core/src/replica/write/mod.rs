@@ -24,6 +24,7 @@ pub(crate) mod origins;
 pub(crate) mod queue;
 mod slow_start;
 pub(crate) mod switch;
+pub(crate) mod throttle;
 pub(crate) mod versions;
 
 use bytes::Bytes;
@@ -254,6 +255,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.time.reads.on_rejected(now, commands);
         } else {
             self.disks.on_proposed(weight);
+            self.throttle.on_proposed(now, weight);
         }
         rejected
     }

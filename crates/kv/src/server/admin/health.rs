@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_cluster::{CopyHealth, Standing};
-use quorate_core::{Protocol, RoleKind, SnapshotFetch, WriteAck};
+use quorate_core::{NodeId, Protocol, RoleKind, SnapshotFetch, WriteAck};
 use quorate_node::Node;
 use tokio::time::sleep;
 
@@ -18,8 +18,8 @@ use crate::catalog::ShardId;
 /// Time between two lines of the log about one fetch, in seconds.
 const LOG_EVERY: u32 = 5;
 
-const TOO_SLOW: &str = "the leader drops its log before a snapshot has arrived: raise \
-    --snapshot-bytes-per-second or --budget-bytes on the other members, or write less";
+const TOO_SLOW: &str = "clients write faster than the data arrives: raise \
+    --snapshot-bytes-per-second on the other members, or write less";
 
 const VOTER_FULL: &str = "delete keys, or raise --max-memory on the members whose memory is full";
 
@@ -39,6 +39,7 @@ impl Diagnosis {
         let fetch = status
             .fetch
             .map(|it| format!("wait: it has {}", describe_fetch(it)));
+        let slowed = status.slows_writes_for.map(advise_on_slowed_writes);
         let (name, next_step) = if status.is_halted {
             ("halted", "a command cannot be applied: see its log")
         } else if comparison.differs_since.is_some() {
@@ -84,6 +85,8 @@ impl Diagnosis {
             )
         } else if space.is_voter_memory_full {
             ("deletes only", VOTER_FULL)
+        } else if let Some(slowed) = &slowed {
+            ("writes slowed", &slowed[..])
         } else if let Some(copy) = copy.filter(|copy| copy.standing != Standing::Live) {
             (word_for(copy.standing), &copy.why[..])
         } else {
@@ -92,6 +95,12 @@ impl Diagnosis {
         let next_step = for_shard(next_step, status.shard).replace(char::is_control, " ");
         Self { name, next_step }
     }
+}
+
+fn advise_on_slowed_writes(member: NodeId) -> String {
+    format!(
+        "wait until member {member} has caught up: it gets the data more slowly than clients write"
+    )
 }
 
 /// Returns the health of a copy that is not live.

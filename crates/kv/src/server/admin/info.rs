@@ -65,6 +65,21 @@ async fn keyspace<M: Member>(map: &Map<M>) -> String {
     lines
 }
 
+/// Returns the section of `INFO` about memory. The resident size beyond the data is taken by logs,
+/// buffers and fragmentation.
+async fn memory<M: Member>(map: &Map<M>, limit: Option<u64>) -> String {
+    let mut data = 0;
+    for route in map.routes.values() {
+        let store = route.member.store().await;
+        data += store.map_or(0, |store| store.memory_bytes);
+    }
+    format!(
+        "used_memory:{}\r\nused_memory_dataset:{data}\r\nmaxmemory:{}\r\n",
+        resident().unwrap_or(0),
+        limit.unwrap_or(0)
+    )
+}
+
 /// Answers `INFO`.
 pub(crate) async fn info<M: Member>(
     router: &Router<M>,
@@ -78,6 +93,10 @@ pub(crate) async fn info<M: Member>(
     let mut keys = String::new();
     if is_wanted(sections, "keyspace") {
         keys = keyspace(&map).await;
+    }
+    let mut sizes = String::new();
+    if is_wanted(sections, "memory") {
+        sizes = memory(&map, process.memory_max).await;
     }
     let mut own = format!("quorate_version:{}\r\n", env!("CARGO_PKG_VERSION"));
     for (name, value) in status.fields(&router.view.health()) {
@@ -99,14 +118,7 @@ pub(crate) async fn info<M: Member>(
             "Clients",
             format!("connected_clients:{}\r\n", process.clients),
         ),
-        (
-            "Memory",
-            format!(
-                "used_memory:{}\r\nmaxmemory:{}\r\n",
-                resident().unwrap_or(0),
-                process.memory_max.unwrap_or(0)
-            ),
-        ),
+        ("Memory", sizes),
         ("Persistence", "loading:0\r\n".to_owned()),
         (
             "Replication",

@@ -36,6 +36,8 @@ pub(crate) struct Status {
     pub(crate) history: HistoryStatus,
     pub(crate) space: DiskSpace,
     pub(crate) fetch: Option<SnapshotFetch>,
+    /// Member for which this leader slows the writes down.
+    pub(super) slows_writes_for: Option<NodeId>,
     pub(crate) is_halted: bool,
     modes: Vec<LinkStatus>,
     lanes: Vec<LaneStatus>,
@@ -52,6 +54,8 @@ pub(crate) struct StoreStatus {
     pub(crate) expiring: u64,
     /// Length of a snapshot, in bytes.
     pub(crate) bytes: u64,
+    /// Estimate of the memory that keys and values take, in bytes.
+    pub(super) memory_bytes: u64,
     time: Timestamp,
     pub(super) has_catalog: bool,
 }
@@ -62,6 +66,7 @@ impl StoreStatus {
             keys: store.dbsize(),
             expiring: store.expiring(),
             bytes: store.snapshot_bytes().unwrap_or_default(),
+            memory_bytes: store.memory_bytes(),
             time: store.time(),
             has_catalog: store.catalog().is_some(),
         };
@@ -110,6 +115,7 @@ impl Status {
             history: history(node),
             space: node.disk_space(),
             fetch: node.snapshot_fetch(),
+            slows_writes_for: node.slows_writes_for(),
             is_halted: node.halted().is_some(),
             modes,
             lanes: node.links(),

@@ -46,6 +46,31 @@ async fn a_repeated_command_is_shown_once_also_after_a_restart_from_a_snapshot()
 }
 
 #[tokio::test]
+async fn a_reader_behind_the_log_reads_the_entries_on_disk_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone::<Words>(dir.path()).await;
+    let first = node.execute(&"x".repeat(10_000)).await.unwrap().position;
+    node.snapshot().await.unwrap();
+    let session = node.open_session(Duration::from_secs(600)).await.unwrap();
+    let twice = [(); 2].map(|()| node.propose_in((session, 1, 0), encode_command("a")));
+    for proposed in twice {
+        proposed.await.unwrap();
+    }
+    for word in ["b", "c", "d"] {
+        node.execute(&word.into()).await.unwrap();
+        node.snapshot().await.unwrap();
+    }
+    assert!(node.status().borrow().log.compacted > first.plus(3));
+    // The entry behind `first` has opened the session.
+    let (from, expected) = (first.plus(2), ["a", "b", "c", "d"]);
+    assert_eq!(words(&mut node.feed(from), 4).await, expected);
+    node.stop().await;
+    let node = alone::<Words>(dir.path()).await;
+    assert_eq!(words(&mut node.feed(from), 4).await, expected);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_reader_behind_the_log_is_offered_the_state() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone::<Words>(dir.path()).await;

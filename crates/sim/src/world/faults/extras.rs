@@ -46,6 +46,7 @@ impl World<'_> {
                 let host = &mut self.hosts[member];
                 host.losses.image = (loss == Loss::Latest).then(|| host.disk.image());
             }
+            ExtraFaultKind::LargeState { .. } => self.set_catching_up_goal(),
             ExtraFaultKind::OldDisk => self.copy_follower(index),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
             ExtraFaultKind::DamageSnapshots => self.damage_snapshots(),

@@ -1,0 +1,179 @@
+//! A member fetches only the entries that it lacks, finishes its fetch, and keeps one state in memory.
+
+use bytes::Bytes;
+use quorate_core::{
+    Batch, CommandId, Effect, EntryPage, EntryStamp, EntryTask, Epoch, Event, MissingEntries,
+    NodeId, Position, ReadLevel, ReplicaMessage, SenderInfo, SnapshotMeta, SnapshotSource,
+};
+
+use crate::order::Order;
+use crate::support::{Bench, foreign};
+
+fn snapshot(position: u64, bytes: u64) -> SnapshotMeta {
+    SnapshotMeta {
+        position: Position(position),
+        epoch: Epoch::default(),
+        bytes,
+        checksum: 0,
+    }
+}
+
+/// Returns a member that has applied two commands, and has a snapshot of them.
+fn member() -> Bench {
+    let mut bench = Bench::with(|config| config.snapshot_every_bytes = 1);
+    bench.replica.store_entries(100);
+    bench.replica.share_entries();
+    bench.order(Order::Commit(foreign(2, 0, &[b"a", b"b"])));
+    let snapshot = snapshot(2, 100_000);
+    bench.event(Event::SnapshotStored { snapshot }).seen();
+    bench
+}
+
+/// Returns the entries 3 and 4, as another member has them on disk.
+fn page() -> EntryPage {
+    let mut other = member();
+    other.order(Order::Commit(foreign(2, 2, &[b"c", b"d"])));
+    let Some(Effect::TakeSnapshot { mut image, .. }) = other.out.pop() else {
+        panic!("a snapshot is due");
+    };
+    let frame = image.next_chunk(1000).unwrap();
+    let frame = frame.slice(EntryPage::STREAM_BEGIN.len() + 4..);
+    EntryPage::decode(frame, EntryStamp::default()).unwrap()
+}
+
+/// Offers a snapshot at index 4, and answers the question for the entries with a stream of this length.
+fn offer(bench: &mut Bench, entry_bytes: Option<u64>) {
+    bench.order(Order::Offer(snapshot(4, 100_000)));
+    let Some(Effect::Send {
+        parcel:
+            ReplicaMessage::ChunkRequest {
+                snapshot: question,
+                offset: 3,
+                length: 0,
+            },
+        ..
+    }) = bench.out.pop()
+    else {
+        panic!("it asks for the entries from 3 on");
+    };
+    let answer = entry_bytes.map(|bytes| MissingEntries {
+        first: Position(3),
+        epoch_before: Epoch::default(),
+        stream: snapshot(4, bytes),
+    });
+    let bytes = answer.map(|answer| postcard::to_extend(&answer, Vec::new()).unwrap());
+    let parcel = ReplicaMessage::Chunk {
+        snapshot: question,
+        offset: 0,
+        data: bytes.map(|bytes| Batch::one(CommandId::default(), Bytes::from(bytes))),
+    };
+    bench.receive(2, parcel);
+}
+
+fn fetched_bytes(bench: &Bench) -> Option<u64> {
+    Some(bench.replica.snapshot_fetch()?.snapshot.bytes)
+}
+
+/// Lets the log install a snapshot at index 4, and returns that.
+fn install(bench: &mut Bench) -> SnapshotMeta {
+    let upto = snapshot(4, 100_050);
+    bench.event(Event::Fetched { snapshot: upto }).seen();
+    let first = Position(3);
+    let task = bench.replica.next_entry_task();
+    assert_eq!(task, Some(EntryTask::Read { first, upto }));
+    upto
+}
+
+fn lines(bench: &Bench) -> Vec<u8> {
+    let lines = bench.replica.machine().lines.iter();
+    lines.flat_map(|(_, line)| line.clone()).collect()
+}
+
+#[test]
+fn the_whole_snapshot_is_fetched_only_if_the_entries_are_gone_or_no_shorter() {
+    for (entries, expected) in [(Some(50), 50), (Some(100_000), 100_000), (None, 100_000)] {
+        let mut bench = member();
+        offer(&mut bench, entries);
+        assert_eq!(bench.seen(), ["Receive 4"]);
+        assert_eq!(fetched_bytes(&bench), Some(expected));
+        let base = bench.replica.continued_by(snapshot(4, expected));
+        assert_eq!(base.is_some(), expected == 50);
+    }
+}
+
+#[test]
+fn a_fetch_outlasts_later_offers_until_its_sender_is_silent() {
+    let mut bench = member();
+    offer(&mut bench, None);
+    let (snapshot_4, upto) = (snapshot(4, 100_000), 0);
+    bench.event(Event::Received {
+        snapshot: snapshot_4,
+        upto,
+    });
+    for position in 5..15 {
+        bench.order(Order::Offer(snapshot(position, 200_000)));
+        assert_eq!(fetched_bytes(&bench), Some(100_000));
+    }
+    for _ in 0..4 {
+        bench.after(100);
+    }
+    bench.order(Order::Offer(snapshot(15, 200_000)));
+    assert_eq!(fetched_bytes(&bench), Some(200_000));
+}
+
+#[test]
+fn fetched_entries_are_applied_to_the_state_before_those_of_the_log() {
+    let mut bench = member();
+    let upto = install(&mut bench);
+    bench.order(Order::Commit(foreign(2, 4, &[b"e"])));
+    assert_eq!(lines(&bench), b"ab");
+    (bench.replica).on_entries_read(Position(3), upto, Some(page()), &mut bench.out);
+    let seen = bench.turn().seen();
+    assert_eq!(lines(&bench), b"abcde");
+    assert_eq!(seen, ["TakeSnapshot 5@0.0"], "nothing is loaded");
+}
+
+#[test]
+fn a_state_is_released_before_the_load_and_gives_no_read_or_copy() {
+    let mut bench = member();
+    let upto = install(&mut bench);
+    assert!(!bench.replica.is_released());
+    (bench.replica).on_entries_read(Position(3), upto, None, &mut bench.out);
+    assert_eq!(bench.seen(), ["Load 4"]);
+    assert!(bench.replica.is_released() && lines(&bench).is_empty());
+    let seen = bench.read_at(1, ReadLevel::Local).seen();
+    assert!(!seen.iter().any(|effect| effect.starts_with("Read")));
+    assert!(bench.replica.copy().is_none());
+}
+
+#[test]
+fn a_member_without_a_disk_keeps_its_state_until_the_load() {
+    let mut bench = Bench::new();
+    bench.order(Order::Commit(foreign(2, 0, &[b"a"])));
+    let snapshot = snapshot(4, 10);
+    assert_eq!(bench.event(Event::Fetched { snapshot }).seen(), ["Load 4"]);
+    assert_eq!(lines(&bench), b"a");
+}
+
+#[test]
+fn a_member_that_catches_up_does_not_report_full_memory() {
+    let told = |bench: &Bench| -> SenderInfo {
+        let message = ReplicaMessage::Log(Order::Beat);
+        bench.replica.sender_info(bench.clock, NodeId(2), &message)
+    };
+    let mut bench = member();
+    bench.replica.set_memory_room(Some(0));
+    assert_eq!(told(&bench).memory_room, Some(0));
+    offer(&mut bench, None);
+    assert_eq!(told(&bench).memory_room, None);
+    install(&mut bench);
+    assert_eq!(told(&bench).memory_room, None);
+}
+
+#[test]
+fn a_member_that_loads_lets_the_leader_keep_its_entries() {
+    let mut bench = member();
+    install(&mut bench);
+    let seen = bench.order(Order::Offer(snapshot(9, 10))).seen();
+    assert!(matches!(&seen[..], [hold] if hold.starts_with("Send to 2: Hold")));
+}
