@@ -37,6 +37,7 @@ use self::links::Links;
 use self::operator::Operator;
 use self::process::{Process, describe};
 use self::status::{Status, ask};
+use crate::sync::retry;
 use crate::workspace;
 
 /// Time limit for a member to get ready.
@@ -142,7 +143,8 @@ impl Cluster {
             self.join(&[]).await?;
         }
         let operator = self.operator();
-        operator.transfer(Some(1)).await?;
+        // On a network that loses packets, a transfer can expire before all connections are open.
+        retry(READY, || operator.transfer(Some(1))).await?;
         let first_leads = |status: &Status| status.get("leader") == "1";
         operator
             .until("waiting for member 1 to lead", first_leads)

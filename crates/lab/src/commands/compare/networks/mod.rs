@@ -180,7 +180,9 @@ async fn start(
     let hosts: Vec<_> = cluster.ids().iter().map(u16::to_string).collect();
     let order = format!("DATABASE 1 CREATE {policy} HOSTS {}", hosts.join(" "));
     let words: Vec<_> = order.split(' ').collect();
-    cluster.operator().order_unless(&words, |_| false).await?;
+    // The order is refused until the leader has heard that all hosts are up.
+    let operator = cluster.operator();
+    retry(PATIENCE, || operator.order_unless(&words, |_| false)).await?;
     for address in cluster.addresses() {
         let first_leads = || async {
             let all = shards::shards(&address).await?;
