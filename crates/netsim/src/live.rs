@@ -34,7 +34,7 @@ pub enum Action {
     Restart(usize),
     /// Replaces the faults of one link.
     Link(LinkFaults),
-    /// Changes the replication mode of all links.
+    /// Changes the replication mode of all links of the log.
     Mode(ReplicationMode),
     /// Restarts the living members of primary-backup with this acknowledgement, because it is a
     /// setting of the start. Raft and Multi-Paxos always wait for a quorum.

@@ -148,7 +148,7 @@ function build(logs) {
   const circles = places.map(({ x, y }, index) => `<g class="member" role="button" tabindex="0" transform="translate(${x} ${y})">
     <circle class="body" r="18"/><circle class="load" r="23" pathLength="1" transform="rotate(-90)"/>
     <text class="number" y="5.5">${index + 1}</text><text class="role" y="${y < 100 ? -29 : 37}"/>
-    <text class="clients" y="${y < 100 ? -4 : 4}" x="${x < 189 ? -49 : 49}"/></g>`);
+    <text class="clients" transform="translate(${x < 189 ? -45 : 45} -2)"/></g>`);
   $("#link").innerHTML = links.map((link) => `<option>${linkName(link)}`).join("");
   $("#lanes").replaceChildren();
   return logs.map((_, index) => {
@@ -195,10 +195,12 @@ function standstill({ log: { policy, leader, members, links }, samples }) {
   }
   if (!isLed && !isPrimaryBackup) return leader === null ? "No leader: waiting for an election" : `Member ${leader + 1} leads, but reaches no majority`;
   if (!isLed && ack !== "quorum") return "No primary: waiting for the operator";
-  if (!isLed) return `${leader === null ? "No primary" : "The primary has no majority"}: a backup is promoted after 5 s`;
+  if (!isLed) return `${leader === null ? "No primary" : "Primary cut off"}: a backup is promoted after 5 s`;
   if (ack === "all" && reached(leader) < members.length) return "The primary waits for a backup that it cannot reach";
   const isStranded = (member) => member !== leader && members[member].clients > 0 && reached(member) === 1;
   if (all.some(isStranded)) return "Clients wait at a member that is cut off";
+  // On a full link, a single sample without an answer is usual.
+  if (samples.at(-2)?.rate > 0) return undefined;
   return `Member ${leader + 1} leads, and clients wait for their answers`;
 }
 
@@ -209,7 +211,7 @@ function drawLane(lane) {
     const circle = lane.members[index];
     circle.setAttribute("class", `member ${role}`);
     $(".role", circle).textContent = title(role);
-    $(".clients", circle).textContent = clients > 0 ? `${clients} client${clients > 1 ? "s" : ""}` : "";
+    $(".clients", circle).innerHTML = clients > 0 ? `${clients}<tspan x="0" dy="12">client${clients > 1 ? "s" : ""}</tspan>` : "";
     $(".load", circle).setAttribute("stroke-dasharray", `${role === "dead" || load < 0.05 ? 0 : load} 1`);
   });
   log.links.forEach(({ between: [a, b], is_cut, delay_ms, mbit }, index) => {

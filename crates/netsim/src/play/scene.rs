@@ -37,8 +37,7 @@ pub(super) const SCENES: [Scene; 5] = [
     Scene {
         title: "A leader dies",
         sentence: "At 7 s each leader is killed. Raft and Multi-Paxos elect another within a \
-                   second. Primary-backup has no election: the cluster promotes a backup after 5 s \
-                   without a primary.",
+                   second. Primary-backup promotes a backup after 5 s.",
         condition: "regions",
         policies: PROTOCOLS,
         fails_at: Some(ms(7000)),
@@ -46,8 +45,7 @@ pub(super) const SCENES: [Scene; 5] = [
     Scene {
         title: "A link is full",
         sentence: "With push and pull, the leader fills its link with four copies of every write. \
-                   With mixed, it sends one copy and the followers pass that on, so it commits \
-                   four times as much.",
+                   With mixed, it sends one, and the followers pass it on.",
         condition: "narrow5",
         policies: ["raft/push", "raft/pull", "raft/mixed"],
         fails_at: None,
@@ -55,8 +53,7 @@ pub(super) const SCENES: [Scene; 5] = [
     Scene {
         title: "A leader is cut off",
         sentence: "At 7 s each leader loses its links, and can commit nothing. Its clients get \
-                   errors and move on to the new leader. Mend a link, and the old leader's last \
-                   entries are replaced.",
+                   errors, and move on to the new leader.",
         condition: "cut-off",
         policies: PROTOCOLS,
         fails_at: Some(ms(7000)),
@@ -64,17 +61,15 @@ pub(super) const SCENES: [Scene; 5] = [
     Scene {
         title: "A partial partition",
         sentence: "From 7 s on, only member 2 reaches a majority, and its log is behind. \
-                   Multi-Paxos lets it lead and fetch what it lacks. Raft and primary-backup \
-                   refuse it, and stand still.",
+                   Multi-Paxos lets it lead. The other two stand still.",
         condition: "partition",
         policies: PROTOCOLS,
         fails_at: Some(ms(7000)),
     },
     Scene {
         title: "An acknowledged write is lost",
-        sentence: "The primary acknowledges writes before its backups have them, so it is far \
-                   faster. At 2.25 s the leaders are killed, and the backup that is promoted 5 s \
-                   later lacks thousands.",
+        sentence: "The primary does not wait for its backups, so it is far faster. When it is \
+                   killed at 2.25 s, thousands of acknowledged writes are lost.",
         condition: "narrow5-small",
         policies: ["raft/push", "paxos/push", "primary-backup/push/one/local"],
         fails_at: Some(ms(2250)),

@@ -80,7 +80,7 @@ async function linkIsFull() {
 
 async function leaderIsCutOff() {
   await start("A leader is cut off");
-  await says(2, "The primary has no majority");
+  await says(2, "Primary cut off");
   await until(10);
   await look("cut-off");
   await writesGoOn();
