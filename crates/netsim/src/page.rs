@@ -19,10 +19,10 @@ This page shows which protocol and which replication mode is fastest on which ne
 `cargo xtask networks` prints it, with the same figures every time. [Choosing](../choosing.md) turns
 the results into advice, and [a section below](#simulated-and-real) checks them on real servers.
 
-A *condition* is a network, a load, and one failure. The first table has a row for each, and compares
-only the policies that lose no acknowledged write. A protocol or a mode *wins* if it is faster than
-all others. Those that are within 5 % of the fastest *tie*. *Unclear* means that the runs vary too
-much to tell. In `partition`, the winner is the protocol that serves clients again.
+A *condition* is a network, a load, and one failure. The first table has a row for each, and
+compares only the policies that lose no acknowledged write. A protocol or a mode *wins* if it is
+faster than all others. Those that are within 5 % of the fastest *tie*. *Unclear* means that the
+runs vary too much to tell. In `partition`, the winner is the protocol that serves clients again.
 
 Each figure is the median of five runs with different seeds. A
 [ratio](../performance.md#ratios-and-verdicts) compares a policy with the default, `raft/push`, and
@@ -44,10 +44,27 @@ command needs Linux with `ip` and `tc`, and no root where users may create names
   the rate of its link. A network device between the namespaces delays and drops single packets, and
   a routing rule cuts links. Only `lost-messages` drops messages above TCP, with `QUORATE FAULT`.
 - Clients, warm-up, measurement and failure are as in the [model](#method). Each run starts a new
-  cluster, and the policies take turns. Real figures are medians of at least three runs.
+  cluster, and the policies take turns. Real figures are medians of three runs.
 - Primary-backup runs as a data set of a cluster that [manages itself](../shards.md), so that the
   cluster promotes a backup.
-";
+- All servers and clients shared two cores of an Intel Xeon with other work, on Linux with BBR as
+  TCP's congestion control. The journals were in memory (`--out` on a tmpfs), because the model
+  gives each host a disk of its own.
+
+### Where the model is off
+
+The model's processors take no time, and its full queues drop no packets. Real servers differ here:
+
+- **Relaying of small values.** A real server joins the commands that wait for it into one batch,
+  whereas the model sends each command by itself. With `auto` and `mixed`, one follower passes a
+  whole batch on to all others, and a large batch takes longer. So in `replicas`, real servers gain
+  less than half of what the model shows.
+- **Lost messages.** Batches also mean fewer messages, and so fewer losses. In `lost-messages`, real
+  Raft suffers less than the model shows, and the lead of Multi-Paxos is smaller.
+- **Full links.** In `narrow3` and `narrow5`, real servers that relay reach up to a sixth less than
+  the model. Their median latency is the model's, but their slowest requests take longer.
+- **Short round trips.** In `room` and `partition`, and with the acknowledgement `one`, the
+  processors limit real servers. Their rates are lower than the model's, and vary from run to run.";
 
 /// Figures of real servers, as [`REAL_GROWTH`] describes.
 #[rustfmt::skip]
@@ -159,8 +176,8 @@ with `raft/push` begins as six shards on three hosts. Each step doubles the host
 shard. The three copies and the leader of each shard are spread evenly.
 
 A host sends at most {mbit} Mbit/s, for all its logs together. For each host, {clients} clients write values
-of {kilobytes} kB to random keys, at the leader of the key's shard. Only the result of each step is simulated,
-not the step itself. `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
+of {kilobytes} kB to random keys, at the leader of the key's shard. Only the result of each step is
+simulated. `cargo xtask networks --chart docs/results/growth.svg` draws the chart.
 
 Without shards, three hosts acknowledge {unsharded:.0} writes a second, because only one of them leads. With
 shards, every host leads some, and every link is full.

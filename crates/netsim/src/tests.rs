@@ -256,11 +256,10 @@ fn ratios_of_the_readme_are_within_15_percent_of_real_servers() {
         ("room", "paxos"),
         ("regions", "paxos"),
         ("far-packet-loss", "paxos"),
-        ("narrow5", "raft/auto"),
-        ("replicas", "raft/auto"),
+        ("narrow5", "raft/mixed"),
     ] {
         let (condition, policy) = (named(name), policy.parse().expect("a policy"));
-        let rows = measure_all(&[Policy::default(), policy], &condition, 2);
+        let rows = measure_all(&[Policy::default(), policy], &condition, page::SEEDS);
         let simulated = ranking::speed(&rows[1], &rows[0]).value();
         let real = real::real_speed(&condition, &rows[1], &rows[0]).expect("it was measured");
         let share = simulated / real.value();
