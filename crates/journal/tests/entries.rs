@@ -126,7 +126,8 @@ fn another_member_gets_the_entries_from_any_index_as_a_snapshot_that_continues_i
     let sender = begun(&MemDisk::new());
     store_both(&sender);
     let upto = store_entries(&sender);
-    for first in 11..=30 {
+    // The snapshot before entry 11 is gone, so nothing shows which entry that follows.
+    for first in 12..=30 {
         let (receiver, _) = open(&MemDisk::new()).unwrap();
         let base = store(&receiver, first - 1, STATE_BYTES).unwrap();
         let missing = sender.describe_entries(Position(first), &upto);

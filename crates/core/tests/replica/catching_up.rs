@@ -130,7 +130,7 @@ fn fetched_entries_are_applied_to_the_state_before_those_of_the_log() {
     (bench.replica).on_entries_read(Position(3), upto, Some(page()), &mut bench.out);
     let seen = bench.turn().seen();
     assert_eq!(lines(&bench), b"abcde");
-    assert_eq!(seen, ["TakeSnapshot 5@0.0"], "nothing is loaded");
+    assert_eq!(seen, ["TakeSnapshot 5@0"], "nothing is loaded");
 }
 
 #[test]
@@ -176,4 +176,22 @@ fn a_member_that_loads_lets_the_leader_keep_its_entries() {
     install(&mut bench);
     let seen = bench.order(Order::Offer(snapshot(9, 10))).seen();
     assert!(matches!(&seen[..], [hold] if hold.starts_with("Send to 2: Hold")));
+}
+
+#[test]
+fn a_complete_snapshot_comes_with_the_entries_that_it_replaces() {
+    let mut bench = member();
+    let line = [b'x'; 60_000];
+    let mut take = |number: u64| {
+        bench.order(Order::Commit(foreign(2, number, &[&line])));
+        let Some(Effect::TakeSnapshot { mut image, .. }) = bench.out.pop() else {
+            panic!("a snapshot is due");
+        };
+        let snapshot = snapshot(number + 1, 100_000);
+        bench.event(Event::SnapshotStored { snapshot });
+        let replaced = image.take_replaced().and_then(|entries| entries.follows());
+        [image.follows(), replaced].map(|before| before.map(|before| before.position.0))
+    };
+    assert_eq!(take(2), [Some(2), None]);
+    assert_eq!(take(3), [None, Some(3)]);
 }
