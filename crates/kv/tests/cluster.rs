@@ -33,8 +33,9 @@ impl Member {
         L: ReplicatedLog + Send + 'static,
         L::Config: Send + 'static,
     {
-        let mut config = NodeConfig::in_memory(ClusterId(1), id);
-        config.replica.request_timeout = Duration::from_millis(1500);
+        // With a shorter request timeout, the leader would take a member on a busy machine for one
+        // that lags, and refuse its commands.
+        let config = NodeConfig::in_memory(ClusterId(1), id);
         let node = Node::start::<L>(config, configure(id, voters), KvStore::new).await;
         Self::serve(node.unwrap(), protocol, true).await
     }

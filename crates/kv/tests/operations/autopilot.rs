@@ -59,15 +59,18 @@ fn value(key: usize) -> String {
 
 fn has_all_keys(hosts: &Cluster) {
     for key in 0..KEYS {
-        let mut answers = hosts
-            .running
-            .keys()
-            .map(|id| hosts.ask(*id, &format!("GET {key}")));
-        let found = answers.find(|it| !it.starts_with("-MOVED"));
-        assert!(
-            found == Some(format!("$10000\r\n{}\r\n", value(key))),
-            "key {key}"
-        );
+        // While a leader changes, every host may refuse or redirect. No host may give a wrong value.
+        let mut answers = Vec::new();
+        let is_answered = in_time(|| {
+            let get = |id: &u64| hosts.ask(*id, &format!("GET {key}"));
+            answers = hosts.running.keys().map(get).collect();
+            answers.iter().any(|it| !it.starts_with('-'))
+        });
+        assert!(is_answered, "key {key}: {answers:?}");
+        for answer in answers.iter().filter(|it| !it.starts_with('-')) {
+            let is_right = *answer == format!("$10000\r\n{}\r\n", value(key));
+            assert!(is_right, "key {key}: {answer:.40}");
+        }
     }
 }
 

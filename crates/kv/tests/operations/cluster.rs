@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use crate::ports::reserved_address;
-use crate::process::{Member, NEW, member, refused, wait_for};
+use crate::process::{Member, NEW, in_time, member, refused, wait_for};
 
 /// Processes of one cluster; killed when the test ends.
 pub(crate) struct Cluster {
@@ -113,11 +113,15 @@ impl Cluster {
 
     /// Gives an order to whoever leads until it is carried out.
     pub(crate) fn order(&self, order: &str) -> String {
-        let mut answer = String::new();
-        self.until(order, |this| {
-            answer = this.ask(this.leader(), order);
-            !answer.starts_with('-')
+        let (mut answer, mut is_repeated) = (String::new(), false);
+        let is_done = in_time(|| {
+            answer = self.ask(self.leader(), order);
+            // An earlier attempt with an unknown outcome may have created the data set.
+            let was_done = is_repeated && answer.ends_with(" exists\r\n");
+            is_repeated = true;
+            was_done || !answer.starts_with('-')
         });
+        assert!(is_done, "{order}: {answer}");
         answer
     }
 

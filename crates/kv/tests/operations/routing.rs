@@ -222,7 +222,14 @@ fn a_host_that_is_cut_off_says_so_and_names_others() {
     let ask = |database, what| hosts[0].ask(&format!("SELECT {database}\nCLUSTER {what}\n"));
     for id in 1..=2 {
         await_change(&hosts[0], &format!("SHARD {id} HOSTS 1 2 3"));
-        until(|| ask(id, "NODES").contains("myself,master"));
+        // On a busy machine, host 1 may have stepped aside as a slow leader.
+        until(|| {
+            let leads = ask(id, "NODES").contains("myself,master");
+            for other in hosts[1..].iter().filter(|_| !leads) {
+                other.ask(&format!("QUORATE SHARD {id} TRANSFER 1\n"));
+            }
+            leads
+        });
     }
     assert_eq!(hosts[0].ask("QUORATE FAULT * both cut\n"), OK);
     for id in 1..=2 {
