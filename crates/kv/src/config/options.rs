@@ -21,8 +21,9 @@ use super::settings::absurd;
 /// --data are required.
 ///
 /// Exit codes: 0 stopped by SIGTERM or SIGINT, 65 corrupt data, 66 this id had another data directory before and needs a new id or --repair,
-/// 69 cannot listen at an address, 70 internal error, 74 disk error, 76 a command that this version cannot apply, 78 invalid settings, or
-/// the data directory is in use, 77 this host was removed from a cluster with a catalog, 79 a state that differs from that of the other members.
+/// 69 cannot listen at an address, 70 internal error, 71 the system refused a thread or a signal handler, 74 disk error,
+/// 76 a command that this version cannot apply, 78 invalid settings, or the data directory is in use,
+/// 77 this host was removed from a cluster with a catalog, 79 a state that differs from that of the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Parser, Deserialize)]
 #[command(
     name = "quorate-kv",

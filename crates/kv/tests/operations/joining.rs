@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use crate::cluster::Cluster;
-use crate::process::{Member, until};
+use crate::process::{ANY, Member, until};
 use crate::shards::rows;
 
 impl Cluster {
@@ -28,10 +28,12 @@ impl Cluster {
     }
 }
 
-#[test]
-fn hosts_restart_with_other_seeds_and_log_no_false_warning() {
+/// Starts four hosts, moves a shard, and restarts each host. Returns all warnings and errors.
+fn warnings_of_an_orderly_run() -> Vec<String> {
+    // The hosts of other tests may have the default ports.
+    let metrics = ["--metrics-addr", ANY];
     let mut hosts = Cluster::new();
-    (1..=4).for_each(|id| hosts.run_with_seeds(id, &[1, 2, 3], &[]));
+    (1..=4).for_each(|id| hosts.run_with_seeds(id, &[1, 2, 3], &metrics));
     hosts.until_members(4, 4);
     hosts.order("QUORATE DATABASE 1 CREATE raft HOSTS 1 2 3");
     hosts.settles(1, |shards| shards.len() == 2);
@@ -44,25 +46,30 @@ fn hosts_restart_with_other_seeds_and_log_no_false_warning() {
     }
     for id in 1..=4 {
         hosts.running.remove(&id).unwrap().stop();
-        hosts.run_with_seeds(id, &[2, 4], &["--join-only"]);
+        hosts.run_with_seeds(id, &[2, 4], &[metrics[0], metrics[1], "--join-only"]);
         hosts.until_members(id, 4);
     }
     hosts.increment();
+    let mut warnings = Vec::new();
     for id in 1..=4 {
+        // The hosts run with `--log warn`, so each line counts.
         let log = fs::read_to_string(hosts.data(id).with_extension("log")).unwrap();
-        // A busy machine causes true warnings, such as those about slow leaders.
-        let untrue = [
-            "may lack",
-            "may have lost",
-            "no vote",
-            "founders",
-            "closed by",
-            "refused",
-        ];
-        for line in log.lines().filter(|line| line.contains("WARN")) {
-            assert!(!untrue.iter().any(|text| line.contains(text)), "{line}");
-        }
+        warnings.extend(log.lines().map(|line| format!("host {id}: {line}")));
     }
+    warnings
+}
+
+#[test]
+fn hosts_start_and_restart_with_other_seeds_without_a_warning() {
+    // These warnings are true on a busy machine, whatever the hosts do.
+    let of_slowness = [
+        "no leader for 2 s",
+        "reason=slow",
+        "the election timeout is too short",
+    ];
+    let mut warnings = warnings_of_an_orderly_run();
+    warnings.retain(|line| !of_slowness.iter().any(|text| line.contains(text)));
+    assert!(warnings.is_empty(), "{warnings:#?}");
 }
 
 #[test]

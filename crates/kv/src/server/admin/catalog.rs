@@ -227,7 +227,7 @@ impl Basis {
             return orders.propose(order).await;
         };
         if let Some(number) = orders.propose_if_known(order).await? {
-            tracing::warn!(?order, "ordered by a client");
+            tracing::info!(?order, "ordered by a client");
             return Ok(number);
         }
         let copies = Some(self.known.placement.default_copies());

@@ -70,6 +70,7 @@ impl Diagnosis {
         } else if let Some(fetch) = &fetch {
             ("catching up", &fetch[..])
         } else if log.leader.is_none() {
+            // This repeats the field `leader` of this member. The view says whether the log serves.
             ("no leader", without_leader(status))
         } else if comparison.returning {
             ("returning", "wait: it votes again once it has caught up")

@@ -17,7 +17,7 @@ pub(super) async fn execute<M: Member>(
     route: &Route<M>,
     order: MemberOrder,
 ) -> Result<Answer, Answer> {
-    tracing::warn!(?order, "ordered by a client");
+    tracing::info!(?order, "ordered by a client");
     let MemberOrder::Change(change) = order else {
         return Ok(transfer(orders, route, order).await);
     };

@@ -200,7 +200,7 @@ pub(crate) fn help() -> Answer {
         "    The index that includes all this connection has written and read; a read that includes it, on any member.",
         "DATABASE <n> CREATE <policy> [SHARDS <count>] [COPIES <count> | HOSTS <id> ...] [CLUSTER] [PORT-OFFSET <n>]",
         "    Makes a data set, which SELECT <n> reaches.",
-        "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count> | DROP>",
+        "DATABASE <n> <CLUSTER [PORT-OFFSET <n>] | POLICY <policy> | COPIES <count | DEFAULT> | DROP>",
         "    Lets a data set speak Redis Cluster, so that it can be split, changes its policy or its copies, or removes it.",
         "SHARD <n> GIVE-UP",
         "    Replaces a shard whose copies are all lost by an empty one.",

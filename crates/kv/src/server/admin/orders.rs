@@ -68,7 +68,11 @@ impl<'a, M: Member> Orders<'a, M> {
 
     /// Proposes an order, and returns the number that it has made.
     pub(super) async fn propose(&self, order: &ClusterOrder) -> Result<u32, Answer> {
-        tracing::warn!(?order, "ordered by a client");
+        if matches!(order, ClusterOrder::Drop(_) | ClusterOrder::GiveUp(..)) {
+            tracing::warn!(?order, "loss of keys ordered by a client");
+        } else {
+            tracing::info!(?order, "ordered by a client");
+        }
         self.propose_if_known(order)
             .await?
             .ok_or_else(|| too_old(order.version()))
