@@ -70,6 +70,18 @@ fn a_backup_of_version_1_is_restored_and_written_again() {
 }
 
 #[test]
+fn the_default_number_of_copies_is_restored_and_written_again() {
+    let with_default = include_str!("../golden/v6/manifest.txt");
+    let dir = tempfile::tempdir().unwrap();
+    let (backup, member) = (golden(dir.path()), alone(dir.path(), "data"));
+    fs::write(path(backup.as_ref(), "manifest"), with_default).unwrap();
+    succeed(&["restore", "--all", &member.client, &backup]);
+    let again = path(dir.path(), "again");
+    succeed(&["backup", "--all", &member.client, &again]);
+    assert_eq!(lasting(&manifest(&again)), lasting(with_default));
+}
+
+#[test]
 fn a_damaged_backup_or_a_cluster_with_keys_is_refused_before_anything_changes() {
     let dir = tempfile::tempdir().unwrap();
     let (backup, member) = (golden(dir.path()), alone(dir.path(), "data"));

@@ -1,6 +1,7 @@
 //! Hosts with many logs, on real sockets and disks.
 
 mod addresses;
+mod credentials;
 mod lifecycle;
 mod repairs;
 mod sharing;
