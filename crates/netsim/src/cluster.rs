@@ -404,15 +404,16 @@ impl<L: ReplicatedLog> Cluster<L> {
     }
 
     fn on_arrival(&mut self, envelope: Box<Envelope<L::Message>>) {
-        let (from, to, loss) = (envelope.from, envelope.to, self.condition.packet_loss);
+        let (from, to) = (envelope.from, envelope.to);
+        let packet_loss = self.condition.packet_loss;
         if self.rng.one_in(self.condition.message_loss) || self.hosts[to].is_dead {
             return;
         }
-        if loss == 0 {
+        if packet_loss == 0 {
             return self.receive(envelope);
         }
         let packets = 0..envelope.bytes.div_ceil(PAYLOAD);
-        let lost: Vec<_> = packets.map(|_| self.rng.one_in(loss)).collect();
+        let lost: Vec<_> = packets.map(|_| self.rng.one_in(packet_loss)).collect();
         let connection = 2 * from + usize::from(envelope.content.0.is_bulk());
         let stream = self.hosts[to].streams.entry(connection);
         let stream = stream.or_insert_with(Stream::new);

@@ -69,14 +69,14 @@ fn usual_conditions() -> Vec<Condition> {
     all.expect("the list holds conditions")
 }
 
-/// Measures the named conditions, or the usual ones, and writes a line for each measurement.
-pub(super) async fn run(args: &Args, named: &[Condition], out: &Path) -> Result<()> {
+/// Measures the chosen conditions, or the usual ones, and writes a line for each measurement.
+pub(super) async fn run(args: &Args, chosen: &[Condition], out: &Path) -> Result<()> {
     let rounds = args.rounds.unwrap_or(ROUNDS);
     ensure!(rounds > 0, "--rounds must be at least 1");
-    let conditions = if named.is_empty() {
+    let conditions = if chosen.is_empty() {
         usual_conditions()
     } else {
-        named.to_vec()
+        chosen.to_vec()
     };
     let server = workspace::server(args.server.as_deref(), Profile::Release)?;
     let out = workspace::create(out)?;
