@@ -145,6 +145,13 @@ impl Peer {
 
     /// Records that the peer has the leader's entries up to `verified`, and has synced those up to `matched`.
     pub(crate) fn on_report(&mut self, verified: Position, matched: Position, view: &View<'_>) {
+        if let Progress::Snapshot(offer) = &mut self.progress
+            && matched > self.held
+        {
+            // It has installed a snapshot, and ignored the offers during that fetch. If it needs
+            // another one, its gap would grow again while it waits, so the next heartbeat offers it.
+            offer.sent = Instant::ZERO;
+        }
         self.held = self.held.max(matched);
         if !self.excluded {
             self.matched = self.matched.max(matched);
