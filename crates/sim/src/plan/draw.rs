@@ -347,13 +347,14 @@ mod tests {
                 *on.entry(class).or_default() += 1;
             }
         }
-        assert_eq!(on.len(), 31, "{on:?}");
+        assert_eq!(on.len(), 32, "{on:?}");
         let floors = BTreeMap::from([
             ("decay", 250),
             ("wipe", 90),
             ("narrow links", 190),
             ("returns with less", 40),
             ("old disk", 10),
+            ("large state", 30),
             ("all voters replaced", 15),
             ("leader cut off from voters", 15),
             ("damaged state", 55),

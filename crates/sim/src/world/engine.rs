@@ -461,7 +461,7 @@ impl<P: Protocol> Driver<Log<P>, AnyMachine> for Tap<'_, '_, '_, P> {
     }
 
     fn queue_snapshot_task(&mut self, task: SnapshotTask<AnySnapshot>) -> bool {
-        self.io.outputs.push(Output::Snapshot(task));
+        self.io.outputs.push(Output::Snapshot(Box::new(task)));
         true
     }
 

@@ -75,7 +75,7 @@ pub(super) enum Output {
     },
     /// The request of a keeper has ended, with the catalog if it has read that.
     ForKeeper(Ticket, Result<Option<Arc<Catalog>>, RequestError>),
-    Snapshot(SnapshotTask<AnySnapshot>),
+    Snapshot(Box<SnapshotTask<AnySnapshot>>),
     Update(Update),
     /// Applying a command has panicked.
     Panicked(String),

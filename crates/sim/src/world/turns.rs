@@ -188,7 +188,7 @@ impl World<'_> {
             Output::ForKeeper(ticket, answer) => {
                 self.on_keeper_answer(at.host, ticket, answer);
             }
-            Output::Snapshot(task) => self.queue_snapshot_task(at, task),
+            Output::Snapshot(task) => self.queue_snapshot_task(at, *task),
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
             Output::Shrinks => self.trace.mark("a log shrank under pressure"),
