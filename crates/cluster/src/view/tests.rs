@@ -344,3 +344,27 @@ fn a_log_is_not_replaced_while_silent_hosts_may_go_on_with_it() {
     bench.run(2);
     assert_eq!(bench.catalog.find("a").map(|(id, _)| id), Some(new.log));
 }
+
+#[test]
+fn the_health_shows_the_progress_of_a_fetch_and_says_that_writes_are_slowed() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    bench.progress(3, COPY).pace = Pace::CatchingUp;
+    let copy = bench
+        .report(3)
+        .copies
+        .get_mut(&COPY)
+        .expect("it has a copy");
+    copy.condition = Condition::Fetching {
+        stored: 2 << 20,
+        size: 8 << 20,
+        attempt: 1,
+    };
+    let health = bench.health().to_string();
+    assert!(
+        health.contains("25 % of 8 MiB") && !health.contains("slowed"),
+        "{health}"
+    );
+    let lead = bench.progress(1, COPY).lead.as_mut().expect("it leads");
+    lead.slows_writes_for = Some(NodeId(3));
+    assert!(bench.health().to_string().contains("Writes are slowed"));
+}

@@ -181,7 +181,7 @@ fn a_member_that_loads_lets_the_leader_keep_its_entries() {
 #[test]
 fn a_complete_snapshot_comes_with_the_entries_that_it_replaces() {
     let mut bench = member();
-    let line = [b'x'; 60_000];
+    let line = vec![b'x'; 60_000];
     let mut take = |number: u64| {
         bench.order(Order::Commit(foreign(2, number, &[&line])));
         let Some(Effect::TakeSnapshot { mut image, .. }) = bench.out.pop() else {

@@ -233,5 +233,18 @@ mod tests {
         };
         let bytes = postcard::to_extend(&answer, Vec::new()).expect("it serializes");
         assert_eq!(bytes, [5, 1, 3, 172, 2, 2, 3, 232, 7, 4]);
+        let asked = question::<()>(answer.stream, answer.stream);
+        let ReplicaMessage::ChunkRequest {
+            snapshot,
+            offset,
+            length,
+        } = asked
+        else {
+            panic!("it is a request for a chunk")
+        };
+        assert_eq!(
+            (snapshot.bytes, snapshot.checksum, offset, length),
+            (0, 1, 301, 0)
+        );
     }
 }
