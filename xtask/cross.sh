@@ -53,8 +53,10 @@ check() {
 rustc --version
 # All features that users have. One list for both systems lets them share the macros.
 features=quorate/default,quorate/tls,quorate/metrics,quorate-kv/default,quorate-sim/default
-programs=(--workspace --exclude quorate-benches --no-default-features --features "$features")
+programs=(--workspace --exclude quorate-benches --exclude quorate-sqlite --no-default-features --features "$features")
 pure=(-p quorate-core -p quorate-raft -p quorate-paxos -p quorate-primary-backup -p quorate-replication)
+# The bindings of SQLite come from the script that compiles its C, so it is checked only for this system.
+check "$(rustc --print host-tuple)" std -p quorate-sqlite
 check $macos std "${programs[@]}"
 check $windows std "${programs[@]}" --exclude quorate-lab --exclude quorate-load --lib --bin xtask
 check $wasm core,alloc "${pure[@]}"

@@ -68,8 +68,8 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
             ],
             &[],
         ),
-        // It uses what a reader of the tutorial has.
-        "quorate-tutorial" => (&["quorate"], &[]),
+        // They use only what any other program has.
+        "quorate-tutorial" | "quorate-sqlite" => (&["quorate"], &[]),
         "quorate" | "quorate-kv" | "quorate-benches" => return None,
         // Core, handoff, and every crate without a rule.
         _ => (&[], &[]),

@@ -3,6 +3,7 @@
 //! ```text
 //! cargo run --release --manifest-path benches/peers/Cargo.toml -- cores
 //! cargo run --release --manifest-path benches/peers/Cargo.toml -- cluster
+//! cargo run --release --manifest-path benches/peers/Cargo.toml --no-default-features -F sqlite -- sqlite
 //! ```
 //!
 //! `cargo xtask compare` uses `etcd` to run its load on etcd.
@@ -16,6 +17,8 @@ mod cores;
 mod etcd;
 #[cfg(feature = "libraries")]
 mod ranking;
+#[cfg(feature = "sqlite")]
+mod sqlite;
 
 use clap::Parser;
 
@@ -31,6 +34,9 @@ enum Command {
     /// Run a load on a running etcd cluster and print its results as JSON.
     #[cfg(feature = "etcd")]
     Etcd(etcd::Plan),
+    /// Replicated SQLite on disk: hiqlite, and SQLite alone.
+    #[cfg(feature = "sqlite")]
+    Sqlite(sqlite::Plan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -44,5 +50,7 @@ fn main() -> anyhow::Result<()> {
         Command::Cluster(plan) => cluster::run(&plan),
         #[cfg(feature = "etcd")]
         Command::Etcd(plan) => etcd::run(&plan),
+        #[cfg(feature = "sqlite")]
+        Command::Sqlite(plan) => sqlite::run(&plan),
     }
 }

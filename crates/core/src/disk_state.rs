@@ -9,12 +9,18 @@ use crate::machine::MalformedSnapshot;
 
 /// State that a machine keeps on disk, for example in an embedded database. [`StateMachine::disk_state`] returns it.
 ///
+/// This is for a `Node` or a `Host`, where that state is the member's only one. In a `Cluster`,
+/// implement `DiskMachine` instead, which is simpler, and whose files may get lost.
+///
 /// The member saves the state before each snapshot and when it stops. After a start, it continues at the last save instead of
 /// applying everything again. To save is to make two things durable together, in one transaction: all changes so far, and a
 /// *note* of the replica. The note holds the log index, log time, the client sessions, and which commands were applied. They must
 /// never differ from the state, or a command would be applied twice.
 ///
-/// - Changes since the last save must be gone after a restart, also after a clean one. Keep them in one open transaction.
+/// - Changes since the last save must be gone after a restart, also after a clean one. One open
+///   transaction serves only if no command can end it, or make its commit fail. That holds for
+///   redb, but not for SQL, even with savepoints: one `INSERT OR ROLLBACK` erases all commands since
+///   the save, and a deferred foreign key fails only at the save.
 /// - [`StateMachine::snapshot`] is only called directly after a save, and may return a handle to the saved state, for example a
 ///   read transaction. Another thread reads the snapshot from it.
 /// - It is called only if an operator or another member needs a copy of the state. The snapshots with which a member shortens its

@@ -136,6 +136,7 @@ pub use ranges::Ranges;
 pub use renamed::*;
 #[doc(hidden)]
 pub use replica::SessionLimits;
+
 #[doc(hidden)]
 pub use replica::joined_head;
 pub use replica::{
@@ -146,7 +147,7 @@ pub use replica::{
 };
 pub use replica::{DiskSpace, SnapshotFetch};
 #[doc(hidden)]
-pub use replica::{EntryPage, EntryStamp, EntryTask, MissingEntries, StoredCommands};
+pub use replica::{EntryPage, EntryStamp, EntryTask, MissingEntries, StateNote, StoredCommands};
 pub use report::{LeadershipError, Report};
 pub use rng::Rng;
 pub use search::partition_from_end;

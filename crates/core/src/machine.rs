@@ -170,6 +170,12 @@ pub trait StateMachine: Sized + Send + 'static {
     /// further commands are applied.
     fn snapshot(&self) -> Self::Snapshot;
 
+    /// Takes a snapshot of the state before the first command, which is held for long.
+    #[doc(hidden)]
+    fn initial_snapshot(&self) -> Self::Snapshot {
+        self.snapshot()
+    }
+
     /// Restores the state from the chunks of a snapshot, in order.
     ///
     /// # Errors

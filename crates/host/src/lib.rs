@@ -54,5 +54,7 @@ pub use logs::{
 };
 pub use repair::{Failure, NoRepair, Repairs, repair};
 pub use settings::{Environment, Settings};
+#[doc(hidden)]
+pub use state::{KeptNote, KeptState};
 pub use state::{Load, LoadedState, Restore};
 pub use store::{Recovered, Store};

@@ -1,13 +1,17 @@
 //! Loading of the state at a start.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use quorate_core::{
-    Epoch, MalformedSnapshot, Position, ReplicatedLog, Restored, Restorer, SnapshotMeta,
-    StateMachine,
+    Epoch, Incarnation, MalformedSnapshot, Position, ReplicatedLog, Restored, Restorer,
+    SnapshotMeta, StateMachine, StateNote,
 };
 use quorate_journal::{Disk, JournalError, SnapshotError, SnapshotStore};
 
-use crate::{RecoveryError, Store};
+use serde::{Deserialize, Serialize};
+
+use crate::{HistoryId, RecoveryError, Store};
 
 /// Function that builds a state machine from the chunks of a snapshot.
 pub type Restore<S> = dyn Fn(&mut dyn Iterator<Item = Bytes>) -> Result<S, MalformedSnapshot>;
@@ -34,7 +38,59 @@ pub struct LoadedState<D: Disk, S> {
     pub(crate) unread: Option<SnapshotError>,
 }
 
+/// Machine that was kept at a clean stop.
+#[doc(hidden)]
+pub struct KeptState<S> {
+    /// The machine.
+    pub machine: S,
+    /// Its description.
+    pub note: KeptNote,
+}
+
+/// Description of a machine that was kept, and of the directory to which it belongs.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeptNote {
+    // A snapshot's description has only 32 bits of checksum to tell it from that of another log.
+    history: Option<u64>,
+    disk: Incarnation,
+    state: StateNote,
+}
+
+impl KeptNote {
+    /// Returns the note of a member with this history and disk id.
+    pub fn new(history: Option<HistoryId>, disk: Incarnation, state: StateNote) -> Self {
+        Self {
+            history: history.map(HistoryId::get),
+            disk,
+            state,
+        }
+    }
+}
+
 impl<D: Disk> Store<D> {
+    /// Loads the state as [`Self::load_state`] does, but skips the reading if the machine that was
+    /// `kept` has the state of the newest snapshot. Otherwise that machine is dropped first.
+    #[doc(hidden)]
+    pub fn load_kept_state<S: StateMachine>(
+        &self,
+        empty: S,
+        kept: Option<KeptState<S>>,
+        load: &Load<'_, D, S>,
+    ) -> Result<LoadedState<D, S>, RecoveryError> {
+        let is_own = |note: &KeptNote| {
+            note.disk == self.incarnation() && note.history == self.history().map(HistoryId::get)
+        };
+        let kept = Cell::new(kept.filter(|kept| is_own(&kept.note)));
+        self.load_state(empty, &|files, newest, restore| match kept
+            .take()
+            .and_then(|kept| kept.note.state.restore(kept.machine, newest))
+        {
+            Some(restored) => Ok(Ok(restored)),
+            None => load(files, newest, restore),
+        })
+    }
+
     /// Loads the state: the machine's own one on disk if it is at least as new as the newest
     /// snapshot, and otherwise that snapshot.
     pub fn load_state<S: StateMachine>(

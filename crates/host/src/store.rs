@@ -142,6 +142,10 @@ impl<D: Disk> Store<D> {
         self.record.disk
     }
 
+    pub(crate) fn history(&self) -> Option<crate::HistoryId> {
+        self.record.history_id()
+    }
+
     /// Returns what opening the journal has found. `None` if the member writes nothing to disk.
     pub fn recovery(&self) -> Option<&Recovery<D>> {
         self.journal.as_ref().map(|(_, recovery)| recovery)

@@ -118,7 +118,9 @@ mod runtime;
 
 pub use builder::NodeBuilder;
 #[cfg(feature = "policy")]
-pub use cluster::{Cluster, ClusterConfig, ClusterEnd, ClusterError, LogContext, TestCluster};
+pub use cluster::{
+    Cluster, ClusterConfig, ClusterEnd, ClusterError, DiskMachine, LogContext, TestCluster,
+};
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
@@ -154,8 +156,8 @@ pub use quorate_host::{
 pub use quorate_journal::Keep;
 pub use remote::feed::{Feed, FeedCursor, FeedEntry, FeedError};
 pub use remote::{
-    Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, Queryable, Watch,
-    serve_clients,
+    Client, ClientConfig, ClientError, ClusterClient, ClusterMachine, PortConfig, QueryView,
+    Queryable, Watch, serve_clients,
 };
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;

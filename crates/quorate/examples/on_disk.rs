@@ -1,225 +1,210 @@
-//! Keeps the replicated state in a database on disk (redb), so that a start does not apply old commands again.
-//!
-//! It runs a bare `Node`, because a repair would have to remove the database, too. See
-//! `quorate::node::repair`, and `docs/limits.md` for what a member without repair can lose.
+//! Keeps the replicated state in a database on disk (redb), so that it need not fit into memory.
 //!
 //! `cargo run --example on_disk`
 #![allow(clippy::result_large_err, reason = "the errors of redb are large")]
 
 use std::error::Error;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::io;
+use std::path::Path;
 
 use bytes::Bytes;
-use quorate::{ApplyContext, ClusterId, DiskState, MalformedSnapshot, Node, NodeConfig, NodeId};
-use quorate::{Raft, RaftConfig, ReadLevel, Restorer, SnapshotSource, StateMachine};
-use quorate::{decode_command, encode_command};
-use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
+use quorate::{ApplyContext, Client, Cluster, ClusterConfig, ClusterMachine, DiskMachine};
+use quorate::{EncodingError, LogContext, LogSpec, MalformedSnapshot, NodeId, QueryView};
+use quorate::{SnapshotSource, StateMachine, decode_command, encode_command};
+use redb::{Database, Durability, ReadOnlyTable, ReadableTable, TableDefinition};
 
 const BALANCES: TableDefinition<&str, u64> = TableDefinition::new("balances");
-const NOTE: TableDefinition<(), &[u8]> = TableDefinition::new("note");
+const DIGEST: TableDefinition<(), u64> = TableDefinition::new("digest");
 
-/// Balances of accounts. A command is an account and an amount.
+/// An account and an amount.
+type Payment = (String, u64);
+type Balances = Result<ReadOnlyTable<&'static str, u64>, redb::Error>;
+
+/// Balances of accounts. A command is a payment.
 pub struct Accounts {
-    file: PathBuf,
-    /// All changes since the last save. `None` only during a save. Declared before the database, which waits for its end.
-    changes: Option<WriteTransaction>,
     database: Database,
-    /// Note of the last save before this start.
-    note: Option<Bytes>,
+    /// Sum of all balances, each times a hash of its account.
+    digest: u64,
+    commits: u64,
     error: Option<String>,
 }
 
 impl Accounts {
-    /// Opens the database, or creates it.
-    pub fn open(file: &Path) -> Result<Self, redb::Error> {
-        let database = Database::create(file)?;
-        let changes = database.begin_write()?;
-        changes.open_table(BALANCES)?;
-        let note = changes
-            .open_table(NOTE)?
-            .get(())?
-            .map(|note| note.value().to_vec());
-        Ok(Self {
-            file: file.to_owned(),
-            database,
-            changes: Some(changes),
-            note: note.map(Bytes::from),
-            error: None,
-        })
-    }
-
-    fn changes(&self) -> &WriteTransaction {
-        self.changes.as_ref().expect("there is one between saves")
-    }
-
-    /// Returns the balance of an account.
-    pub fn balance(&self, account: &str) -> Result<u64, redb::Error> {
-        let balances = self.changes().open_table(BALANCES)?;
-        let balance = balances.get(account)?.map_or(0, |balance| balance.value());
+    /// Commits payments, and returns the balance after the last.
+    fn pay(
+        &mut self,
+        payments: &[Payment],
+        mut durability: Durability,
+    ) -> Result<u64, redb::Error> {
+        self.commits += 1;
+        // The cluster needs no sync, but redb reuses pages only after one.
+        if self.commits.is_multiple_of(1000) {
+            durability = Durability::Immediate;
+        }
+        let mut changes = self.database.begin_write()?;
+        changes.set_durability(durability);
+        let mut balances = changes.open_table(BALANCES)?;
+        let mut stored = changes.open_table(DIGEST)?;
+        self.digest = stored.get(())?.map_or(0, |digest| digest.value());
+        let mut balance = 0;
+        for (account, amount) in payments {
+            let former = balances.get(&**account)?.map_or(0, |former| former.value());
+            balance = former.wrapping_add(*amount);
+            balances.insert(&**account, balance)?;
+            let hash = account
+                .bytes()
+                .fold(7, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte));
+            self.digest = self.digest.wrapping_add(hash.wrapping_mul(*amount));
+        }
+        stored.insert((), self.digest)?;
+        drop((balances, stored));
+        changes.commit()?;
         Ok(balance)
     }
 
-    fn set(&self, account: &str, balance: u64) -> Result<(), redb::Error> {
-        self.changes()
-            .open_table(BALANCES)?
-            .insert(account, balance)?;
-        Ok(())
-    }
-
-    fn pay(&self, account: &str, amount: u64) -> Result<u64, redb::Error> {
-        let balance = self.balance(account)? + amount;
-        self.set(account, balance)?;
-        Ok(balance)
-    }
-
-    /// Returns all balances of the last save.
-    fn saved(&self) -> Result<Rows, redb::Error> {
-        let balances = self.database.begin_read()?.open_table(BALANCES)?;
-        Ok(Rows(balances.range::<&str>(..)?))
-    }
-
-    fn commit(&mut self, note: &[u8]) -> Result<(), redb::Error> {
-        self.changes().open_table(NOTE)?.insert((), note)?;
-        if let Some(changes) = self.changes.take() {
-            changes.commit()?;
-        }
-        self.changes = Some(self.database.begin_write()?);
-        Ok(())
-    }
-
-    /// Builds a new database beside the present one, and puts it into its place.
-    fn load(file: &Path, chunks: &mut dyn Iterator<Item = Bytes>) -> Result<Self, Box<dyn Error>> {
-        let new = file.with_extension("new");
-        let _ = fs::remove_file(&new);
-        let mut accounts = Self::open(&new)?;
-        for chunk in chunks {
-            let rows: Vec<(String, u64)> =
-                decode_command(&chunk).ok_or("not a list of balances")?;
-            for (account, balance) in rows {
-                accounts.set(&account, balance)?;
-            }
-        }
-        fs::rename(&new, file)?;
-        file.clone_into(&mut accounts.file);
-        Ok(accounts)
+    /// Returns a handle to the present balances, which later commands do not change.
+    fn balances(&self) -> Balances {
+        Ok(self.database.begin_read()?.open_table(BALANCES)?)
     }
 }
 
 impl StateMachine for Accounts {
-    type Reply = u64;
+    /// The new balance, or `None` if the command is no payment.
+    type Reply = Option<u64>;
     type Snapshot = Rows;
 
-    fn apply(&mut self, _: ApplyContext, command: &[u8]) -> u64 {
-        let paid = decode_command::<(String, u64)>(command)
-            .ok_or_else(|| "unknown command".to_owned())
-            .and_then(|(to, amount)| self.pay(&to, amount).map_err(|error| error.to_string()));
-        paid.unwrap_or_else(|error| {
-            self.error = Some(error);
-            0
-        })
+    fn apply(&mut self, _: ApplyContext, command: &[u8]) -> Option<u64> {
+        let paid = self.pay(&[decode_command(command)?], Durability::None);
+        paid.map_err(|error| self.error = Some(error.to_string()))
+            .ok()
     }
 
-    /// Ends the member after an error.
+    /// Ends this copy after an error of its disk, before the client gets a reply.
     fn halted(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
-    fn disk_state(&mut self) -> Option<&mut dyn DiskState<Self>> {
-        Some(self)
-    }
-
-    /// Returns a handle to the last save. Copies nothing.
     fn snapshot(&self) -> Rows {
-        self.saved().expect("the database can be read")
+        Rows(
+            self.balances()
+                .and_then(|balances| Ok(balances.range::<&str>(..)?)),
+        )
     }
 
     fn restore(_: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
-        Err(MalformedSnapshot("only `restorer` knows the file"))
+        Err(MalformedSnapshot("only `load` has a folder"))
     }
 
-    /// Switches the comparison of the members' states off, because it takes a digest twice a second.
-    fn digest_version(&self) -> Option<u16> {
-        None
-    }
-
-    /// Reads all balances. A large state should keep its digest up to date instead.
     fn digest(&self) -> u64 {
-        let balances = self.changes().open_table(BALANCES);
-        let Ok(rows) = balances.as_ref().map(ReadableTable::iter) else {
-            return 0;
+        self.digest
+    }
+}
+
+impl DiskMachine for Accounts {
+    fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {
+        let database = Database::create(folder.join("accounts.redb")).map_err(io::Error::other)?;
+        let mut accounts = Self {
+            database,
+            digest: 0,
+            commits: 0,
+            error: None,
         };
-        rows.into_iter()
-            .flatten()
-            .flatten()
-            .fold(0, |digest, (account, balance)| {
-                let name = account.value().bytes().fold(7, |sum: u64, byte| {
-                    sum.wrapping_mul(31).wrapping_add(byte.into())
-                });
-                digest ^ name.wrapping_mul(balance.value() | 1)
-            })
+        // This creates the tables, and reads the digest.
+        accounts
+            .pay(&[], Durability::None)
+            .map_err(io::Error::other)?;
+        Ok(accounts)
+    }
+
+    fn load(
+        log: &LogContext,
+        folder: &Path,
+        chunks: &mut dyn Iterator<Item = Bytes>,
+    ) -> io::Result<Self> {
+        let mut accounts = Self::open(log, folder)?;
+        for chunk in chunks {
+            let rows: Vec<Payment> = decode_command(&chunk).ok_or(io::ErrorKind::InvalidData)?;
+            accounts
+                .pay(&rows, Durability::None)
+                .map_err(io::Error::other)?;
+        }
+        Ok(accounts)
+    }
+
+    fn close(mut self) -> io::Result<()> {
+        self.pay(&[], Durability::Immediate)
+            .map(drop)
+            .map_err(io::Error::other)
     }
 }
 
-impl DiskState<Self> for Accounts {
-    fn note(&self) -> Option<Bytes> {
-        self.note.clone()
+impl ClusterMachine for Accounts {
+    type Query = String;
+    type Answer = Result<u64, String>;
+
+    fn answer_query(&self, account: String) -> Self::Answer {
+        balance_of(self.balances(), &account)
     }
 
-    fn save(&mut self, note: &[u8]) -> Result<(), String> {
-        self.commit(note).map_err(|error| error.to_string())
-    }
-
-    fn restorer(&self) -> Restorer<Self> {
-        let file = self.file.clone();
-        Arc::new(move |chunks| {
-            Self::load(&file, chunks).map_err(|_| MalformedSnapshot("cannot fill the database"))
-        })
+    /// Lets another thread wait for the disk, while this one applies commands.
+    fn view_for(&self, _: &String) -> Option<QueryView<String, Self::Answer>> {
+        let balances = self.balances();
+        Some(Box::new(move |account| balance_of(balances, &account)))
     }
 }
 
-/// A snapshot: rows of the database as of the last save, read when they are needed.
-pub struct Rows(redb::Range<'static, &'static str, u64>);
+fn balance_of(balances: Balances, account: &str) -> Result<u64, String> {
+    let found = balances.and_then(|balances| Ok(balances.get(account)?));
+    Ok(found
+        .map_err(|error| error.to_string())?
+        .map_or(0, |balance| balance.value()))
+}
+
+/// A snapshot: rows of the database, which are read when they are needed.
+pub struct Rows(Result<redb::Range<'static, &'static str, u64>, redb::Error>);
 
 impl SnapshotSource for Rows {
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        self.0.as_ref().map(drop).map_err(EncodingError::io)
+    }
+
     fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
-        let rows = self.0.by_ref().take(1000);
+        let rows = self.0.as_mut().expect("it was prepared").take(1000);
         let rows = rows.map(|row| row.map(|(to, sum)| (to.value().to_owned(), sum.value())));
         // A snapshot with a gap must not be taken for a whole one.
-        let rows: Vec<_> = rows
+        let rows: Vec<Payment> = rows
             .collect::<Result<_, _>>()
             .expect("the database can be read");
         (!rows.is_empty()).then(|| encode_command(&rows))
     }
 }
 
-/// Starts a cluster of one member.
-pub async fn start(dir: &Path) -> Result<Node<Accounts>, Box<dyn Error>> {
-    fs::create_dir_all(dir)?;
-    let accounts = Accounts::open(&dir.join("accounts.redb"))?;
-    let config = NodeConfig::new(ClusterId(1), NodeId(1), dir.join("log"));
-    let raft = RaftConfig::for_voters(&[NodeId(1)]);
-    Ok(Node::start::<Raft>(config, raft, || accounts).await?)
+/// Starts a cluster of one host, to stay short, and returns its accounts.
+pub async fn start(dir: &Path) -> Result<(Cluster, Client<Accounts>), Box<dyn Error>> {
+    let config = ClusterConfig::new(NodeId(1), dir, [(NodeId(1), "127.0.0.1:0")]);
+    let cluster = Cluster::start(config.machine_on_disk::<Accounts>("accounts")).await?;
+    let accounts = cluster.create("bank", LogSpec::default()).await?;
+    Ok((cluster, accounts))
 }
 
 /// Runs the example.
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let node = start(dir.path()).await?;
-    for _ in 0..3 {
-        node.propose(encode_command(&("ada", 10_u64))).await?;
+    for (event, expected) in [
+        ("the first start", 10),
+        ("a restart", 20),
+        ("the loss of the database", 30),
+    ] {
+        if expected == 30 {
+            std::fs::remove_dir_all(dir.path().join("state"))?;
+        }
+        let (cluster, accounts) = start(dir.path()).await?;
+        accounts.propose(encode_command(&("ada", 10_u64))).await?;
+        let balance = accounts.query(&"ada".to_owned()).await?.reply?;
+        println!("after {event} and a payment of 10, ada has {balance}");
+        assert_eq!(balance, expected);
+        cluster.shutdown().await;
     }
-    node.stop().await;
-
-    let node = start(dir.path()).await?;
-    let read = node.read(ReadLevel::Linearizable, |accounts, _| {
-        accounts.balance("ada")
-    });
-    let balance = read.await??;
-    println!("after a restart, ada has {balance}");
-    assert_eq!(balance, 30);
-    node.stop().await;
     Ok(())
 }

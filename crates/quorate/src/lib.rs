@@ -28,9 +28,9 @@
 //!
 //! | start with | if | examples |
 //! |---|---|---|
-//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `heal` |
+//! | `Cluster` | the library shall place logs, and replace lost copies | `counter`, `ledger`, `http`, `jobs`, `embed`, `on_disk`, `heal` |
 //! | `node::Host`, with `HostConfig::repair` | you place logs and change their members | `hosts`, `shards`, `members`, `client`, `new_cluster` |
-//! | `node::Node::start` | you write a protocol, or keep the state in a database | `protocol`, `on_disk` |
+//! | `node::Node::start` | you write a protocol | `protocol` |
 //!
 //! `Node::start` repairs nothing, and **a majority of empty directories founds a second cluster**.
 //! `docs/limits.md` lists what can lose data.
@@ -95,13 +95,14 @@ pub use quorate_core::{
 #[doc(hidden)]
 pub use quorate_node::{
     Applied, ClientConfig, ClusterMachine, Feed, FeedCursor, FeedEntry, FeedError, Host,
-    HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig, Session,
+    HostConfig, HostError, LogConfig, Node, NodeConfig, OrderError, PortConfig, QueryView, Session,
     SessionConfig, StopReason, Watch, serve_clients,
 };
 #[cfg(feature = "policy")]
 #[doc(hidden)]
 pub use quorate_node::{
-    ClusterEnd, ClusterError, CopyHealth, CopyStanding, Health, HostHealth, LogContext, LogHealth,
+    ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine, Health, HostHealth,
+    LogContext, LogHealth,
 };
 #[cfg(feature = "paxos")]
 #[doc(hidden)]

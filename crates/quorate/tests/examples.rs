@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
-use quorate::core::{ReadLevel, encode_command};
+use quorate::core::encode_command;
 
 #[path = "../examples/client.rs"]
 mod client;
@@ -148,12 +148,14 @@ async fn victim() {
     let Some(dir) = std::env::var_os(VICTIM) else {
         return;
     };
-    let node = on_disk::start(Path::new(&dir)).await.unwrap();
+    let (cluster, accounts) = on_disk::start(Path::new(&dir)).await.unwrap();
+    cluster.until_settled().await.unwrap();
     loop {
-        let paid = node.propose(encode_command(&("ada", 1_u64))).await.unwrap();
-        println!("\npaid {}", paid.reply);
-        if paid.reply % 10 == 0 {
-            node.snapshot().await.unwrap();
+        let paid = accounts.propose(encode_command(&("ada", 1_u64))).await;
+        let paid = paid.unwrap().reply.unwrap();
+        println!("\npaid {paid}");
+        if paid % 10 == 0 {
+            cluster.rewrite_snapshots().await.unwrap();
         }
     }
 }
@@ -175,17 +177,19 @@ async fn a_state_in_a_database_survives_a_kill() {
         });
         victim.kill().unwrap();
         victim.wait().unwrap();
-        let node = on_disk::start(dir.path()).await.unwrap();
-        let read = node.read(ReadLevel::Linearizable, |accounts, _| {
-            accounts.balance("ada")
-        });
-        let balance = read.await.unwrap().unwrap();
+        let (cluster, accounts) = on_disk::start(dir.path()).await.unwrap();
+        let balance = accounts
+            .query(&"ada".to_owned())
+            .await
+            .unwrap()
+            .reply
+            .unwrap();
         // Payments that were not printed may have counted, too, but none twice.
         let printed = paid.unwrap();
         assert!(
             (printed..printed + 100).contains(&balance),
             "{balance} after {printed}"
         );
-        node.stop().await;
+        cluster.shutdown().await;
     }
 }

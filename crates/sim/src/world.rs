@@ -24,6 +24,7 @@ mod connections;
 mod directory;
 mod engine;
 mod faults;
+mod folders;
 mod host;
 mod io;
 mod journal;
@@ -145,6 +146,8 @@ pub(crate) struct World<'a> {
     /// that was based on an old configuration. The cluster may then stop forever.
     is_stranded: bool,
     large_state: Option<LargeState>,
+    /// Set if the machines are on disk.
+    folders: Option<folders::Folders>,
     /// Digest of the final state machine.
     state: Option<u64>,
     /// Last number that a process or a run of a log has got.
@@ -299,6 +302,7 @@ impl<'a> World<'a> {
             moved: Moment::START,
             is_stranded: false,
             large_state: LargeState::of(extra),
+            folders: folders::Folders::of_run(plan.seed).filter(|_| family == Family::Hosts),
             state: None,
             runs: 0,
             events: 0,

@@ -79,6 +79,7 @@ pub use self::snapshot::fetch_progress::SnapshotFetch;
 pub use self::snapshot::image::{Restored, SnapshotStream};
 use self::snapshot::install::Installing;
 pub use self::snapshot::joined::joined_head;
+pub use self::snapshot::kept::StateNote;
 pub use self::snapshot::missing::{EntryTask, MissingEntries};
 use self::snapshot::schedule::Snapshots;
 use self::snapshot::send_queue::Serving;
@@ -156,7 +157,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let initial = snapshot.is_none() && state.machine.disk_state().is_none();
         let panics = Panics {
             applying: None,
-            initial: initial.then(|| state.machine.snapshot()),
+            initial: initial.then(|| state.machine.initial_snapshot()),
         };
         let leading = Leading {
             status: log.status(),

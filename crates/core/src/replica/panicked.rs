@@ -99,7 +99,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Ok(mut machine) = self.state.machine.snapshot_reader()(&mut chunks) else {
             return false;
         };
-        self.panics.initial = Some(machine.snapshot());
+        self.panics.initial = Some(machine.initial_snapshot());
         machine.on_replace(&mut self.state.machine);
         let limits = self.state.bookkeeping.sessions.limits;
         self.state = State::of(Restored::empty(machine).keeping(limits));

@@ -40,14 +40,30 @@ pub enum Encoding {
     Cbor,
 }
 
-/// Error for a value that its own type cannot decode again.
+/// Error for a value that its own type cannot decode again, or for a snapshot that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct EncodingError(String);
+#[error("{text}")]
+pub struct EncodingError {
+    text: String,
+    is_io: bool,
+}
 
 impl EncodingError {
     pub(super) const fn new(text: String) -> Self {
-        Self(text)
+        Self { text, is_io: false }
+    }
+
+    /// Returns the error for a [snapshot](crate::SnapshotSource::prepare) that has failed because of
+    /// the disk. The member takes another one later.
+    pub fn io(cause: impl core::fmt::Display) -> Self {
+        let text = format!("cannot copy the state: {cause}");
+        Self { text, is_io: true }
+    }
+
+    /// Returns `true` if it comes from [`Self::io`].
+    #[doc(hidden)]
+    pub const fn is_io(&self) -> bool {
+        self.is_io
     }
 }
 
@@ -119,7 +135,7 @@ impl Encoding {
 
     pub(super) fn error<T>(self, cause: &str) -> EncodingError {
         let name = core::any::type_name::<T>();
-        EncodingError(match self {
+        EncodingError::new(match self {
             Self::Postcard => format!(
                 "`{name}` cannot decode what postcard writes for it ({cause}). postcard reads neither \
                  `skip_serializing_if`, `flatten`, tagged or untagged enums, nor variants behind a \
@@ -254,8 +270,8 @@ mod tests {
         let error = Encoding::Postcard.encode(&value).expect_err("it cannot");
         assert_eq!(Encoding::encode_in_any(&value).as_ref(), Ok(&bytes));
         assert_eq!(decode_command(&bytes), Some(value));
-        assert!(error.0.contains("Encoding::Cbor"), "{error}");
-        error.0
+        assert!(error.text.contains("Encoding::Cbor"), "{error}");
+        error.text
     }
 
     #[test]
@@ -307,7 +323,7 @@ mod tests {
     #[test]
     fn a_value_that_cbor_would_read_as_another_is_refused() {
         let error = Encoding::Cbor.encode(&Some(Untagged::Nothing));
-        assert!(error.expect_err("it is null").0.contains(CHANGED));
+        assert!(error.expect_err("it is null").text.contains(CHANGED));
         Encoding::Cbor.encode(&Some(None::<u8>)).expect_err("null");
         let exact = (Some(Some(1)), None::<u8>, f64::NAN, -0.0, 0.1_f32, 'a');
         Encoding::Cbor.encode(&exact).expect("nothing is lost");

@@ -25,6 +25,7 @@ mod space;
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
 
 use quorate_core::{
     Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog,
@@ -44,6 +45,9 @@ pub use self::snapshots::{
 use self::space::Space;
 pub use self::space::Troubles;
 
+/// Longest time for which a stop waits for the last snapshot. Without it, the next start is slow.
+const LAST_SNAPSHOT_MAX: Duration = Duration::from_secs(20);
+
 /// Running member of one log.
 pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     replica: Replica<L, S>,
@@ -55,6 +59,8 @@ pub struct Engine<L: ReplicatedLog, S: StateMachine> {
     sharing: Sharing,
     apply_pace: ApplyPace,
     stopping: Stopping,
+    /// `true` if the driver keeps the machine after a stop.
+    keeps_machine: bool,
     /// Time at which the replica is told that its snapshot failed, which delays the next attempt.
     snapshot_failed_at: Option<Instant>,
     /// Last reading of the monotonic clock.
@@ -68,6 +74,8 @@ enum Stopping {
     Asked,
     /// Pending requests have until this time.
     Until(Instant),
+    /// The last snapshot has until this time.
+    Frozen(Instant),
 }
 
 /// Reason for which an engine takes no further turn.
@@ -98,6 +106,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             sharing: Sharing::new(),
             apply_pace: ApplyPace::default(),
             stopping: Stopping::No,
+            keeps_machine: false,
             snapshot_failed_at: None,
             now: Instant::ZERO,
             is_busy: true,
@@ -193,7 +202,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     /// Returns the time for the next iteration, unless an input comes first.
     pub fn wake_at(&mut self) -> Option<Instant> {
         let stopping = match self.stopping {
-            Stopping::Until(until) => Some(until),
+            Stopping::Until(until) | Stopping::Frozen(until) => Some(until),
             Stopping::No | Stopping::Asked => None,
         };
         let own = [stopping, self.snapshot_failed_at, self.sharing.holds_until];
@@ -207,6 +216,18 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if self.stopping == Stopping::No {
             (self.stopping, self.is_busy) = (Stopping::Asked, true);
         }
+    }
+
+    /// Lets a stop also wait until the machine has a [note](Replica::state_note).
+    #[doc(hidden)]
+    pub const fn keep_machine(&mut self) {
+        self.keeps_machine = true;
+    }
+
+    /// Ends the engine and returns its replica.
+    #[doc(hidden)]
+    pub fn into_replica(self) -> Replica<L, S> {
+        self.replica
     }
 
     /// Fails all requests that the replica has taken.
@@ -291,14 +312,24 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             // The next start continues here.
             self.replica.request_save();
         }
-        let Stopping::Until(until) = self.stopping else {
-            return Ok(());
+        let is_done = match self.stopping {
+            Stopping::No | Stopping::Asked => false,
+            Stopping::Until(until) => {
+                let is_idle = !self.is_busy && !self.replica.is_saving();
+                let has_answered =
+                    until <= self.now || (is_idle && !driver.owes_answers(&self.replica));
+                if has_answered && self.keeps_machine && self.replica.freeze() {
+                    self.stopping = Stopping::Frozen(self.now + LAST_SNAPSHOT_MAX);
+                    self.is_busy = true;
+                    return Ok(());
+                }
+                has_answered
+            }
+            Stopping::Frozen(until) => {
+                until <= self.now || self.snapshot_failed_at.is_some() || !self.replica.freeze()
+            }
         };
-        let is_idle = !self.is_busy && !self.replica.is_saving();
-        if until <= self.now || (is_idle && !driver.owes_answers(&self.replica)) {
-            return Err(End::Stopped);
-        }
-        Ok(())
+        if is_done { Err(End::Stopped) } else { Ok(()) }
     }
 }
 

@@ -341,6 +341,11 @@ impl<D: Disk, S: StateMachine> SnapshotWorker<D, S> {
         io: &mut dyn SnapshotIo<D, S>,
     ) -> Step<S> {
         if let Err(error) = image.prepare() {
+            if error.is_io() {
+                tracing::warn!(%error, "snapshot not taken: trying again later");
+                self.store.forget_entries();
+                return Ok(Some(Notice::SnapshotFailed));
+            }
             tracing::error!(%error, "snapshot not taken, so the log will fill up");
             return Ok(Some(Notice::Undecodable));
         }

@@ -122,6 +122,10 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    pub(crate) fn history_id(&self) -> Option<HistoryId> {
+        self.history.as_ref().map(|history| history.id)
+    }
+
     /// Returns the record of an empty directory.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {

@@ -4,22 +4,27 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use quorate_cluster::{Catalog, CopyId};
 use quorate_core::{MalformedSnapshot, Position, Protocol, ReadLevel, StateMachine};
+use quorate_host::Restore;
 use quorate_paxos::{Paxos, PaxosConfig};
 use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
 use quorate_raft::{Raft, RaftConfig};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
+use super::factory::not_loaded;
 use super::files::{BackupFile, load_catalog};
+use super::folders::{self, Folders};
 use super::machine::Chunks;
 use super::program::Program;
 use super::typed::Typed;
-use super::{Cluster, ClusterError, Pending};
+use super::{Cluster, ClusterError, DiskMachine, LogContext, Pending};
 use crate::log::retries::lock;
 use crate::remote::download::Download;
 use crate::remote::export::Pieces;
+use crate::runtime::system::random;
 use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
 
 impl Cluster {
@@ -84,6 +89,77 @@ impl Cluster {
         empty: impl FnOnce() -> S,
         path: impl Into<PathBuf>,
     ) -> Result<StoppedMember<S>, ClusterError> {
+        let spare = Arc::new(Mutex::new(Some(empty())));
+        let load = restorer(Arc::clone(&spare));
+        let empty = || lock(&spare).take().expect("it is taken only here");
+        Self::write_stopped(dir, name, empty, &load, path.into())
+    }
+
+    /// Does the same for a machine on disk. It builds the state in a temporary folder beside `path`,
+    /// so the machine in the result has lost its files.
+    ///
+    /// # Errors
+    /// As [`Self::backup_stopped`].
+    pub fn backup_stopped_on_disk<S: DiskMachine>(
+        dir: &Path,
+        name: &str,
+        path: impl Into<PathBuf>,
+    ) -> Result<StoppedMember<S>, ClusterError> {
+        let path = path.into();
+        let root = path.with_extension(format!("{:x}.tmp", random()));
+        let write = || {
+            let failed = |source| ClusterError::Backup {
+                path: path.clone(),
+                source,
+            };
+            let log = LogContext::new(name);
+            let folders = Folders::new(root.clone());
+            let for_empty = folders.create().map_err(failed)?;
+            let for_loaded = folders.create().map_err(failed)?;
+            let empty = S::open(&log, &for_empty.path).map_err(failed)?;
+            let load = move |chunks: Chunks<'_>| {
+                S::load(&log, &for_loaded.path, chunks).map_err(|error| not_loaded(&log, &error))
+            };
+            Self::write_stopped(dir, name, || empty, &load, path.clone())
+        };
+        let written = write();
+        folders::remove(&root);
+        written
+    }
+
+    /// Passes the chunks of the snapshot in a [backup](Self::backup) to `read`, for example to convert
+    /// it to another format. It blocks on the disk.
+    ///
+    /// # Errors
+    /// Those of `read` and of the file system, and `InvalidData` for a damaged file or another `kind`.
+    pub fn read_backup<T>(
+        path: &Path,
+        kind: &str,
+        read: impl FnOnce(&mut dyn Iterator<Item = Bytes>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        BackupFile::read_chunks(path, kind, read).map(|(_, read)| read)
+    }
+
+    /// Writes a backup with the state of `machine`, from which [`Self::restore`] can create a log of
+    /// this `kind`. It blocks on the disk.
+    ///
+    /// # Errors
+    /// [`ClusterError`]. A former file at `path` is replaced only by a complete one.
+    pub fn backup_machine<S: StateMachine>(
+        machine: &S,
+        kind: &str,
+        path: impl Into<PathBuf>,
+    ) -> Result<(), ClusterError> {
+        write_machine(machine, kind, Position::ZERO, path.into())
+    }
+
+    fn write_stopped<S: StateMachine>(
+        dir: &Path,
+        name: &str,
+        empty: impl FnOnce() -> S,
+        load: &Restore<S>,
+        path: PathBuf,
+    ) -> Result<StoppedMember<S>, ClusterError> {
         let refused = |why| ClusterError::Refused(format!("{} has {why}", dir.display()));
         let (_, catalog) =
             load_catalog::<Catalog>(dir).ok_or_else(|| refused("no readable catalog"))?;
@@ -91,9 +167,6 @@ impl Cluster {
             .find(name)
             .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
         let (copy, voters) = (&Typed::name(CopyId::new(id, log.birth)), &log.founders);
-        let spare = Arc::new(Mutex::new(Some(empty())));
-        let load = &restorer(Arc::clone(&spare));
-        let empty = || lock(&spare).take().expect("it is taken only here");
         let read = |logs: StoppedLogs| match log.policy.protocol {
             Protocol::Raft => {
                 logs.read_with::<Raft, S>(copy, RaftConfig::for_voters(voters), empty, load)
@@ -122,22 +195,27 @@ impl Cluster {
         if let Some(damage) = &member.damage {
             tracing::warn!(log = ?name, "the backup may be incomplete: {damage}");
         }
-        let pieces = Pieces::new(
-            Box::new(member.state.machine().snapshot()),
-            S::NEEDS_ITS_CHUNKS,
-        );
-        let mut body = pieces.map_err(ClientError::from)?.map(Ok);
-        let path = path.into();
-        let backup = BackupFile {
-            kind: log.kind.clone(),
-            position: member.position,
-            has_lengths: S::NEEDS_ITS_CHUNKS,
-        };
-        backup
-            .write(&path, &mut body, &|| true)
-            .map_err(|source| ClusterError::Backup { path, source })?;
+        write_machine(member.state.machine(), &log.kind, member.position, path)?;
         Ok(member)
     }
+}
+
+fn write_machine<S: StateMachine>(
+    machine: &S,
+    kind: &str,
+    position: Position,
+    path: PathBuf,
+) -> Result<(), ClusterError> {
+    let pieces = Pieces::new(Box::new(machine.snapshot()), S::NEEDS_ITS_CHUNKS);
+    let mut body = pieces.map_err(ClientError::from)?.map(Ok);
+    let backup = BackupFile {
+        kind: kind.to_owned(),
+        position,
+        has_lengths: S::NEEDS_ITS_CHUNKS,
+    };
+    backup
+        .write(&path, &mut body, &|| true)
+        .map_err(|source| ClusterError::Backup { path, source })
 }
 
 /// Returns a function that lets a machine from a snapshot take over from the `empty` one, as a

@@ -12,6 +12,8 @@ use quorate_transport::check_loopback;
 use tokio::net::TcpListener;
 
 use super::ClusterError;
+use super::DiskMachine;
+use super::factory::Constructors;
 use super::files::load_catalog;
 use super::kind::{Kind, Kinds, LogContext};
 use crate::host::HostConfig;
@@ -101,7 +103,13 @@ impl ClusterConfig {
         kind: impl Into<String>,
         empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
     ) -> Self {
-        self.with_kind(kind.into(), Kind::new(empty))
+        self.with_kind(kind.into(), Kind::new::<S>(Constructors::in_memory(empty)))
+    }
+
+    /// Adds a kind of state machine that keeps its state in files. Its logs cannot have the
+    /// durability `memory`.
+    pub fn machine_on_disk<S: DiskMachine>(self, kind: impl Into<String>) -> Self {
+        self.with_kind(kind.into(), Kind::new::<S>(Constructors::on_disk::<S>()))
     }
 
     fn with_kind(mut self, name: String, kind: Kind) -> Self {

@@ -7,6 +7,7 @@ use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
 use quorate_host::HistoryId;
 
+use super::folders;
 use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
@@ -170,7 +171,10 @@ pub async fn open_copy<S: StateMachine>(
 /// Stops and deletes a copy. No mark stays, because the catalog says who may found a log.
 pub(super) async fn remove(host: &Host, name: &str) -> Result<(), HostError> {
     match host.remove(name).await {
-        Ok(()) | Err(HostError::NotFound(_)) => host.clear_mark(name).await,
-        Err(error) => Err(error),
+        Ok(()) | Err(HostError::NotFound(_)) => {}
+        Err(error) => return Err(error),
     }
+    let state = folders::of_copy(&host.dir(), name);
+    let _ = tokio::task::spawn_blocking(move || folders::remove(&state)).await;
+    host.clear_mark(name).await
 }

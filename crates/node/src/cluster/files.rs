@@ -10,7 +10,8 @@ use quorate_core::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::remote::export::PIECE_BYTES;
+use super::machine::Chunks;
+use crate::remote::export::{PIECE_BYTES, chunks_of};
 
 /// Name of the stored catalog in the directory of a host.
 const CATALOG: &str = "catalog";
@@ -224,6 +225,27 @@ impl BackupFile {
             VERSION
         };
         BACKUP.write_if(path, &(version, &self.kind, self.position), body, is_wanted)
+    }
+
+    /// Passes the snapshot in a backup of this kind to `read`. Returns its last log index, too.
+    pub(super) fn read_chunks<T>(
+        path: &Path,
+        kind: &str,
+        read: impl FnOnce(Chunks<'_>) -> io::Result<T>,
+    ) -> io::Result<(Position, T)> {
+        let (backup, body) = Self::read(path)?;
+        if backup.kind != kind {
+            return Err(invalid(format!(
+                "it is of a {:?}, not of a {kind:?}",
+                backup.kind
+            )));
+        }
+        let mut failure = None;
+        let pieces = body.map_while(|piece| piece.map_err(|error| failure = Some(error)).ok());
+        let read = read(&mut chunks_of(pieces, backup.has_lengths));
+        // To the reader, a failed read looks like the end.
+        failure.map_or(Ok(()), Err)?;
+        Ok((backup.position, read?))
     }
 
     /// Checks a file, and returns its head and its body.

@@ -2,13 +2,12 @@
 
 use std::any::{TypeId, type_name};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use quorate_cluster::Catalog;
-use quorate_core::{MalformedSnapshot, StateMachine};
+use quorate_core::{Durability, Policy};
 
 use super::ClusterError;
-use super::machine::{AnyMachine, AnyReply, Boxed, Chunks, Erased, Factory};
+use super::factory::Constructors;
+use super::machine::{AnyMachine, AnyReply};
 use crate::ClusterMachine;
 use crate::remote::machine::{Codec, decode_query, short_name};
 
@@ -20,6 +19,13 @@ pub struct LogContext {
     pub name: String,
 }
 
+impl LogContext {
+    /// Returns the context of the log with this name, for example to test a machine by itself.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into() }
+    }
+}
+
 /// One kind, without its type.
 pub(super) struct Kind {
     type_id: TypeId,
@@ -27,14 +33,11 @@ pub(super) struct Kind {
     pub(super) type_name: String,
     pub(super) version: u16,
     pub(super) codec: fn() -> Codec<AnyMachine>,
-    empty: Arc<dyn Fn(&LogContext) -> Boxed + Send + Sync>,
-    restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
+    pub(super) constructors: Constructors,
 }
 
 impl Kind {
-    pub(super) fn new<S: ClusterMachine>(
-        empty: impl Fn(&LogContext) -> S + Send + Sync + 'static,
-    ) -> Self {
+    pub(super) fn new<S: ClusterMachine>(constructors: Constructors) -> Self {
         Self {
             type_id: TypeId::of::<S>(),
             type_name: short_name::<S>(),
@@ -45,31 +48,20 @@ impl Kind {
                 query: |query| decode_query(query, AnyMachine::downcast::<S>),
                 needs_its_chunks: S::NEEDS_ITS_CHUNKS,
             },
-            empty: Arc::new(move |log| Box::new(Erased(empty(log)))),
-            restore: restore::<S>,
+            constructors,
         }
     }
 
-    /// Returns the factory for the log with this name.
-    pub(super) fn factory(&self, name: String) -> Arc<Factory> {
-        let empty = Arc::clone(&self.empty);
-        let log = LogContext { name };
-        Arc::new(Factory {
-            empty: Box::new(move || empty(&log)),
-            restore: self.restore,
-        })
+    /// Fails if a log of this kind cannot have this policy.
+    pub(super) fn check(&self, policy: Policy) -> Result<(), String> {
+        if self.constructors.is_on_disk() && policy.durability == Durability::Memory {
+            return Err(
+                "a machine on disk needs its snapshots on disk: choose a policy without `memory`"
+                    .into(),
+            );
+        }
+        Ok(())
     }
-}
-
-fn restore<S: StateMachine>(chunks: Chunks<'_>) -> Result<Boxed, MalformedSnapshot> {
-    Ok(Box::new(Erased(S::restore(chunks)?)))
-}
-
-pub(super) fn factory_of_catalog() -> Arc<Factory> {
-    Arc::new(Factory {
-        empty: Box::new(|| Box::new(Erased(Catalog::default()))),
-        restore: restore::<Catalog>,
-    })
 }
 
 /// Type of state machine that a call has named.

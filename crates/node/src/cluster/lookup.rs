@@ -40,7 +40,11 @@ impl Cluster {
         spec: LogSpec,
     ) -> Pending<'a, Arc<Members>> {
         Box::pin(async move {
-            let kind = self.0.front.kinds.names_of(machine)?[0];
+            let kinds = &self.0.front.kinds;
+            let kind = kinds.names_of(machine)?[0];
+            kinds.0[kind]
+                .check(spec.policy())
+                .map_err(ClusterError::Refused)?;
             let until = self.deadline();
             let fits = |log: &Log| {
                 log.kind == kind && log.policy == spec.policy() && log.replaces.is_none()

@@ -4,6 +4,7 @@
 //! of a program. It adds no byte to commands, sessions or snapshots.
 
 use std::any::Any;
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,6 +15,9 @@ use quorate_core::{
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
+use super::factory::Factory;
+use super::folders::Folder;
+use crate::remote::export::PIECE_BYTES;
 use crate::remote::machine::encode_answer;
 
 pub(super) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
@@ -21,36 +25,12 @@ type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
 /// A machine of any type.
 pub(super) type Boxed = Box<dyn DynMachine>;
 
-/// Source of the machines of one log.
-pub(super) struct Factory {
-    pub(super) empty: Box<dyn Fn() -> Boxed + Send + Sync>,
-    pub(super) restore: fn(Chunks<'_>) -> Result<Boxed, MalformedSnapshot>,
-}
-
-impl Factory {
-    pub(super) fn empty(self: &Arc<Self>) -> AnyMachine {
-        AnyMachine {
-            inner: (self.empty)(),
-            factory: Arc::clone(self),
-        }
-    }
-
-    pub(super) fn restore(
-        self: &Arc<Self>,
-        chunks: Chunks<'_>,
-    ) -> Result<AnyMachine, MalformedSnapshot> {
-        let mut inner = (self.restore)(chunks)?;
-        // So it gets what its factory gives a machine beside the state, such as the name of its log.
-        inner.on_replace(&mut *(self.empty)());
-        let factory = Arc::clone(self);
-        Ok(AnyMachine { inner, factory })
-    }
-}
-
 /// State machine of any kind.
 pub(super) struct AnyMachine {
-    inner: Boxed,
-    factory: Arc<Factory>,
+    pub(super) inner: Boxed,
+    /// Declared behind the machine, which has to close its files before they are deleted.
+    pub(super) folder: Option<Arc<Folder>>,
+    pub(super) factory: Factory,
 }
 
 impl AnyMachine {
@@ -70,6 +50,14 @@ impl AnyMachine {
 /// Machine that is used through [`DynMachine`].
 pub(super) struct Erased<S>(pub(super) S);
 
+impl<S: 'static> Erased<S> {
+    /// Returns the machine within, which has to be of this type.
+    pub(super) fn unwrap(machine: Boxed) -> S {
+        let machine: Box<dyn Any> = machine;
+        machine.downcast::<Self>().expect("a log keeps its kind").0
+    }
+}
+
 /// Defines [`DynMachine`] and both conversions, given the methods that are only passed on.
 macro_rules! erase {
     (
@@ -84,9 +72,9 @@ macro_rules! erase {
             fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply;
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
-            fn snapshot(&self) -> AnySnapshot;
+            fn snapshot(&self) -> Box<dyn SnapshotSource>;
             fn on_replace(&mut self, former: &mut dyn DynMachine);
-            fn is_on_disk(&mut self) -> bool;
+            fn has_disk_state(&mut self) -> bool;
         }
 
         impl<S: StateMachine> DynMachine for Erased<S> {
@@ -110,8 +98,8 @@ macro_rules! erase {
                 self.0.read_stored_reply(stored).map(AnyReply::of::<S>)
             }
 
-            fn snapshot(&self) -> AnySnapshot {
-                AnySnapshot(Box::new(self.0.snapshot()))
+            fn snapshot(&self) -> Box<dyn SnapshotSource> {
+                Box::new(self.0.snapshot())
             }
 
             fn on_replace(&mut self, former: &mut dyn DynMachine) {
@@ -119,7 +107,7 @@ macro_rules! erase {
                 self.0.on_replace(&mut former.expect("a log keeps its kind").0);
             }
 
-            fn is_on_disk(&mut self) -> bool {
+            fn has_disk_state(&mut self) -> bool {
                 self.0.disk_state().is_some()
             }
         }
@@ -153,7 +141,14 @@ macro_rules! erase {
             }
 
             fn snapshot(&self) -> AnySnapshot {
-                self.inner.snapshot()
+                AnySnapshot {
+                    source: self.inner.snapshot(),
+                    folder: self.folder.clone(),
+                }
+            }
+
+            fn initial_snapshot(&self) -> AnySnapshot {
+                StateMachine::snapshot(self).detached()
             }
 
             fn restore(_: Chunks<'_>) -> Result<Self, MalformedSnapshot> {
@@ -161,7 +156,7 @@ macro_rules! erase {
             }
 
             fn snapshot_reader(&self) -> Restorer<Self> {
-                let factory = Arc::clone(&self.factory);
+                let factory = self.factory.clone();
                 Arc::new(move |chunks| factory.restore(chunks))
             }
 
@@ -192,15 +187,49 @@ erase! {
 }
 
 /// Snapshot of any machine.
-pub(super) struct AnySnapshot(Box<dyn SnapshotSource>);
+pub(super) struct AnySnapshot {
+    source: Box<dyn SnapshotSource>,
+    /// It may outlive its machine, and still needs the files.
+    folder: Option<Arc<Folder>>,
+}
+
+impl AnySnapshot {
+    /// Reads the snapshot of a machine on disk into memory. A database cannot reuse its pages while
+    /// a snapshot is open.
+    fn detached(mut self) -> Self {
+        if self.folder.is_none() {
+            return self;
+        }
+        let prepared = self.prepare();
+        let chunks =
+            prepared.map(|()| std::iter::from_fn(|| self.next_chunk(PIECE_BYTES)).collect());
+        Self {
+            source: Box::new(Buffered(chunks)),
+            folder: None,
+        }
+    }
+}
+
+/// Snapshot that was read completely, or has failed.
+struct Buffered(Result<VecDeque<Bytes>, EncodingError>);
+
+impl SnapshotSource for Buffered {
+    fn prepare(&mut self) -> Result<(), EncodingError> {
+        self.0.as_ref().map(drop).map_err(Clone::clone)
+    }
+
+    fn next_chunk(&mut self, _: usize) -> Option<Bytes> {
+        self.0.as_mut().ok()?.pop_front()
+    }
+}
 
 impl SnapshotSource for AnySnapshot {
     fn prepare(&mut self) -> Result<(), EncodingError> {
-        self.0.prepare()
+        self.source.prepare()
     }
 
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {
-        self.0.next_chunk(bytes_max)
+        self.source.next_chunk(bytes_max)
     }
 }
 

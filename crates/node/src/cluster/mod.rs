@@ -11,13 +11,16 @@ mod config;
 mod copy;
 mod driver;
 mod error;
+mod factory;
 mod files;
+mod folders;
 #[cfg(feature = "metrics")]
 mod http;
 mod kind;
 mod leadership;
 mod lookup;
 mod machine;
+mod on_disk;
 mod orders;
 mod program;
 mod ready;
@@ -41,6 +44,7 @@ pub use self::driver::{Asker, Driver};
 pub use self::error::{ClusterEnd, ClusterError};
 pub use self::files::Format;
 pub use self::kind::LogContext;
+pub use self::on_disk::DiskMachine;
 pub use self::program::Program;
 pub use self::testing::TestCluster;
 use self::typed::Typed;
@@ -334,7 +338,8 @@ async fn prepare(host: &Host) -> Result<(), HostError> {
             .and_then(CopyId::parse)
             .is_some()
     };
-    if !host.logs()?.iter().all(is_copy) {
+    let copies = host.logs()?;
+    if !copies.iter().all(is_copy) {
         return Err(HostError::Unsupported(
             "the directory has a log that belongs to no cluster: give this host one of its own",
         ));
@@ -342,6 +347,7 @@ async fn prepare(host: &Host) -> Result<(), HostError> {
     let dir = host.dir();
     let cleared = blocking(move || {
         restore::clear(&dir);
+        folders::remove_orphans(&dir, &copies);
         Ok::<_, StartError>(())
     });
     Ok(cleared.await?)

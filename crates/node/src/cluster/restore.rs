@@ -17,7 +17,6 @@ use super::machine::AnyMachine;
 use super::program::Program;
 use super::typed::Typed;
 use super::{Cluster, ClusterError, Pending};
-use crate::remote::export::chunks_of;
 use crate::remote::hosts::CLUSTER;
 use crate::remote::{Members, is_later_state};
 use crate::runtime::system::random;
@@ -174,8 +173,9 @@ impl Cluster {
         let kind = kinds.names_of(restore.machine)?[0].to_owned();
         let own = self.id();
         let to = dir.to_owned();
+        let folders = self.0.host.dir().join(RESTORING);
         let made = spawn_blocking(move || {
-            let state = read(&restore, &kind, &kinds.0[&kind]);
+            let state = read(&restore, &kind, &kinds.0[&kind], folders);
             let Restore {
                 path, spec, former, ..
             } = restore;
@@ -227,34 +227,29 @@ impl Cluster {
     }
 }
 
-/// Builds the state in a backup, which must be of the kind `wanted`.
+/// Builds the state in a backup, which must be of the kind `wanted`. A machine on disk gets a
+/// folder below `folders`.
 fn read(
     restore: &Restore,
     wanted: &str,
     kind: &Kind,
+    folders: PathBuf,
 ) -> io::Result<(Position, Restored<AnyMachine>)> {
-    let (backup, body) = BackupFile::read(&restore.path)?;
-    if backup.kind != wanted {
-        return Err(invalid(format!(
-            "it is of a {:?}, not of a {wanted:?}",
-            backup.kind
-        )));
-    }
-    let mut failure = None;
-    let state = {
-        let pieces = body.map_while(|piece| piece.map_err(|error| failure = Some(error)).ok());
-        let mut chunks = chunks_of(pieces, backup.has_lengths).peekable();
+    let undecodable = |why| invalid(format!("this program cannot decode its state: {why}"));
+    BackupFile::read_chunks(&restore.path, wanted, |chunks| {
+        let mut chunks = chunks.peekable();
         if !(kind.codec)().needs_its_chunks && is_later_state(chunks.peek(), kind.version) {
-            None
-        } else {
-            let state = kind.factory(restore.name.clone()).restore(&mut chunks);
-            state.ok().filter(|_| chunks.next().is_none())
+            return Err(undecodable("a later version has written it"));
         }
-    };
-    // To the machine, a failed read looks like the end.
-    failure.map_or(Ok(()), Err)?;
-    let state = state.ok_or_else(|| invalid("this program cannot decode its state"))?;
-    Ok((backup.position, Restored::empty(state)))
+        let factory = kind.constructors.factory(restore.name.clone(), folders);
+        let state = factory
+            .restore(&mut chunks)
+            .map_err(|why| undecodable(why.0))?;
+        match chunks.next() {
+            None => Ok(Restored::empty(state)),
+            Some(_) => Err(undecodable("the file does not end where the state does")),
+        }
+    })
 }
 
 fn make_founder(

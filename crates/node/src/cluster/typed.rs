@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_cluster::{
-    Availability, Catalog, CopyId, LocalLog, LogId, Opening, Order, ServiceTracker, Standing,
-    Timing,
+    Availability, Catalog, CopyId, LocalLog, LogId, LogState, Opening, Order, ServiceTracker,
+    Standing, Timing,
 };
 use quorate_journal::JournalError;
 use tokio::sync::watch;
 
 use super::copy::{OpenCopy, open_copy};
 use super::driver::Driver;
-use super::kind::{Kinds, factory_of_catalog};
+use super::factory::Constructors;
+use super::folders::{self, Folders};
+use super::kind::Kinds;
 use super::leadership::Fence;
 use super::machine::AnyMachine;
 use super::program::Program;
@@ -22,13 +24,13 @@ use crate::log::retries::Retrying;
 use crate::log::typed::encode;
 use crate::remote::calls::{Calls, Presence};
 use crate::remote::messages::Place;
-use crate::runtime::{BoxFuture, blocking};
+use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, SessionConfig};
 
 /// Receiver of the requests for a copy.
 pub(super) enum Receiver {
     Catalog(Arc<CatalogLog>),
-    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>),
+    Clients(Arc<Calls<AnyMachine>>, Arc<Fence>, Option<Arc<Folders>>),
 }
 
 type Opened = BoxFuture<'static, Result<OpenCopy<Receiver>, HostError>>;
@@ -93,31 +95,28 @@ impl Program for Typed {
         let timeouts = self.timeouts;
         Box::pin(async move {
             let kind = kinds.0.get(&opening.kind);
-            let factory = match kind {
-                Some(kind) => kind.factory(opening.name.clone()),
-                None if id == CopyId::CATALOG => factory_of_catalog(),
+            let constructors = match kind {
+                Some(kind) => {
+                    kind.check(opening.policy).map_err(JournalError::Config)?;
+                    kind.constructors.clone()
+                }
+                None if id == CopyId::CATALOG => Constructors::in_memory(|_| Catalog::default()),
                 None => {
                     let why = format!("the program knows no machine {:?}", opening.kind);
                     return Err(JournalError::Config(why).into());
                 }
             };
-            // On another thread, where a factory may block or panic.
-            let checked = blocking(move || {
-                if (factory.empty)().is_on_disk() {
-                    let why = "a cluster runs no machine with a `DiskState`: use a `Host`";
-                    return Err(JournalError::Config(why.to_owned()));
-                }
-                Ok(factory)
-            });
-            let factory = checked.await?;
-            let empty = Arc::new(move || factory.empty());
-            let mut log = LogConfig::with_timing(opening.policy, &opening.voters, timing, empty);
+            let root = folders::of_copy(&host.dir(), &Self::name(id));
+            let factory = Arc::new(constructors.factory(opening.name.clone(), root));
+            let folders = factory.folders();
+            let mut log = LogConfig::with_timing(opening.policy, &opening.voters, timing, factory);
             log.label = Some(opening.name);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             let receiver = match kind {
                 Some(kind) => Receiver::Clients(
                     Arc::new(Calls::new(node.clone(), (kind.codec)())),
                     Arc::new(Fence::new(node.clone())),
+                    folders,
                 ),
                 None => Receiver::Catalog(Arc::new(CatalogLog {
                     node: node.clone(),
@@ -126,6 +125,13 @@ impl Program for Typed {
             };
             Ok(OpenCopy::new(node, receiver))
         })
+    }
+
+    fn describe(copy: &Receiver, state: &mut LogState) {
+        if let Receiver::Clients(.., Some(folders)) = copy {
+            // A few short commands can fill a large database.
+            state.snapshot_bytes = state.snapshot_bytes.max(folders.bytes(state.applied));
+        }
     }
 
     fn publish(driver: &mut Driver<Self>) {
@@ -143,7 +149,7 @@ impl Program for Typed {
                 .and_then(|copy| copy.log.as_ref()?.history);
             match (receiver, history) {
                 (Receiver::Catalog(own), _) if keeper.is_confirmed() => log = Some(Arc::clone(own)),
-                (Receiver::Clients(calls, fence), Some(history)) if keeper.serves(id) => {
+                (Receiver::Clients(calls, fence, _), Some(history)) if keeper.serves(id) => {
                     let own = health
                         .log_with_id(id.log)
                         .and_then(|log| log.copy_on(driver.id));

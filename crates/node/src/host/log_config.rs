@@ -7,6 +7,7 @@ use quorate_core::{Durability, Life, NodeId, ReplicaConfig, ReplicatedLog, State
 
 use crate::config::NodeConfig;
 use crate::log::engine::{MakeLog, Program};
+use crate::log::machines::Machines;
 use crate::log::parts::Supervision;
 use crate::runtime::park::lock;
 use crate::runtime::system::random;
@@ -45,7 +46,7 @@ impl<S: StateMachine> LogConfig<S> {
 
     pub(super) fn of<L: ReplicatedLog + Send + 'static>(
         config: Box<MakeLog<L>>,
-        empty: Arc<dyn Fn() -> S + Send + Sync>,
+        empty: Arc<dyn Machines<S>>,
     ) -> Self {
         let reseeded = move |id, life| {
             let mut config = config(id, life);

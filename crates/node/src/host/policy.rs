@@ -11,6 +11,7 @@ use quorate_raft::{Lease as RaftLease, Raft, RaftConfig};
 use quorate_replication::{Linked, LinkedConfig};
 
 use crate::host::LogConfig;
+use crate::log::machines::Machines;
 
 /// The defaults of Raft and Multi-Paxos.
 pub(crate) const DEFAULT_TIMING: Timing = Timing {
@@ -46,7 +47,7 @@ impl<S: StateMachine> LogConfig<S> {
         policy: Policy,
         voters: &[NodeId],
         timing: Timing,
-        empty: Arc<dyn Fn() -> S + Send + Sync>,
+        empty: Arc<dyn Machines<S>>,
     ) -> Self {
         let raft = raft_config(voters, timing);
         let log = match policy.protocol {
@@ -76,7 +77,7 @@ impl<S: StateMachine> LogConfig<S> {
         policy: Policy,
         voters: &[NodeId],
         config: L::Config,
-        empty: Arc<dyn Fn() -> S + Send + Sync>,
+        empty: Arc<dyn Machines<S>>,
     ) -> Self {
         let voters = voters.to_vec();
         let linked =

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use quorate_core::{
-    Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine,
+    Configuration, Instant, Life, Mark, NodeId, Position, ReplicatedLog, StateMachine, StateNote,
 };
 use quorate_host::engine::{Accepting, End, Engine, EngineConfig, Inputs};
 use quorate_host::{Admission, LoadedState, RecoveryError, Store, View};
@@ -15,6 +15,7 @@ use crate::error::StopReason;
 use crate::log::comparison::StateComparison;
 use crate::log::inputs::Queues;
 use crate::log::io::{LogIo, ReplicaStatus};
+use crate::log::machines::Machines;
 use crate::log::outputs::Outputs;
 use crate::log::parts::LogParts;
 use crate::log::peer_inbox::{Inbox, PeerInboxReceiver, peer_inbox};
@@ -45,7 +46,10 @@ pub(crate) trait AnyEngine<S: StateMachine>: Send {
     fn status(&self, io: &LogIo) -> ReplicaStatus;
 
     /// Calls [`Engine::stop`].
-    fn stop(&mut self);
+    fn stop(&mut self, keeps_machine: bool);
+
+    /// Ends the engine. Returns its machine, if that has the state of the newest snapshot.
+    fn into_machine(self: Box<Self>) -> Option<(S, StateNote)>;
 
     /// Fails the pending requests, and takes no further messages.
     fn close(&mut self, outputs: &mut Outputs<S>);
@@ -73,8 +77,7 @@ type Recovery<S> = Result<Recovered<S>, RecoveryError>;
 
 /// Protocol and state machine of a log.
 pub(crate) struct Program<S: StateMachine> {
-    /// Creates the state before the first command.
-    pub(crate) empty: Arc<dyn Fn() -> S + Send + Sync>,
+    pub(crate) machines: Arc<dyn Machines<S>>,
     /// Restores the log. Blocks until everything is read.
     pub(crate) recover: Box<Recover<S>>,
 }
@@ -97,12 +100,12 @@ pub(crate) struct Recovered<S: StateMachine> {
 impl<S: StateMachine> Program<S> {
     pub(crate) fn new<L: ReplicatedLog + Send + 'static>(
         log: Box<MakeLog<L>>,
-        empty: Arc<dyn Fn() -> S + Send + Sync>,
+        machines: Arc<dyn Machines<S>>,
     ) -> Self {
         let recover =
             move |store, state, parts: &LogParts| recover::<L, S>(&log, store, state, parts);
         Self {
-            empty,
+            machines,
             recover: Box::new(recover),
         }
     }
@@ -232,8 +235,17 @@ impl<L: ReplicatedLog + Send, S: StateMachine> AnyEngine<S> for TypedEngine<L, S
         }
     }
 
-    fn stop(&mut self) {
+    fn stop(&mut self, keeps_machine: bool) {
+        if keeps_machine {
+            self.engine.keep_machine();
+        }
         self.engine.stop();
+    }
+
+    fn into_machine(self: Box<Self>) -> Option<(S, StateNote)> {
+        let replica = self.engine.into_replica();
+        let note = replica.state_note()?;
+        Some((replica.into_machine(), note))
     }
 
     fn close(&mut self, outputs: &mut Outputs<S>) {

@@ -15,6 +15,7 @@ pub(crate) mod halted;
 pub(crate) mod inputs;
 pub(crate) mod io;
 pub(crate) mod life;
+pub(crate) mod machines;
 pub(crate) mod members;
 pub(crate) mod memory_room;
 pub(crate) mod node;

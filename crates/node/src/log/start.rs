@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::{Restorer, StateMachine};
 use quorate_handoff::batch_queue;
 use quorate_host::RecoveryError;
-use quorate_journal::StreamId;
+use quorate_journal::{JournalError, StreamId};
 use tracing::Instrument;
 
 use crate::error::StartError;
@@ -100,6 +100,7 @@ impl<S: StateMachine> Log<S> {
         let members = Members::new(member.configuration, &run);
         let mut started = Started {
             engine: member.engine,
+            machines: Arc::clone(&self.program.machines),
             queues: RunQueues {
                 news,
                 taken: Vec::new(),
@@ -129,7 +130,12 @@ impl<S: StateMachine> Log<S> {
     /// Opens the files, and recovers the member. Blocks until everything is read.
     fn recover(&self) -> Result<Found<S>, RecoveryError> {
         let (store, disk) = self.parts.records.open(&self.parts.settings)?;
-        let state = store.load_state((self.program.empty)(), &snapshot_loading::load)?;
+        let machines = &self.program.machines;
+        let kept = machines.take_kept();
+        let empty = machines.empty().map_err(|error| {
+            JournalError::Config(format!("cannot create the state machine: {error}"))
+        })?;
+        let state = store.load_kept_state(empty, kept, &snapshot_loading::load)?;
         Ok(Found {
             identity: RunIdentity {
                 id: self.parts.config.id,

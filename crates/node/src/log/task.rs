@@ -1,17 +1,20 @@
 //! Task of a running log: it turns the engine, and sleeps until the next input or deadline.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use quorate_core::StateMachine;
 use quorate_handoff::BatchReceiver;
-use tokio::task::yield_now;
+use quorate_host::{KeptNote, KeptState};
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::timeout;
 
 use crate::error::StopReason;
 use crate::log::engine::{AnyEngine, Wait};
 use crate::log::inputs::{Queues, RunQueues, StopSignal};
+use crate::log::machines::Machines;
 use crate::log::outputs::Outputs;
 use crate::log::request::Request;
 use crate::log::status::StatusPublisher;
@@ -22,6 +25,7 @@ use crate::runtime::heartbeats::has_other_threads;
 /// One run of a log.
 pub(crate) struct Task<S: StateMachine> {
     engine: Box<dyn AnyEngine<S>>,
+    machines: Arc<dyn Machines<S>>,
     pub(crate) queues: Queues<S>,
     outputs: Outputs<S>,
     publisher: StatusPublisher,
@@ -31,6 +35,7 @@ pub(crate) struct Task<S: StateMachine> {
 /// Run whose parts are connected, and that has no handle yet.
 pub(crate) struct Started<S: StateMachine> {
     pub(crate) engine: Box<dyn AnyEngine<S>>,
+    pub(crate) machines: Arc<dyn Machines<S>>,
     pub(crate) queues: RunQueues<S>,
     pub(crate) outputs: Outputs<S>,
     /// `None` if the member writes nothing to disk.
@@ -49,6 +54,7 @@ impl<S: StateMachine> Task<S> {
     pub(crate) fn new(started: Started<S>, channels: Channels<S>) -> Box<Self> {
         Box::new(Self {
             engine: started.engine,
+            machines: started.machines,
             queues: Queues {
                 clients: channels.clients,
                 stop: channels.stop,
@@ -70,7 +76,7 @@ impl<S: StateMachine> Task<S> {
                 tracing::info!("stopping");
                 // Requests in the queue were accepted; no more are.
                 self.queues.clients.close();
-                self.engine.stop();
+                self.engine.stop(self.machines.can_keep());
             }
             let turned = self
                 .engine
@@ -165,6 +171,19 @@ impl<S: StateMachine> Task<S> {
             return (failed, channels);
         }
         io.verifier.0.on_stopped().await;
+        let machines = this.machines;
+        if machines.can_keep()
+            && let Some((machine, state)) = this.engine.into_machine()
+        {
+            let history = io.verifier.0.status.borrow().id;
+            let note = KeptNote::new(history, io.identity.incarnation, state);
+            let span = tracing::Span::current();
+            // After a panic, the next start restores the state.
+            let _ = spawn_blocking(move || {
+                span.in_scope(|| machines.keep(KeptState { machine, note }));
+            })
+            .await;
+        }
         (StopReason::Asked, channels)
     }
 }

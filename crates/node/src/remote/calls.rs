@@ -1,9 +1,7 @@
 //! Requests of clients, passed to the member.
 
-use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
@@ -17,17 +15,14 @@ use super::messages::{
     ANSWER_BYTES_MAX, Answer, Call, Request, Target, WITH_LENGTHS, WITH_TIMES, WITHOUT_COMMANDS,
     write_commands, write_history, write_times,
 };
-use crate::log::retries::{Endpoint, lock};
+use super::queries::Queries;
+use crate::log::retries::Endpoint;
 use crate::runtime::BoxFuture;
 use crate::runtime::system::random;
 use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
 const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// Time for which a query has run if others should go on waiting behind it. A shorter one is not
-/// what they wait for, and a longer one may never end.
-const SLOW_QUERY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(5);
 
 /// Use of a host's copy to a client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,8 +69,7 @@ impl<S: StateMachine> Service for Calls<S> {
 pub(crate) struct Calls<S: StateMachine> {
     node: Node<S>,
     codec: Codec<S>,
-    /// The query on which the state machine works now, and since when.
-    running: Arc<Mutex<Option<(Bytes, Instant)>>>,
+    queries: Arc<Queries>,
     exports: Exports,
 }
 
@@ -84,7 +78,7 @@ impl<S: StateMachine> Calls<S> {
         Self {
             node,
             codec,
-            running: Arc::default(),
+            queries: Queries::new(),
             exports: Exports::new(),
         }
     }
@@ -108,7 +102,7 @@ impl<S: StateMachine> Calls<S> {
                 ))
             }
             Call::Read { level, after } => self.read(level.after(after), body).await,
-            Call::IsRunning => Ok((self.is_running(&body).into(), Bytes::new())),
+            Call::IsRunning => Ok((self.queries.is_running(&body).into(), Bytes::new())),
             // Boxed, so that the future of a command stays small.
             Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
             Call::Export { id, level, after } => self.export(id, level.after(after)).await,
@@ -126,26 +120,9 @@ impl<S: StateMachine> Calls<S> {
         }
     }
 
-    fn is_running(&self, query: &Bytes) -> bool {
-        let running = lock(&self.running);
-        running.as_ref().is_some_and(|(running, since)| {
-            running == query || SLOW_QUERY.contains(&since.elapsed())
-        })
-    }
-
     async fn read(&self, options: ReadOptions, bytes: Bytes) -> Answer {
         let query = (self.codec.query)(&bytes).ok_or(RequestError::UNDECODABLE)?;
-        let running = Arc::clone(&self.running);
-        let read = self.node.read(options, move |state, stamp| {
-            *lock(&running) = Some((bytes, Instant::now()));
-            // A query cannot change the state, so its panic need not end the member.
-            let answer = catch_unwind(AssertUnwindSafe(|| query(state)));
-            *lock(&running) = None;
-            (stamp.applied, answer.ok())
-        });
-        let (position, answer) = read.await?;
-        let encode = answer.ok_or(RequestError::Stopped)?;
-        Ok((position.get(), encode()?))
+        self.queries.answer(&self.node, options, query, bytes).await
     }
 
     async fn export(&self, id: u64, options: ReadOptions) -> Answer {

@@ -163,7 +163,11 @@ async fn prepare(
         .map_err(|_| RequestError::Stopped)?
         .map_err(|error| {
             tracing::error!(%error, "cannot copy the state for a client");
-            RequestError::UNDECODABLE
+            if error.is_io() {
+                RequestError::NoRoom
+            } else {
+                RequestError::UNDECODABLE
+            }
         })
 }
 

@@ -20,7 +20,19 @@ pub trait Queryable: TypedStateMachine {
 
     /// Answers a query. The copy applies no command meanwhile, so it should be short.
     fn query(&self, query: Self::Query) -> Self::Answer;
+
+    /// Returns a view of the present state, which then answers `_query` on another thread, in place
+    /// of [`Self::query`]. A slow query then delays no command. The default offers none.
+    ///
+    /// The view must not see later commands: use a cheap clone, or a read transaction. A copy has
+    /// at most eight views at once, and further queries wait.
+    fn query_view(&self, _query: &Self::Query) -> Option<QueryView<Self::Query, Self::Answer>> {
+        None
+    }
 }
+
+/// Function that answers one query `Q` from the state that its machine had when it made the function.
+pub type QueryView<Q, A> = Box<dyn FnOnce(Q) -> A + Send>;
 
 /// Any state machine that a `Cluster` runs and clients read. Each [`Queryable`] is one.
 ///
@@ -43,6 +55,11 @@ pub trait ClusterMachine: StateMachine {
     /// As [`Queryable::query`].
     fn answer_query(&self, query: Self::Query) -> Self::Answer;
 
+    /// As [`Queryable::query_view`].
+    fn view_for(&self, _query: &Self::Query) -> Option<QueryView<Self::Query, Self::Answer>> {
+        None
+    }
+
     /// Returns the bytes to propose for the command of a client.
     #[doc(hidden)]
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
@@ -60,6 +77,10 @@ impl<S: Queryable> ClusterMachine for S {
         self.query(query)
     }
 
+    fn view_for(&self, query: &S::Query) -> Option<QueryView<S::Query, S::Answer>> {
+        self.query_view(query)
+    }
+
     fn accept_command(command: Bytes) -> Result<Bytes, RequestError> {
         if is_too_deep::<S::Command>(&command) {
             return Err(RequestError::UNDECODABLE);
@@ -72,10 +93,16 @@ impl<S: Queryable> ClusterMachine for S {
     }
 }
 
-/// Answer that is not encoded yet. That work is kept from the event loop.
-type Unencoded = Box<dyn FnOnce() -> Result<Bytes, RequestError> + Send>;
+/// Query that no longer needs its machine.
+pub(crate) struct Started {
+    /// Encodes the answer. That work is kept from the event loop.
+    pub(super) finish: Box<dyn FnOnce() -> Result<Bytes, RequestError> + Send>,
+    /// `true` if `finish` also runs the query, and so may block.
+    pub(super) has_view: bool,
+}
+
 /// Decoded query for a machine `M`.
-pub(crate) type Query<M> = Box<dyn FnOnce(&M) -> Unencoded + Send>;
+pub(crate) type Query<M> = Box<dyn FnOnce(&M) -> Started + Send>;
 
 /// Conversions between the bytes of clients and a machine `M`.
 pub(crate) struct Codec<M: StateMachine> {
@@ -106,8 +133,18 @@ pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
     }
     let query = decode_command(query)?;
     Some(Box::new(move |machine| {
-        let answer = inner(machine).answer_query(query);
-        Box::new(move || encode_answer(&answer))
+        let machine = inner(machine);
+        if let Some(view) = machine.view_for(&query) {
+            return Started {
+                finish: Box::new(move || encode_answer(&view(query))),
+                has_view: true,
+            };
+        }
+        let answer = machine.answer_query(query);
+        Started {
+            finish: Box::new(move || encode_answer(&answer)),
+            has_view: false,
+        }
     }))
 }
 

@@ -77,7 +77,10 @@ const RARE: &[&str] = &[
     "the other logs served beside a stalled one",
     "the shared journal failed",
     "the shared journal was replaced",
+    "a clean stop kept a machine on disk",
     "a damaged host was refused without a repair",
+    "a folder that did not fit was restored",
+    "a machine on disk started from its folder",
     "two histories of a log met",
     "entries stood for a heartbeat",
 ];

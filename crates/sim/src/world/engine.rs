@@ -8,8 +8,8 @@ use quorate_cluster::{LogState, Peer};
 use quorate_core::{
     AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Effect, Epoch, Instant,
     Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog,
-    Retention, RoleKind, StateMachine, Status, StoredCommands, Ticket, decode, decode_with_info,
-    encode,
+    Retention, RoleKind, StateMachine, StateNote, Status, StoredCommands, Ticket, decode,
+    decode_with_info, encode,
 };
 use quorate_host::engine::{
     Answer, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request, SnapshotTask,
@@ -121,6 +121,9 @@ pub(super) trait AnyEngine {
     fn state(&self) -> State;
     fn configuration(&self) -> &Configuration;
     fn machine(&self) -> &AnyMachine;
+    fn state_note(&self) -> Option<StateNote>;
+    /// Begins the clean stop of a machine on disk.
+    fn stop(&mut self);
     /// Returns the present view, unless that is `known`.
     fn new_view(&self, known: &View) -> Option<View>;
     fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands>;
@@ -307,6 +310,15 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
 
     fn machine(&self) -> &AnyMachine {
         self.engine.replica().machine()
+    }
+
+    fn state_note(&self) -> Option<StateNote> {
+        self.engine.replica().state_note()
+    }
+
+    fn stop(&mut self) {
+        self.engine.keep_machine();
+        self.engine.stop();
     }
 
     fn new_view(&self, known: &View) -> Option<View> {

@@ -110,6 +110,8 @@ pub(super) struct Slot<'a> {
     pub(super) ran: Moment,
     /// Requests that it has to serve after the faults, once they are sent.
     pub(super) closing: Option<Vec<usize>>,
+    /// Disk id with which it was opened last.
+    pub(super) disk: Incarnation,
     pub(super) facts: Facts,
     pub(super) copy: Copy,
 }

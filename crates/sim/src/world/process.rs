@@ -1,5 +1,6 @@
 //! Start and end of a process and of its logs, with the code that the node runs.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use quorate_core::{
 };
 use quorate_host::engine::{EngineConfig, Shares, SnapshotIo, SnapshotWorker};
 use quorate_host::{
-    Environment, Failure, LogDirectory, LogPeers, Outcome, RecoveryError, Repairs, Settings, Store,
-    View,
+    Environment, Failure, LoadedState, LogDirectory, LogPeers, Outcome, RecoveryError, Repairs,
+    Settings, Store, View,
 };
 use quorate_journal::{JournalConfig, JournalError, Keep, SnapshotError};
 
@@ -23,6 +24,7 @@ use super::snapshots::Loader;
 use super::{At, Event, Family, LogEvent, Step, Stop, World, id};
 use crate::checker::{Verdict, Violation, fingerprint};
 use crate::disk::SimDisk;
+use crate::machine::AnyMachine;
 use crate::{Cluster, Loss, Member, Moment, Plan, Survival};
 
 /// Segment size. It is small, so that a run uses several segments.
@@ -38,7 +40,7 @@ pub(super) enum Exit {
     Refused(String, Option<Keep>),
     /// The program cannot read a whole snapshot.
     Unreadable(String),
-    /// The member has learned its founders or a higher start number.
+    /// The member has learned its founders or a higher start number, or was asked to stop.
     Restart,
     /// The state machine cannot go on.
     Halted(Halted),
@@ -317,6 +319,37 @@ impl<'a> World<'a> {
         decoded.collect()
     }
 
+    /// Loads the state of a log from its snapshot, or takes it from the folder of a machine on disk.
+    fn load_state(
+        &mut self,
+        at: At,
+        store: &Store<SimDisk>,
+        empty: AnyMachine,
+    ) -> Result<LoadedState<SimDisk, AnyMachine>, Exit> {
+        self[at].disk = store.incarnation();
+        let kept = self.folders.as_mut().and_then(|folders| folders.open(at));
+        let has_folder = kept.is_some();
+        let has_read = Cell::new(false);
+        let limits = self.plan.session_limits();
+        let state = store.load_kept_state(empty, kept, &|files, one, _| {
+            has_read.set(true);
+            Loader(limits).load(files, one)
+        })?;
+        if has_folder && has_read.get() {
+            self.trace.mark("a folder that did not fit was restored");
+        } else if has_folder && state.restored.snapshot().is_some() {
+            self.trace.mark("a machine on disk started from its folder");
+        }
+        Ok(state)
+    }
+
+    /// Records the folder that a machine on disk would leave now. Returns `true` if there is one.
+    pub(super) fn record_folder(&mut self, at: At) -> bool {
+        let slot = &self.hosts[at.host].slots[at.log];
+        let both = self.folders.as_mut().zip(slot.running.as_ref());
+        both.is_some_and(|(folders, running)| folders.record(at, running, slot.disk))
+    }
+
     /// Loads the state of a log, and collects its settings.
     fn prepare(&mut self, at: At, store: Store<SimDisk>, cluster: Cluster) -> Result<Start, Exit> {
         self.enter_program(at);
@@ -324,8 +357,7 @@ impl<'a> World<'a> {
         let large = self.large_state;
         let empty = self.logs[at.log].crowd.workload.machine();
         let empty = empty.padded(large.map_or(0, |large| large.bytes));
-        let mut state =
-            store.load_state(empty, &|files, one, _| Loader(limits).load(files, one))?;
+        let mut state = self.load_state(at, &store, empty)?;
         state.restored = state.restored.keeping(limits);
         let mut replica = replica_config(id, self.plan);
         replica.snapshot_bytes_per_second =
@@ -445,6 +477,7 @@ impl<'a> World<'a> {
 
     /// Ends a run of a log. Its queued records are still written, if the process goes on.
     pub(super) fn close(&mut self, at: At) {
+        self.record_folder(at);
         self.on_closing(at);
         let slot = &mut self[at];
         (slot.running, slot.run, slot.closing) = (None, 0, None);

@@ -43,6 +43,7 @@ impl World<'_> {
             return Ok(());
         }
         let differed = self.running(at).state.differs;
+        let snapshot = self.running(at).state.snapshot;
         let mut outputs = std::mem::take(&mut self.outputs);
         let ended = self.run_engine(at, &mut outputs);
         let done = outputs
@@ -59,6 +60,9 @@ impl World<'_> {
         };
         if differed && !self.running(at).state.differs {
             self.trace.mark("a state that differed was rebuilt");
+        }
+        if self.running(at).state.snapshot != snapshot {
+            self.record_folder(at);
         }
         self.check_replica(at)?;
         self.follow_replica(at);
@@ -130,7 +134,13 @@ impl World<'_> {
                 self.decide(at, None, |admission, _| admission.on_disproved(by))?;
                 Err(Exit::Disk(format!("disproved by {by}, without room to note it")).into())
             }
-            end => unreachable!("no log is asked to stop: {end:?}"),
+            End::Stopped => {
+                if self.record_folder(at) {
+                    self.trace.mark("a clean stop kept a machine on disk");
+                }
+                Err(Exit::Restart.into())
+            }
+            end => unreachable!("{end:?} is of a later engine"),
         }
     }
 

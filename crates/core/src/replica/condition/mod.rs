@@ -16,7 +16,7 @@ use crate::{Halted, Position, SnapshotMeta};
 pub(super) struct Condition {
     /// Snapshot that the driver loads to replace the state.
     loading: Option<SnapshotMeta>,
-    /// `true` while a save of a state on disk waits for the journal.
+    /// `true` while a save of a state on disk waits for the journal, or for the last snapshot.
     saving: bool,
     halt: Option<Halt>,
     panicked: Option<Panicked>,

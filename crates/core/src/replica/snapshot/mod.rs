@@ -15,6 +15,7 @@ mod frame;
 pub(crate) mod image;
 pub(crate) mod install;
 pub(crate) mod joined;
+pub(crate) mod kept;
 pub(crate) mod missing;
 pub(crate) mod recent;
 pub(crate) mod replay;

@@ -10,6 +10,8 @@
 
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Committed, Position, SnapshotMeta};
 
 /// Entries applied since a snapshot.
@@ -28,11 +30,11 @@ pub(crate) struct RecentEntries {
     weight: u64,
     /// Weight of the entries in the snapshot that is being written.
     taken: u64,
-    sizes: SnapshotSizes,
+    pub(super) sizes: SnapshotSizes,
 }
 
 /// Lengths of the stored snapshots from which the state can be restored, in bytes.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SnapshotSizes {
     /// The last complete one.
     pub(crate) complete: u64,

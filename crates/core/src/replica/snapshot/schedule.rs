@@ -151,6 +151,17 @@ impl Snapshots {
         self.wanted = Some(applied).filter(|applied| *applied > newest);
     }
 
+    /// Does the same before a stop, which should not wait for a complete snapshot.
+    pub(super) fn request_last(&mut self, applied: Position) {
+        self.hasten(applied);
+        self.recent.is_complete_due = false;
+    }
+
+    /// Returns `true` if the newest snapshot continues others, and the lengths of all of them.
+    pub(super) const fn parts(&self) -> (bool, SnapshotSizes) {
+        (self.lacks_state, self.recent.sizes)
+    }
+
     /// Returns the bytes that were applied since the last snapshot was begun.
     pub(crate) const fn applied_since(&self) -> u64 {
         self.since

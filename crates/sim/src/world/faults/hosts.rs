@@ -55,6 +55,10 @@ impl World<'_> {
         let runs = self.is_active(at);
         match fault {
             HostFault::Aimed => self.is_aiming = true,
+            HostFault::Close if runs && self.folders.is_some() && self[at].running.is_some() => {
+                self.running_mut(at).engine.stop();
+                self.turn_after(at, Duration::ZERO);
+            }
             HostFault::Close if runs => {
                 self.trace.mark("a log was opened again in a running host");
                 self.close_for(at, lasts.as_millis() as u64);

@@ -1,0 +1,260 @@
+//! Folders of the machines on disk.
+//!
+//! `state/COPY` has a folder for each machine of that copy. A clean stop adds the file `note`, which
+//! names one folder and lists its files. A start removes the note before it touches them.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use quorate_core::Position;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::files::Format;
+use crate::log::retries::lock;
+use crate::runtime::system::random;
+
+const STATE: &str = "state";
+const NOTE: &str = "note";
+const NOTE_FORMAT: Format = Format::new(b"QRTSTATE");
+/// Shortest time between two measurements of a folder.
+const MEASURE_EVERY: Duration = Duration::from_secs(2);
+
+/// Returns the place for the folders of a copy, in the directory of its host.
+pub(super) fn of_copy(host: &Path, copy: &str) -> PathBuf {
+    host.join(STATE).join(copy)
+}
+
+/// Deletes the folders of all copies but these. Blocks.
+pub(super) fn remove_orphans(host: &Path, copies: &[String]) {
+    remove_all_but(&host.join(STATE), &|path| {
+        copies.iter().any(|copy| path.ends_with(copy))
+    });
+}
+
+fn remove_all_but(dir: &Path, stays: &dyn Fn(&Path) -> bool) {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    for path in entries.map(|entry| entry.path()) {
+        if path.is_dir() && !stays(&path) {
+            remove(&path);
+        }
+    }
+}
+
+/// Deletes a folder if it exists. Blocks.
+pub(super) fn remove(path: &Path) {
+    if let Err(error) = fs::remove_dir_all(path)
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!(?path, %error, "cannot delete a folder: the next start tries again");
+    }
+}
+
+/// Folder of one machine. It is deleted with the last handle, unless it is kept.
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    is_kept: AtomicBool,
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        if !*self.is_kept.get_mut() {
+            let path = std::mem::take(&mut self.path);
+            // Large files would hold up an event loop. Without a thread, the next start deletes them.
+            let _ = thread::Builder::new().spawn(move || remove(&path));
+        }
+    }
+}
+
+/// File as a clean stop has left it.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Listed {
+    name: String,
+    bytes: u64,
+    /// Time of the last change, since 1970.
+    changed: Duration,
+}
+
+/// Lists all files below `folder`.
+fn list(folder: &Path) -> io::Result<Vec<Listed>> {
+    let mut files = Vec::new();
+    let mut prefixes = vec![String::new()];
+    while let Some(prefix) = prefixes.pop() {
+        for entry in fs::read_dir(folder.join(&prefix))? {
+            let entry = entry?;
+            let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+            let metadata = entry.metadata()?;
+            if metadata.is_dir() {
+                prefixes.push(name + "/");
+                continue;
+            }
+            let changed = metadata.modified()?.duration_since(UNIX_EPOCH);
+            files.push(Listed {
+                name,
+                bytes: metadata.len(),
+                changed: changed.unwrap_or_default(),
+            });
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// All folders of one copy.
+pub(super) struct Folders {
+    root: PathBuf,
+    /// Size of the state at the last measurement.
+    bytes: AtomicU64,
+    /// Time of that measurement, and the applied log index then.
+    measured: Mutex<Option<(Instant, Position)>>,
+}
+
+impl Folders {
+    pub(super) fn new(root: PathBuf) -> Self {
+        Self {
+            root,
+            bytes: AtomicU64::default(),
+            measured: Mutex::default(),
+        }
+    }
+
+    /// Creates an empty folder.
+    pub(super) fn create(&self) -> io::Result<Arc<Folder>> {
+        let path = self.root.join(format!("{:016x}", random()));
+        let mut builder = fs::DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        builder.recursive(true).create(&path)?;
+        Ok(Arc::new(Folder {
+            path,
+            is_kept: false.into(),
+        }))
+    }
+
+    /// Keeps a folder whose machine is closed, with a note for the next start.
+    pub(super) fn keep(&self, folder: &Folder, note: &impl Serialize) -> io::Result<()> {
+        let files = list(&folder.path)?;
+        // Directories need no sync: if a name is lost, the list no longer fits.
+        for file in &files {
+            File::options()
+                .write(true)
+                .open(folder.path.join(&file.name))?
+                .sync_all()?;
+        }
+        let name = folder
+            .path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy();
+        NOTE_FORMAT.write(&self.root.join(NOTE), &(name, files, note), &[])?;
+        folder.is_kept.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the folder that was kept and its note, if no file has changed. Deletes all others.
+    pub(super) fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
+        let kept = self.take_note().ok().flatten();
+        remove_all_but(&self.root, &|path| {
+            kept.as_ref().is_some_and(|(kept, _)| kept == path)
+        });
+        let (path, note) = kept?;
+        Some((
+            Arc::new(Folder {
+                path,
+                is_kept: false.into(),
+            }),
+            note,
+        ))
+    }
+
+    fn take_note<N: DeserializeOwned>(&self) -> io::Result<Option<(PathBuf, N)>> {
+        let file = self.root.join(NOTE);
+        let ((name, files, note), _) = NOTE_FORMAT.read::<(String, Vec<Listed>, N)>(&file)?;
+        // After a power failure, a file can have new contents and still its old time.
+        fs::remove_file(file)?;
+        if cfg!(unix) {
+            File::open(&self.root)?.sync_all()?;
+        }
+        let path = self.root.join(name);
+        Ok((list(&path)? == files).then_some((path, note)))
+    }
+
+    /// Returns the size of all files at the last measurement, in bytes. Begins the next one if the
+    /// machine has applied more since.
+    pub(super) fn bytes(self: &Arc<Self>, applied: Position) -> u64 {
+        let mut measured = lock(&self.measured);
+        if measured.is_none_or(|(at, then)| then != applied && at.elapsed() > MEASURE_EVERY) {
+            *measured = Some((Instant::now(), applied));
+            let this = Arc::clone(self);
+            spawn_blocking(move || this.measure());
+        }
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    fn measure(&self) {
+        // While one machine replaces another, the larger one counts.
+        let folders = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let lists = folders.filter_map(|folder| list(&folder.path()).ok());
+        if let Some(bytes) = lists
+            .map(|files| files.iter().map(|file| file.bytes).sum())
+            .max()
+        {
+            self.bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    /// Keeps a folder with one file, lets `change` at that file, and returns the note of the next start.
+    fn note_after(change: fn(&Path)) -> Option<u8> {
+        let dir = tempfile::tempdir().unwrap();
+        let folders = Folders::new(dir.path().into());
+        let folder = folders.create().unwrap();
+        let file = folder.path.join("tables/a");
+        fs::create_dir(folder.path.join("tables")).unwrap();
+        fs::write(&file, "old").unwrap();
+        File::options()
+            .write(true)
+            .open(&file)
+            .unwrap()
+            .set_modified(UNIX_EPOCH + Duration::from_secs(9))
+            .unwrap();
+        folders.keep(&folder, &7_u8).unwrap();
+        drop(folder);
+        let note = fs::read(dir.path().join(NOTE)).unwrap();
+        assert_eq!(note[..10], *b"QRTSTATE\x01\x10");
+        assert_eq!(
+            note[26..note.len() - 4],
+            *b"\x01\x08tables/a\x03\x09\x00\x07"
+        );
+        change(&file);
+        let kept = folders.take_kept();
+        assert_eq!(file.exists(), kept.is_some());
+        assert!(
+            folders.take_kept::<u8>().is_none(),
+            "a note serves one start"
+        );
+        kept.map(|(_, note)| note)
+    }
+
+    #[test]
+    fn a_folder_is_kept_only_if_no_file_has_changed() {
+        assert_eq!(note_after(|_| {}), Some(7));
+        assert_eq!(note_after(|file| fs::write(file, "new").unwrap()), None);
+        assert_eq!(note_after(|file| fs::remove_file(file).unwrap()), None);
+        assert_eq!(
+            note_after(|file| fs::write(file.with_file_name("b"), "").unwrap()),
+            None
+        );
+    }
+}

@@ -1,0 +1,50 @@
+//! State machines that keep their state in files.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use super::LogContext;
+use crate::ClusterMachine;
+
+/// A state machine of a [`Cluster`](crate::Cluster) that keeps its state in files, such as those of
+/// an embedded database. Add it with [`machine_on_disk`](crate::ClusterConfig::machine_on_disk).
+///
+/// Its files are only a cache. The machine takes the same snapshots as any other, and the cluster
+/// restores it from them whenever its files are missing, older, or were not closed. So it never has
+/// to sync, and never sees files from before a crash.
+///
+/// - Each machine gets a folder of its own, which the cluster creates and deletes. A log may have
+///   two machines at once, while one replaces the other.
+/// - Commit each command, without a sync. [`snapshot`](quorate_core::StateMachine::snapshot) can
+///   follow any command, and should return a handle, such as a read transaction.
+/// - A full disk or another I/O error is no reply, because the other copies do not have it. Return
+///   it from [`halted`](quorate_core::StateMachine::halted). The copy then ends, and is restored.
+/// - A snapshot that cannot be read must not just end. Fail in
+///   [`prepare`](quorate_core::SnapshotSource::prepare), or else panic.
+/// - [`restore`](quorate_core::StateMachine::restore) is never called, and can return any error.
+pub trait DiskMachine: ClusterMachine {
+    /// Opens the state that [`Self::close`] has left in `folder`. In an empty folder, it creates the
+    /// state before the first command.
+    ///
+    /// # Errors
+    /// The cluster then restores the state, or tries again later.
+    fn open(log: &LogContext, folder: &Path) -> io::Result<Self>;
+
+    /// Builds the state of a snapshot in an empty `folder`.
+    ///
+    /// # Errors
+    /// The cluster then tries again later.
+    fn load(
+        log: &LogContext,
+        folder: &Path,
+        chunks: &mut dyn Iterator<Item = Bytes>,
+    ) -> io::Result<Self>;
+
+    /// Writes all that is still in memory to the files, at a clean stop. The cluster syncs them.
+    ///
+    /// # Errors
+    /// The next start then restores the state.
+    fn close(self) -> io::Result<()>;
+}

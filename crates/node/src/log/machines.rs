@@ -1,0 +1,30 @@
+//! Source of the state machines of a log.
+
+use std::io;
+
+use quorate_host::KeptState;
+
+/// Maker of empty machines, which may also keep one from a clean stop to the next start. All calls
+/// may block.
+pub(crate) trait Machines<S>: Send + Sync {
+    /// Creates the state before the first command.
+    fn empty(&self) -> io::Result<S>;
+
+    /// Returns `true` if it can keep a machine.
+    fn can_keep(&self) -> bool {
+        false
+    }
+
+    fn keep(&self, _: KeptState<S>) {}
+
+    /// Removes the machine that it has kept. Deletes what is left of all others.
+    fn take_kept(&self) -> Option<KeptState<S>> {
+        None
+    }
+}
+
+impl<S, F: Fn() -> S + Send + Sync> Machines<S> for F {
+    fn empty(&self) -> io::Result<S> {
+        Ok(self())
+    }
+}

@@ -1,0 +1,131 @@
+//! Queries of clients, which run in the event loop, or beside it on a view of the state.
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_core::{ReadLevel, ReadOptions, RequestError, StateMachine};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
+
+use super::machine::{Query, Started};
+use super::messages::Answer;
+use crate::Node;
+use crate::log::retries::lock;
+
+/// Largest number of views of one copy. Each has a thread, and keeps an old state alive.
+const VIEWS_MAX: usize = 8;
+/// Time for which a query has run if others should go on waiting behind it. A shorter one is not
+/// what they wait for, and a longer one may never end.
+const SLOW_QUERY: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(5);
+
+/// Queries of one copy.
+pub(super) struct Queries {
+    turns: Arc<Semaphore>,
+    /// Those that run now, and since when.
+    running: Mutex<Vec<(Bytes, Instant)>>,
+}
+
+/// Place of a query among those that run.
+struct Running {
+    all: Arc<Queries>,
+    entry: (Bytes, Instant),
+    _turn: OwnedSemaphorePermit,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let mut running = lock(&self.all.running);
+        if let Some(place) = running.iter().position(|entry| *entry == self.entry) {
+            running.swap_remove(place);
+        }
+    }
+}
+
+/// Outcome of the visit of a query to the event loop.
+enum Visit<S> {
+    /// It keeps its place if it still has to run on its view.
+    Started(Started, Option<Running>),
+    NoTurn(Query<S>),
+    Panicked,
+}
+
+impl Queries {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            turns: Semaphore::new(VIEWS_MAX).into(),
+            running: Mutex::default(),
+        })
+    }
+
+    /// Returns `true` if a client should go on waiting for the answer to this query.
+    pub(super) fn is_running(&self, query: &Bytes) -> bool {
+        lock(&self.running)
+            .iter()
+            .any(|(running, since)| running == query || SLOW_QUERY.contains(&since.elapsed()))
+    }
+
+    /// Answers a `query` that was decoded from `bytes`.
+    pub(super) async fn answer<S: StateMachine>(
+        self: &Arc<Self>,
+        node: &Node<S>,
+        mut options: ReadOptions,
+        mut query: Query<S>,
+        bytes: Bytes,
+    ) -> Answer {
+        let mut turn = None;
+        loop {
+            let (this, bytes) = (Arc::clone(self), bytes.clone());
+            let visit = node.read(options, move |state, stamp| {
+                (stamp.applied, this.start(state, query, bytes, turn))
+            });
+            let (position, visit) = visit.await?;
+            match visit {
+                Visit::Started(started, None) => return Ok((position.get(), (started.finish)()?)),
+                Visit::Started(started, Some(running)) => {
+                    let answer = spawn_blocking(move || {
+                        let _running = running;
+                        (started.finish)()
+                    });
+                    return Ok((
+                        position.get(),
+                        answer.await.map_err(|_| RequestError::Stopped)??,
+                    ));
+                }
+                Visit::Panicked => return Err(RequestError::Stopped),
+                Visit::NoTurn(waiting) => query = waiting,
+            }
+            // That state has met the level, and so does each later one. Taking the turn before the
+            // first visit would allow only a few reads in each round trip.
+            options = ReadLevel::Local.after(position);
+            turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+        }
+    }
+
+    fn start<S>(
+        self: Arc<Self>,
+        state: &S,
+        query: Query<S>,
+        bytes: Bytes,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Visit<S> {
+        let Some(turn) = turn.or_else(|| Arc::clone(&self.turns).try_acquire_owned().ok()) else {
+            return Visit::NoTurn(query);
+        };
+        let entry = (bytes, Instant::now());
+        lock(&self.running).push(entry.clone());
+        let running = Running {
+            all: self,
+            entry,
+            _turn: turn,
+        };
+        // A query cannot change the state, so its panic need not end the member.
+        let Ok(started) = catch_unwind(AssertUnwindSafe(|| query(state))) else {
+            return Visit::Panicked;
+        };
+        let running = started.has_view.then_some(running);
+        Visit::Started(started, running)
+    }
+}

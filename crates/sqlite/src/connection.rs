@@ -1,0 +1,180 @@
+//! Connection to the file of a database, which runs the statements of clients under a guard.
+
+use std::path::Path;
+
+use rusqlite::config::DbConfig;
+use rusqlite::hooks::AuthContext;
+use rusqlite::limits::Limit;
+use rusqlite::types::ToSqlOutput;
+use rusqlite::{OpenFlags, StatementStatus};
+
+use crate::guard::{Guard, Phase, STEPS_PER_LOOK};
+use crate::{Output, SqlError, Statement, Value, rules};
+
+/// Largest text, blob or row, in bytes.
+pub(crate) const VALUE_BYTES_MAX: i32 = 16 << 20;
+/// Bytes that each value of a result counts beside its text or blob.
+const VALUE_OVERHEAD: usize = 16;
+/// Number of compiled statements that a connection keeps.
+const CACHED_MAX: usize = 64;
+
+/// Size that the results of a call may have, and still have, in bytes.
+pub(crate) struct Room {
+    limit: usize,
+    left: usize,
+}
+
+impl Room {
+    pub(crate) const fn new(limit: usize) -> Self {
+        Self { limit, left: limit }
+    }
+
+    fn take(&mut self, bytes: usize) -> Result<(), SqlError> {
+        let mebibytes = self.limit >> 20;
+        let exceeded = || {
+            SqlError::Limit(format!(
+                "the result has more than {mebibytes} MiB: ask for fewer rows"
+            ))
+        };
+        self.left = self
+            .left
+            .checked_sub(VALUE_OVERHEAD + bytes)
+            .ok_or_else(exceeded)?;
+        Ok(())
+    }
+}
+
+pub(crate) struct Connection {
+    pub(crate) raw: rusqlite::Connection,
+    pub(crate) guard: Guard,
+}
+
+impl Connection {
+    pub(crate) fn open(file: &Path, may_create: bool) -> rusqlite::Result<Self> {
+        let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
+        // This keeps other processes out, and saves the system calls for locks.
+        let vfs = if cfg!(unix) { "unix-excl" } else { "win32" };
+        let raw = rusqlite::Connection::open_with_flags_and_vfs(file, flags, vfs)?;
+        raw.set_prepared_statement_cache_capacity(CACHED_MAX);
+        raw.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
+        raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+        let guard = Guard::default();
+        let authorizer = guard.clone();
+        raw.authorizer(Some(move |context: AuthContext<'_>| {
+            authorizer.authorize(&context)
+        }))?;
+        let counter = guard.clone();
+        raw.progress_handler(
+            STEPS_PER_LOOK.into(),
+            Some(move || counter.spend(STEPS_PER_LOOK.into())),
+        )?;
+        Ok(Self { raw, guard })
+    }
+
+    /// Runs a statement of this crate. Returns the number in its first row, or zero.
+    pub(crate) fn own(&self, sql: &str) -> Result<i64, SqlError> {
+        let run = || {
+            self.raw
+                .prepare_cached(sql)?
+                .raw_query()
+                .next()?
+                .map_or(Ok(0), |row| row.get(0))
+        };
+        run().map_err(SqlError::of)
+    }
+
+    /// Does `work` for a client. A broken rule comes before any other outcome.
+    pub(crate) fn guarded<T>(
+        &self,
+        phase: Phase,
+        work: impl FnOnce() -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        {
+            let mut notes = self.guard.notes();
+            notes.phase = phase;
+            notes.refusal = None;
+            notes.is_recursive &= phase != Phase::Compiling;
+        }
+        let outcome = work();
+        let mut notes = self.guard.notes();
+        notes.phase = Phase::Own;
+        notes.refusal.take().map_or(outcome, Err)
+    }
+
+    /// Compiles the statement of a client, and passes it to `run`.
+    pub(crate) fn compile<T>(
+        &self,
+        statement: &Statement,
+        run: impl FnOnce(&mut rusqlite::Statement<'_>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        rules::check_statement(statement)?;
+        let sql = &statement.sql;
+        if !statement.is_about_rows() {
+            self.guard.notes().changes_schema = true;
+            // The cache would give a client this crate's `COMMIT`, without asking the guard.
+            return run(&mut self.guarded(Phase::Compiling, || {
+                self.raw.prepare(sql).map_err(SqlError::of)
+            })?);
+        }
+        let mut compiled = self.guarded(Phase::Compiling, || {
+            self.raw.prepare_cached(sql).map_err(SqlError::of)
+        })?;
+        let outcome = run(&mut compiled);
+        if self.guard.notes().is_recursive {
+            // Only compiling it again tells that again.
+            compiled.discard();
+        }
+        outcome
+    }
+
+    /// Runs a compiled statement of a client, and returns its columns and rows.
+    pub(crate) fn run(
+        &self,
+        compiled: &mut rusqlite::Statement<'_>,
+        params: &[Value],
+        room: &mut Room,
+    ) -> Result<Output, SqlError> {
+        let (wanted, given) = (compiled.parameter_count(), params.len());
+        if wanted != given {
+            return Err(SqlError::Invalid(format!(
+                "the statement has {wanted} parameters, but {given} values are given"
+            )));
+        }
+        for (number, value) in (1_usize..).zip(params) {
+            let value = ToSqlOutput::Borrowed(value.borrowed());
+            compiled
+                .raw_bind_parameter(number, value)
+                .map_err(SqlError::of)?;
+        }
+        // SQLite would go on counting from the earlier runs, which a restarted copy has not had.
+        compiled.reset_status(StatementStatus::VmStep);
+        let mut output = Output::default();
+        self.guarded(Phase::Running, || {
+            let mut rows = compiled.raw_query();
+            while let Some(row) = rows.next().map_err(SqlError::of)? {
+                let values = (0..row.as_ref().column_count()).map(|column| {
+                    let value = row.get_ref(column).map_err(SqlError::of)?;
+                    room.take(value.as_bytes().map_or(0, <[u8]>::len))?;
+                    Ok(Value::of(value))
+                });
+                output.values.push(values.collect::<Result<_, SqlError>>()?);
+            }
+            Ok(())
+        })?;
+        // Only now, because running compiles it again if the schema has changed.
+        output.columns = compiled
+            .column_names()
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        Ok(output)
+    }
+
+    /// Sets `last_insert_rowid()` to zero, as it is on a copy that has just opened the database.
+    #[allow(unsafe_code, reason = "rusqlite has no method for it")]
+    pub(crate) fn forget_last_insert(&self) {
+        // SAFETY: The handle is open as long as `raw` exists, and no other thread can use it.
+        unsafe { rusqlite::ffi::sqlite3_set_last_insert_rowid(self.raw.handle(), 0) }
+    }
+}

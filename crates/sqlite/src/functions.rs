@@ -1,0 +1,198 @@
+//! Functions of SQLite that are replaced for writes, so that they give the same on every copy.
+//!
+//! Unlike rewriting the SQL, this also reaches parameters, defaults of columns, views and triggers.
+
+use std::cell::OnceCell;
+use std::sync::{Arc, Mutex};
+
+use quorate::ApplyContext;
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::types::{ToSqlOutput, Value as Owned, ValueRef};
+use rusqlite::{Result, params_from_iter};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::connection::{Connection, VALUE_BYTES_MAX};
+use crate::guard::{Guard, lock, too_much_work};
+use crate::{SqlError, Value, rules};
+
+/// Functions on time: their names, and those of the built-in ones that do the work.
+const ON_TIME: [(&str, &str); 10] = [
+    ("current_date", "date"),
+    ("current_time", "time"),
+    ("current_timestamp", "datetime"),
+    ("date", "date"),
+    ("datetime", "datetime"),
+    ("julianday", "julianday"),
+    ("strftime", "strftime"),
+    ("time", "time"),
+    ("timediff", "timediff"),
+    ("unixepoch", "unixepoch"),
+];
+/// Steps that a call of such a function counts as.
+const STEPS_OF_TIME: u64 = 50;
+
+/// Time and random numbers of the command that is being applied.
+#[derive(Default)]
+pub(crate) struct Sources {
+    millis: u64,
+    position: u64,
+    drawn: u64,
+}
+
+impl Sources {
+    pub(crate) fn of(at: ApplyContext) -> Self {
+        Self {
+            millis: at.time.as_millis(),
+            position: at.position.get(),
+            drawn: 0,
+        }
+    }
+
+    fn draw(&mut self) -> [u8; 8] {
+        self.drawn += 1;
+        let counter = [self.position, self.drawn].map(u64::to_le_bytes);
+        xxh3_64_with_seed(counter.as_flattened(), self.millis).to_le_bytes()
+    }
+}
+
+/// Replaces the functions of a connection, and returns what they draw on.
+pub(crate) fn replace(connection: &Connection) -> Result<Arc<Mutex<Sources>>> {
+    type Function = dyn Fn(&Context<'_>, &Guard, &mut Sources) -> Result<Owned> + Send;
+
+    let shared = Arc::<Mutex<Sources>>::default();
+    let define = |name: &str, arguments, function: Box<Function>| {
+        let (guard, sources) = (connection.guard.clone(), Arc::clone(&shared));
+        // Not marked as deterministic: an index on `date(column)` would break at the value 'now'.
+        let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
+        connection
+            .raw
+            .create_scalar_function(name, arguments, flags, move |call| {
+                function(call, &guard, &mut lock(&sources))
+            })
+    };
+    // `abs` fails at the lowest integer, so SQLite never draws it either.
+    define(
+        "random",
+        0,
+        Box::new(|_, _, sources| Ok(i64::from_le_bytes(sources.draw()).max(-i64::MAX).into())),
+    )?;
+    define("randomblob", 1, Box::new(random_blob))?;
+    for (name, built_in) in ON_TIME {
+        define(
+            name,
+            -1,
+            Box::new(move |call, guard, sources| on_time(built_in, call, guard, sources)),
+        )?;
+    }
+    for (name, why) in rules::FUNCTIONS {
+        let refusal =
+            move || SqlError::Refused(format!("a write cannot call `{name}`, because {why}"));
+        define(
+            name,
+            -1,
+            Box::new(move |_, guard, _| Err(guard.refuse(refusal()))),
+        )?;
+    }
+    Ok(shared)
+}
+
+fn random_blob(call: &Context<'_>, guard: &Guard, sources: &mut Sources) -> Result<Owned> {
+    let length = match call.get_raw(0) {
+        ValueRef::Integer(length) => length,
+        other => evaluate("SELECT CAST(? AS INTEGER)", &[other])?
+            .borrowed()
+            .as_i64()
+            .unwrap_or(1),
+    };
+    if length > VALUE_BYTES_MAX.into() {
+        return Err(guard.refuse(SqlError::Limit("string or blob too big".into())));
+    }
+    let length = length.max(1).unsigned_abs();
+    if guard.spend(length / 8) {
+        return Err(guard.refuse(too_much_work()));
+    }
+    let mut blob = vec![0; length as usize];
+    for part in blob.chunks_mut(8) {
+        part.copy_from_slice(&sources.draw()[..part.len()]);
+    }
+    Ok(blob.into())
+}
+
+/// Calls a built-in function on time, with the time of the log for each argument that means now.
+fn on_time(name: &str, call: &Context<'_>, guard: &Guard, sources: &Sources) -> Result<Owned> {
+    const SUBSECONDS: [&str; 2] = ["subsec", "subsecond"];
+    guard.spend(STEPS_OF_TIME);
+    let times = match name {
+        "strftime" => 1..2,
+        "timediff" => 0..2,
+        _ => 0..1,
+    };
+    let mut arguments: Vec<_> = (0..call.len()).map(|place| call.get_raw(place)).collect();
+    if arguments.len() == times.start {
+        arguments.push("now".into());
+    }
+    if name != "timediff"
+        && arguments
+            .get(times.start)
+            .is_some_and(|time| is_one_of(*time, &SUBSECONDS))
+    {
+        arguments.push("subsec".into());
+    }
+    let mut expressions = vec!["?"; arguments.len()];
+    for (place, argument) in arguments.iter_mut().enumerate().skip(times.start) {
+        if place >= times.end && is_one_of(*argument, &["localtime", "utc"]) {
+            let why = "'localtime' and 'utc' depend on the time zone of each host: name an offset, such as '+2 hours'";
+            return Err(guard.refuse(rules::refused(why)));
+        }
+        if place < times.end
+            && (is_one_of(*argument, &["now"]) || is_one_of(*argument, &SUBSECONDS))
+        {
+            expressions[place] = "datetime(? / 1000.0, 'unixepoch', 'subsec')";
+            *argument = ValueRef::Integer(sources.millis.cast_signed());
+        }
+    }
+    Ok(
+        match evaluate(
+            &format!("SELECT {name}({})", expressions.join(",")),
+            &arguments,
+        )? {
+            Value::Null => Owned::Null,
+            Value::Integer(integer) => integer.into(),
+            Value::Real(real) => real.into(),
+            Value::Text(text) => text.into(),
+            Value::Blob(bytes) => bytes.into(),
+        },
+    )
+}
+
+/// Compares an argument as SQLite does, which also takes a blob for text, and ends that at a NUL.
+fn is_one_of(argument: ValueRef<'_>, words: &[&str]) -> bool {
+    let text = argument
+        .as_bytes()
+        .ok()
+        .and_then(|bytes| bytes.split(|byte| *byte == 0).next());
+    text.is_some_and(|text| {
+        words
+            .iter()
+            .any(|word| text.eq_ignore_ascii_case(word.as_bytes()))
+    })
+}
+
+/// Runs a query on an empty database, which still has the built-in functions.
+fn evaluate(sql: &str, arguments: &[ValueRef<'_>]) -> Result<Value> {
+    thread_local! {
+        static PLAIN: OnceCell<rusqlite::Connection> = const { OnceCell::new() };
+    }
+    PLAIN.with(|cell| {
+        let plain = if let Some(plain) = cell.get() {
+            plain
+        } else {
+            let opened = rusqlite::Connection::open_in_memory()?;
+            cell.get_or_init(|| opened)
+        };
+        let arguments = params_from_iter(arguments.iter().copied().map(ToSqlOutput::Borrowed));
+        plain
+            .prepare_cached(sql)?
+            .query_row(arguments, |row| row.get_ref(0).map(Value::of))
+    })
+}

@@ -1,0 +1,133 @@
+//! State that SQLite's callbacks share with the code that runs a statement.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+
+use crate::{SqlError, rules};
+
+/// Number of steps of SQLite's virtual machine between two looks at the budget.
+pub(crate) const STEPS_PER_LOOK: u16 = 1000;
+/// Longest time for a query.
+pub(crate) const QUERY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Work that the present call may still do.
+pub(crate) enum Budget {
+    /// A query runs on one copy, so it can use a clock.
+    Query { until: Instant },
+    /// A write has to get the same verdict on every copy.
+    Write { steps: u64, wal: WalLimit },
+}
+
+/// Limit that ends a write long after it has grown too much, but before it has filled the disk.
+///
+/// The exact growth is known only at its end. The write-ahead log differs between copies, so its
+/// limit is so high that the exact one is exceeded on all of them.
+pub(crate) struct WalLimit {
+    pub(crate) file: Arc<PathBuf>,
+    pub(crate) growth_max: u64,
+    /// Length at the first look. Most writes end before that.
+    pub(crate) first_length: Option<u64>,
+}
+
+impl WalLimit {
+    fn is_exceeded(&mut self) -> bool {
+        self.file.metadata().is_ok_and(|file| {
+            file.len() > *self.first_length.get_or_insert(file.len()) + self.growth_max
+        })
+    }
+}
+
+/// One error for both limits of a write, because copies may notice them in another order.
+pub(crate) fn too_much_work() -> SqlError {
+    SqlError::Limit("the transaction takes too many steps, or adds too much data: split it".into())
+}
+
+/// Work of the connection at this moment.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// A statement of this crate, to which no rule applies.
+    #[default]
+    Own,
+    /// A client's statement is compiled. That is not counted, because some copies have it cached.
+    Compiling,
+    Running,
+}
+
+/// Notes on the statement that runs.
+#[derive(Default)]
+pub(crate) struct Notes {
+    pub(crate) phase: Phase,
+    pub(crate) budget: Option<Budget>,
+    /// First rule or limit that it has broken.
+    pub(crate) refusal: Option<SqlError>,
+    pub(crate) is_recursive: bool,
+    /// `true` if the transaction may have changed what SQLite has read from the schema.
+    pub(crate) changes_schema: bool,
+}
+
+/// Handle to the notes of one connection.
+#[derive(Clone, Default)]
+pub(crate) struct Guard(Arc<Mutex<Notes>>);
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Guard {
+    pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
+        lock(&self.0)
+    }
+
+    /// Lets the statement fail, and returns an error with which a function can end it at once.
+    pub(crate) fn refuse(&self, why: SqlError) -> rusqlite::Error {
+        let first = self.notes().refusal.get_or_insert(why).clone();
+        rusqlite::Error::UserFunctionError(first.into())
+    }
+
+    pub(crate) fn authorize(&self, context: &AuthContext<'_>) -> Authorization {
+        let mut notes = self.notes();
+        if notes.phase == Phase::Own {
+            return Authorization::Allow;
+        }
+        match context.action {
+            AuthAction::Recursive => notes.is_recursive = true,
+            AuthAction::Insert { table_name }
+            | AuthAction::Update { table_name, .. }
+            | AuthAction::Delete { table_name } => {
+                notes.changes_schema |= table_name.starts_with("sqlite_stat");
+            }
+            _ => {}
+        }
+        let Err(why) = rules::check_action(context) else {
+            return Authorization::Allow;
+        };
+        notes.refusal.get_or_insert(why);
+        Authorization::Deny
+    }
+
+    /// Counts steps against the budget. Returns `true` if the statement has to end.
+    pub(crate) fn spend(&self, spent: u64) -> bool {
+        let mut notes = self.notes();
+        if notes.phase != Phase::Running {
+            return false;
+        }
+        let exceeded = match &mut notes.budget {
+            Some(Budget::Query { until }) => (Instant::now() > *until).then(|| {
+                SqlError::Limit(format!(
+                    "the query takes more than {QUERY_TIME_MAX:?}: add an index, or read less"
+                ))
+            }),
+            Some(Budget::Write { steps, wal }) => {
+                *steps = steps.saturating_sub(spent);
+                (*steps == 0 || (spent >= STEPS_PER_LOOK.into() && wal.is_exceeded()))
+                    .then(too_much_work)
+            }
+            None => None,
+        };
+        notes.refusal = notes.refusal.take().or(exceeded);
+        notes.refusal.is_some()
+    }
+}

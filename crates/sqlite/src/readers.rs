@@ -1,0 +1,70 @@
+//! Views of the database, on which queries and snapshots run beside the writes.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::connection::{Connection, Room};
+use crate::guard::{Budget, QUERY_TIME_MAX, lock};
+use crate::{Output, SqlError, Statement, rules};
+
+/// Largest result of a query, in bytes.
+const RESULT_BYTES_MAX: usize = 32 << 20;
+
+/// Connections that only read. There are as many as there were views at once.
+pub(crate) struct Readers {
+    file: PathBuf,
+    idle: Mutex<Vec<Connection>>,
+}
+
+impl Readers {
+    pub(crate) fn new(file: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            file,
+            idle: Mutex::default(),
+        })
+    }
+
+    /// Returns a view of all that is committed now.
+    pub(crate) fn view(self: &Arc<Self>) -> Result<View, SqlError> {
+        let idle = lock(&self.idle).pop();
+        let connection = idle.map_or_else(|| self.open(), Ok).map_err(SqlError::of)?;
+        connection.own("BEGIN")?;
+        // A transaction sees the state at its first read.
+        connection.own("PRAGMA schema_version")?;
+        Ok(View {
+            connection,
+            readers: Arc::clone(self),
+        })
+    }
+
+    fn open(&self) -> rusqlite::Result<Connection> {
+        let connection = Connection::open(&self.file, false)?;
+        connection.raw.pragma_update(None, "query_only", true)?;
+        Ok(connection)
+    }
+}
+
+/// Connection in a read transaction.
+pub(crate) struct View {
+    pub(crate) connection: Connection,
+    readers: Arc<Readers>,
+}
+
+impl View {
+    pub(crate) fn answer(self, query: &Statement) -> Result<Output, SqlError> {
+        let connection = self.connection;
+        let until = Instant::now() + QUERY_TIME_MAX;
+        connection.guard.notes().budget = Some(Budget::Query { until });
+        let output = connection.compile(query, |compiled| {
+            if !compiled.readonly() && compiled.is_explain() == 0 {
+                return Err(rules::refused("a query cannot write: use `execute`"));
+            }
+            connection.run(compiled, &query.params, &mut Room::new(RESULT_BYTES_MAX))
+        });
+        if connection.own("ROLLBACK").is_ok() {
+            lock(&self.readers.idle).push(connection);
+        }
+        output
+    }
+}

@@ -1,0 +1,14 @@
+//! Tests of the machine alone, in a cluster, and on real processes.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cluster;
+mod copies;
+mod hosts;
+mod large;
+#[path = "../../../quorate/examples/heal/ports.rs"]
+mod ports;
+#[path = "../../examples/tenants.rs"]
+#[allow(dead_code, unreachable_pub, reason = "it is a program of its own")]
+mod tenants;
+mod transfers;
+mod traps;
