@@ -8,6 +8,7 @@ use rusqlite::limits::Limit;
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{OpenFlags, StatementStatus};
 
+use crate::error::clear_system_error;
 use crate::guard::{Guard, Phase, STEPS_PER_LOOK};
 use crate::{Output, SqlError, Statement, Value, rules};
 
@@ -17,6 +18,15 @@ pub(crate) const VALUE_BYTES_MAX: i32 = 16 << 20;
 const VALUE_OVERHEAD: usize = 16;
 /// Number of compiled statements that a connection keeps.
 const CACHED_MAX: usize = 64;
+
+/// Does `work` with enough stack for this many bytes of SQL.
+///
+/// SQLite compiles nested queries, views and triggers by recursion without a limit. An overflow would
+/// end all hosts of the log, and again at each start.
+pub(crate) fn with_stack_for<T>(sql_bytes: usize, work: impl FnOnce() -> T) -> T {
+    let stack = (1 << 20) + 128 * sql_bytes;
+    stacker::maybe_grow(stack, stack, work)
+}
 
 /// Size that the results of a call may have, and still have, in bytes.
 pub(crate) struct Room {
@@ -96,6 +106,7 @@ impl Connection {
             notes.refusal = None;
             notes.is_recursive &= phase != Phase::Compiling;
         }
+        clear_system_error();
         let outcome = work();
         let mut notes = self.guard.notes();
         notes.phase = Phase::Own;

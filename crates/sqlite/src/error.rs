@@ -40,6 +40,14 @@ pub enum SqlError {
     Host(String),
 }
 
+/// Reason for which a database that contradicts itself has failed.
+pub(crate) const MALFORMED: &str = "its file or one of its indexes is damaged";
+
+/// Forgets the system calls that have failed on this thread. Call it only while no error is pending.
+pub(crate) fn clear_system_error() {
+    errno::set_errno(errno::Errno(0));
+}
+
 impl SqlError {
     /// Not a `From`, which would make the version of `rusqlite` a part of the interface.
     pub(crate) fn of(error: rusqlite::Error) -> Self {
@@ -56,6 +64,9 @@ impl SqlError {
         match code.extended_code & 0xff {
             ffi::SQLITE_CONSTRAINT => Self::Constraint(text),
             ffi::SQLITE_TOOBIG => Self::Limit(text),
+// SQLite has one code for this and for a full disk.
+ffi::SQLITE_FULL if errno::errno().0 == 0 => Self::Limit("a table with `AUTOINCREMENT` has used up its row ids: lower its `seq` in `sqlite_sequence`".into()),
+ffi::SQLITE_CORRUPT if !text.contains("schema") => Self::Host(MALFORMED.into()),
             ffi::SQLITE_ERROR
             | ffi::SQLITE_AUTH
             | ffi::SQLITE_MISMATCH

@@ -5,12 +5,14 @@ use std::io;
 use std::path::Path;
 
 use quorate::Cluster;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::{Connection, OpenFlags, OptionalExtension};
 use tempfile::{NamedTempFile, TempDir};
 
+use crate::connection::with_stack_for;
 use crate::digest::quoted;
 use crate::machine::DATABASE;
 use crate::snapshot::{copy_pages, write_pages};
+use crate::writer::Writer;
 use crate::{Sqlite, rules};
 
 /// Writes the database in a [backup](Cluster::backup) as a plain SQLite `file`, which must not exist
@@ -45,7 +47,7 @@ pub fn import(file: impl AsRef<Path>, kind: &str, backup: impl AsRef<Path>) -> i
         &folder.path().join(DATABASE),
     )?;
     let machine = Sqlite::in_folder(folder.path(), 0)?;
-    check(&machine.writer.connection.raw)
+    with_stack_for(machine.writer.nested_bytes, || check(&machine.writer))
         .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
     Cluster::backup_machine(&machine, kind, backup.as_ref()).map_err(io::Error::other)
 }
@@ -55,10 +57,17 @@ fn folder_of(file: &Path) -> &Path {
 }
 
 /// Checks that a database has nothing that a write could not have put there.
-fn check(database: &Connection) -> Result<(), Box<dyn Error + Send + Sync>> {
+fn check(writer: &Writer) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let database = &writer.connection.raw;
     let verdict: String = database.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
         return Err(format!("the database is damaged: {verdict}").into());
+    }
+    writer.check_foreign_keys()?;
+    if writer.connection.own("PRAGMA user_version")? < 0 {
+        return Err(
+            "set `PRAGMA user_version` to the number of migrations that are applied".into(),
+        );
     }
     let mut tables = database.prepare(
         "SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main' AND type != 'view'",
@@ -68,13 +77,20 @@ fn check(database: &Connection) -> Result<(), Box<dyn Error + Send + Sync>> {
         if kind != "table" {
             return Err(format!("table {name:?}: {}", rules::VIRTUAL_TABLES).into());
         }
-        let column = if name == "sqlite_sequence" {
-            "seq"
-        } else {
-            "_rowid_"
-        };
-        let largest = format!("SELECT 1 FROM {} WHERE {column} >= ?", quoted(&name));
-        if !is_without_rowid && database.prepare(&largest)?.exists([i64::MAX])? {
+        if is_without_rowid {
+            continue;
+        }
+        // A column may have taken any of the names of the row id.
+        let unused = "SELECT column1 FROM (VALUES ('rowid'), ('_rowid_'), ('oid')) EXCEPT SELECT lower(name) FROM pragma_table_xinfo(?)";
+        let id = database
+            .query_row(unused, [&name], |row| row.get::<_, String>(0))
+            .optional()?;
+        let id = id.ok_or_else(|| format!("table {name:?}: rename its column `_rowid_`"))?;
+        let largest = format!("SELECT 1 FROM {} WHERE {id} > ?", quoted(&name));
+        if database
+            .prepare(&largest)?
+            .exists([rules::row_id_max(&name)])?
+        {
             return Err(format!("table {name:?}: {}", rules::LARGEST_ROW_ID).into());
         }
     }

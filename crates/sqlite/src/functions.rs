@@ -28,7 +28,9 @@ const ON_TIME: [(&str, &str); 10] = [
     ("timediff", "timediff"),
     ("unixepoch", "unixepoch"),
 ];
-/// Steps that a call of such a function counts as.
+/// Number of such calls whose results a command remembers.
+const KNOWN_MAX: usize = 8;
+/// Steps that any other call counts as.
 const STEPS_OF_TIME: u64 = 50;
 
 /// Time and random numbers of the command that is being applied.
@@ -37,6 +39,8 @@ pub(crate) struct Sources {
     millis: u64,
     position: u64,
     drawn: u64,
+    /// The first calls on time with their results. A `WHERE` clause repeats its call for each row.
+    known: Vec<(&'static str, Vec<Value>, Owned)>,
 }
 
 impl Sources {
@@ -45,6 +49,7 @@ impl Sources {
             millis: at.time.as_millis(),
             position: at.position.get(),
             drawn: 0,
+            known: Vec::new(),
         }
     }
 
@@ -81,7 +86,7 @@ pub(crate) fn replace(connection: &Connection) -> Result<Arc<Mutex<Sources>>> {
         define(
             name,
             -1,
-            Box::new(move |call, guard, sources| on_time(built_in, call, guard, sources)),
+            Box::new(move |call, guard, sources| remembered(built_in, call, guard, sources)),
         )?;
     }
     for (name, why) in rules::FUNCTIONS {
@@ -116,6 +121,27 @@ fn random_blob(call: &Context<'_>, guard: &Guard, sources: &mut Sources) -> Resu
         part.copy_from_slice(&sources.draw()[..part.len()]);
     }
     Ok(blob.into())
+}
+
+fn remembered(
+    name: &'static str,
+    call: &Context<'_>,
+    guard: &Guard,
+    sources: &mut Sources,
+) -> Result<Owned> {
+    let arguments = || (0..call.len()).map(|place| call.get_raw(place));
+    for (known_name, known_arguments, result) in &sources.known {
+        if *known_name == name && known_arguments.iter().map(Value::borrowed).eq(arguments()) {
+            return Ok(result.clone());
+        }
+    }
+    let result = on_time(name, call, guard, sources)?;
+    if sources.known.len() < KNOWN_MAX {
+        sources
+            .known
+            .push((name, arguments().map(Value::of).collect(), result.clone()));
+    }
+    Ok(result)
 }
 
 /// Calls a built-in function on time, with the time of the log for each argument that means now.

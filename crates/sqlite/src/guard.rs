@@ -101,7 +101,8 @@ impl Guard {
             }
             _ => {}
         }
-        let Err(why) = rules::check_action(context) else {
+        let is_query = matches!(notes.budget, Some(Budget::Query { .. }));
+        let Err(why) = rules::check_action(context, is_query) else {
             return Authorization::Allow;
         };
         notes.refusal.get_or_insert(why);

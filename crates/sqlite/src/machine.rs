@@ -38,7 +38,10 @@ impl Sqlite {
     pub(crate) fn in_folder(folder: &Path, digest: u64) -> io::Result<Self> {
         let file = folder.join(DATABASE);
         Ok(Self {
-            writer: Writer::open(&file, digest).map_err(io::Error::other)?,
+            writer: Writer::open(&file, digest).map_err(|error| match error {
+                SqlError::Host(why) => io::Error::other(why),
+                other => io::Error::other(other),
+            })?,
             readers: Readers::new(file),
             folder: folder.to_owned(),
             failure: None,
@@ -94,12 +97,15 @@ impl ClusterMachine for Sqlite {
     type Answer = Result<Output, SqlError>;
 
     fn answer_query(&self, query: Statement) -> Self::Answer {
-        self.readers.view()?.answer(&query)
+        self.readers
+            .view()?
+            .answer(&query, self.writer.nested_bytes)
     }
 
     fn view_for(&self, _: &Statement) -> Option<QueryView<Statement, Self::Answer>> {
         let view = self.readers.view();
-        Some(Box::new(move |query| view?.answer(&query)))
+        let nested_bytes = self.writer.nested_bytes;
+        Some(Box::new(move |query| view?.answer(&query, nested_bytes)))
     }
 }
 

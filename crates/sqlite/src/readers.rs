@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use crate::connection::{Connection, Room};
+use crate::connection::{Connection, Room, with_stack_for};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
 use crate::{Output, SqlError, Statement, rules};
 
@@ -52,7 +52,11 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn answer(self, query: &Statement) -> Result<Output, SqlError> {
+    pub(crate) fn answer(self, query: &Statement, nested_bytes: usize) -> Result<Output, SqlError> {
+        with_stack_for(nested_bytes + query.sql.len(), || self.run(query))
+    }
+
+    fn run(self, query: &Statement) -> Result<Output, SqlError> {
         let connection = self.connection;
         let until = Instant::now() + QUERY_TIME_MAX;
         connection.guard.notes().budget = Some(Budget::Query { until });

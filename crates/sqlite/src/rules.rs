@@ -4,9 +4,10 @@ use rusqlite::hooks::{AuthAction, AuthContext};
 
 use crate::{SqlError, Statement};
 
-/// Pragmas that depend only on the contents of the database, and change nothing beyond a transaction.
+/// Pragmas that a write may use. `ALTER TABLE` needs the second.
+const PRAGMAS_OF_WRITES: [&str; 2] = ["defer_foreign_keys", "quick_check"];
+/// Pragmas that only read, also with an argument.
 const PRAGMAS: [&str; 10] = [
-    "defer_foreign_keys",
     "foreign_key_check",
     "foreign_key_list",
     "index_info",
@@ -15,6 +16,7 @@ const PRAGMAS: [&str; 10] = [
     "integrity_check",
     "quick_check",
     "table_info",
+    "table_list",
     "table_xinfo",
 ];
 /// Pragmas that may be read, but not set.
@@ -41,16 +43,25 @@ pub(crate) const LARGEST_ROW_ID: &str =
 pub(crate) const VIRTUAL_TABLES: &str =
     "a virtual table keeps a state outside the database, which differs between copies";
 
+/// Returns the largest row id that a table may have.
+pub(crate) fn row_id_max(table: &str) -> i64 {
+    // SQLite adds rows to its own tables without reporting them.
+    if table.starts_with("sqlite_") {
+        i64::MAX / 2
+    } else {
+        i64::MAX - 1
+    }
+}
+
 pub(crate) fn refused(why: &str) -> SqlError {
     SqlError::Refused(why.to_owned())
 }
 
 /// Checks an action that SQLite has found while it compiled a statement.
-pub(crate) fn check_action(context: &AuthContext<'_>) -> Result<(), SqlError> {
+pub(crate) fn check_action(context: &AuthContext<'_>, is_query: bool) -> Result<(), SqlError> {
     const TEMPORARY: &str =
         "a temporary table, view or trigger would be lost on a copy that restarts";
-    const SEQUENCE: &str =
-        "a changed `sqlite_sequence` could use up the row ids: insert a row with the id instead";
+
     Err(refused(match context.action {
         AuthAction::Transaction { .. } | AuthAction::Savepoint { .. } => {
             "each call is a transaction of its own: pass all its statements to `transaction`"
@@ -62,13 +73,11 @@ pub(crate) fn check_action(context: &AuthContext<'_>) -> Result<(), SqlError> {
         // Each temporary table, view, index and trigger begins with a row in that schema.
         AuthAction::Insert { .. } if context.database_name == Some("temp") => TEMPORARY,
         AuthAction::CreateTempTrigger { .. } => TEMPORARY,
-        AuthAction::Insert {
-            table_name: "sqlite_sequence",
-        } => SEQUENCE,
-        AuthAction::Update {
-            table_name: "sqlite_sequence",
-            column_name,
-        } if column_name != "name" => SEQUENCE,
+        AuthAction::Read { table_name, .. }
+            if !is_query && table_name.eq_ignore_ascii_case("dbstat") =>
+        {
+            "`dbstat` describes the files of one host"
+        }
         AuthAction::CreateVtable { .. } => VIRTUAL_TABLES,
         AuthAction::Function {
             function_name: "fts3_tokenizer",
@@ -76,15 +85,20 @@ pub(crate) fn check_action(context: &AuthContext<'_>) -> Result<(), SqlError> {
         AuthAction::Pragma {
             pragma_name,
             pragma_value,
-        } => return check_pragma(pragma_name, pragma_value),
+        } => return check_pragma(pragma_name, pragma_value, is_query),
         _ => return Ok(()),
     }))
 }
 
-fn check_pragma(name: &str, value: Option<&str>) -> Result<(), SqlError> {
+fn check_pragma(name: &str, value: Option<&str>, is_query: bool) -> Result<(), SqlError> {
     let is_in = |names: &[&str]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
-    if is_in(&PRAGMAS) || (value.is_none() && is_in(&READABLE_PRAGMAS)) {
+    let only_reads = is_in(&PRAGMAS) || (value.is_none() && is_in(&READABLE_PRAGMAS));
+    if is_in(&PRAGMAS_OF_WRITES) || (is_query && only_reads) {
         return Ok(());
+    } else if only_reads {
+        return Err(SqlError::Refused(format!(
+            "the pragma {name:?} may differ between copies: send it as a query"
+        )));
     }
     Err(SqlError::Refused(format!(
         "the pragma {name:?} concerns a setting that the library manages on each copy"
@@ -117,8 +131,9 @@ pub(crate) fn check_text(sql: &str) -> Result<(), SqlError> {
 }
 
 /// Checks the names of columns. SQLite adds `:1` to `:4` to a repeated name, and then a random number.
-pub(crate) fn check_columns<'a>(mut names: impl Iterator<Item = &'a str>) -> Result<(), SqlError> {
-    if names.any(|name| name.ends_with(":4")) {
+pub(crate) fn check_columns(names: &[String]) -> Result<(), SqlError> {
+    let has = |ending| names.iter().any(|name| name.ends_with(ending));
+    if has(":4") && has(":3") {
         return Err(refused(
             "many columns with one name would get random names: rename them with `AS`",
         ));

@@ -68,6 +68,16 @@ impl Command {
             .into()
     }
 
+    /// Returns the length of all its SQL, in bytes.
+    pub(crate) fn sql_bytes(&self) -> usize {
+        match self {
+            Self::Transaction(statements) => {
+                statements.iter().map(|statement| statement.sql.len()).sum()
+            }
+            Self::Migration { script, .. } => script.len(),
+        }
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
     }

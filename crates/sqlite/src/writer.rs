@@ -8,13 +8,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate::ApplyContext;
-use rusqlite::Batch;
 use rusqlite::config::DbConfig;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::limits::Limit;
+use rusqlite::{Batch, OptionalExtension};
 
-use crate::connection::{Connection, Room, VALUE_BYTES_MAX};
+use crate::connection::{Connection, Room, VALUE_BYTES_MAX, with_stack_for};
 use crate::digest::Changes;
+use crate::error::MALFORMED;
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
 use crate::statement::Command;
@@ -45,6 +46,8 @@ pub(crate) struct Writer {
     changes: Arc<Mutex<Changes>>,
     sources: Arc<Mutex<Sources>>,
     page_bytes: u64,
+    /// Length of the SQL in the schema that a statement can draw in.
+    pub(crate) nested_bytes: usize,
     /// Size of the database.
     bytes: u64,
     wal: Arc<PathBuf>,
@@ -67,17 +70,25 @@ impl Writer {
             digest,
             changes,
             sources,
+            nested_bytes: 0,
             bytes: 0,
             wal: Arc::new(wal.into()),
             wal_left: 0,
             commands: 0,
         };
         this.bytes = this.measure()?;
+        this.nested_bytes = this.measure_schema()?;
         Ok(this)
     }
 
     fn measure(&self) -> Result<u64, SqlError> {
         Ok(self.connection.own("PRAGMA page_count")?.unsigned_abs() * self.page_bytes)
+    }
+
+    fn measure_schema(&self) -> Result<usize, SqlError> {
+        // The action of a foreign key is compiled as a short trigger.
+        let sum = "SELECT ifnull(sum(iif(type = 'table', 32, length(sql))), 0) FROM sqlite_schema WHERE type != 'index'";
+        Ok(self.connection.own(sum)?.unsigned_abs() as usize)
     }
 
     /// Applies a command. After [`SqlError::Host`], the database must not be used any more.
@@ -88,12 +99,33 @@ impl Writer {
     ) -> Result<Vec<Output>, SqlError> {
         *lock(&self.sources) = Sources::of(at);
         self.limit_wal()?;
-        match command {
+        let outcome = with_stack_for(self.nested_bytes + command.sql_bytes(), || match command {
             Command::Transaction(statements) => self.commit(0, |this| this.run_all(statements)),
             Command::Migration { number, script } => {
                 self.migrate(*number, script).map(|()| Vec::new())
             }
+        });
+        match outcome {
+            // Rare statements let SQLite damage an index, on all copies alike. Halting would be for good.
+            Err(SqlError::Host(why)) if why == MALFORMED && self.has_sound_pages() => Err(
+                SqlError::Invalid("an index does not fit its table: run `REINDEX`".into()),
+            ),
+            outcome => outcome,
         }
+    }
+
+    /// Reads the whole file. Returns `true` if nothing is wrong but the entries of indexes.
+    fn has_sound_pages(&self) -> bool {
+        let mut is_sound = self.connection.raw.is_autocommit();
+        let checked = self
+            .connection
+            .raw
+            .pragma_query(None, "quick_check", |row| {
+                let finding: String = row.get(0)?;
+                is_sound &= finding == "ok" || finding.starts_with("wrong # of entries in index");
+                Ok(())
+            });
+        is_sound && checked.is_ok()
     }
 
     /// Does `work` as one transaction. Its limits are higher by `extra` steps and bytes.
@@ -135,6 +167,7 @@ impl Writer {
             // The order of triggers and indexes, and the statistics, are then those of a new connection.
             connection.raw.flush_prepared_statement_cache();
             self.set("writable_schema", "RESET")?;
+            self.nested_bytes = self.measure_schema()?;
         }
         let (result, bytes) = outcome?;
         self.bytes = bytes;
@@ -157,12 +190,13 @@ impl Writer {
             })?;
             if self.connection.guard.notes().changes_schema {
                 self.connection.raw.flush_prepared_statement_cache();
+                self.check_columns()?;
             }
             Ok(output)
         });
         let outputs = outputs.collect::<Result<_, SqlError>>()?;
         if !statements.iter().all(Statement::is_about_rows) {
-            self.check_schema()?;
+            lock(&self.changes).read_schema(&self.connection)?;
         }
         Ok(outputs)
     }
@@ -190,7 +224,7 @@ impl Writer {
         let outcome = self.connection.run(compiled, params, room);
         limit_values(VALUE_BYTES_MAX)?;
         let mut output = outcome?;
-        rules::check_columns(output.columns.iter().map(String::as_str))?;
+        rules::check_columns(&output.columns)?;
         // `changes` keeps the count of an earlier statement if this one is of another kind.
         let all_changes = raw.total_changes() - before;
         output.changes = raw.changes().min(all_changes);
@@ -201,8 +235,8 @@ impl Writer {
         Ok(output)
     }
 
-    /// Checks a schema that may have changed, and adds it to the digest.
-    fn check_schema(&self) -> Result<(), SqlError> {
+    /// Checks the names of all columns, after a statement that may have made a table.
+    fn check_columns(&self) -> Result<(), SqlError> {
         const COLUMNS: &str = "SELECT columns.name FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns \
             WHERE tables.type = 'table' AND instr(tables.sql, ':')";
         let names = || {
@@ -212,8 +246,7 @@ impl Writer {
                 .query_map([], |row| row.get(0))?
                 .collect::<Result<Vec<String>, _>>()
         };
-        rules::check_columns(names().map_err(SqlError::of)?.iter().map(String::as_str))?;
-        lock(&self.changes).read_schema(&self.connection)
+        rules::check_columns(&names().map_err(SqlError::of)?)
     }
 
     fn migrate(&mut self, number: i64, script: &str) -> Result<(), SqlError> {
@@ -245,15 +278,25 @@ impl Writer {
             connection.guarded(Phase::Compiling, || statements.next().map_err(SqlError::of))?
         {
             self.run(&mut compiled, &[], &mut room)?;
+            self.check_columns()?;
         }
-        let is_violated = connection
+        self.check_foreign_keys()?;
+        lock(&self.changes).read_schema(connection)
+    }
+
+    pub(crate) fn check_foreign_keys(&self) -> Result<(), SqlError> {
+        let first = self
+            .connection
             .raw
-            .prepare("PRAGMA foreign_key_check")
-            .and_then(|mut check| check.exists([]));
-        if is_violated.map_err(SqlError::of)? {
-            return Err(SqlError::Constraint("FOREIGN KEY constraint failed".into()));
+            .query_row("PRAGMA main.foreign_key_check", [], |row| {
+                row.get::<_, String>(0)
+            });
+        match first.optional().map_err(SqlError::of)? {
+            Some(table) => Err(SqlError::Constraint(format!(
+                "FOREIGN KEY constraint failed in table {table:?}"
+            ))),
+            None => Ok(()),
         }
-        self.check_schema()
     }
 
     /// Empties the write-ahead log. SQLite does that only at a moment without a query, which a busy
@@ -282,6 +325,8 @@ fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite:
     raw.busy_timeout(WAL_WAIT_MAX)?;
     // A plan must not depend on the values with which a cached statement has run before.
     raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+    // An index on "text" would change its meaning once the table gets such a column.
+    raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DDL, false)?;
     // The log is durable, and the file is used again only after a clean stop.
     raw.pragma_update(None, "synchronous", "OFF")?;
     raw.pragma_update(None, "journal_mode", "WAL")?;
@@ -289,7 +334,7 @@ fn configure(connection: &Connection, changes: Arc<Mutex<Changes>>) -> rusqlite:
     raw.pragma_update(None, "foreign_keys", true)?;
     let guard = connection.guard.clone();
     raw.update_hook(Some(move |_, _: &str, table: &str, id| {
-        if id == i64::MAX {
+        if id > rules::row_id_max(table) {
             guard.refuse(rules::refused(rules::LARGEST_ROW_ID));
         }
         lock(&changes).on_row(table, id);

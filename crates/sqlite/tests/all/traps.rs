@@ -133,9 +133,12 @@ fn sql_that_could_differ_is_refused_with_the_reason() {
             "random",
         ),
         (
-            "UPDATE sqlite_sequence SET seq = 9223372036854775807",
-            "row ids",
+            "INSERT INTO sqlite_sequence (rowid) VALUES (9223372036854775806)",
+            "row id",
         ),
+        ("SELECT * FROM pragma_page_count('temp')", "differ"),
+        ("SELECT name FROM pragma_table_info('t')", "differ"),
+        ("SELECT count(*) FROM DBSTAT", "one host"),
         (
             "CREATE TABLE u AS SELECT a, a, a, a, a, a FROM t",
             "random names",
@@ -177,6 +180,7 @@ fn sql_that_could_differ_is_refused_with_the_reason() {
         "-- a",
         "SELECT 1; SELECT 2",
         "SELECT ?",
+        "CREATE INDEX i ON t (\"later\")",
         "DELETE FROM t\0 WHERE 0",
         "CREATE INDEX i ON t (date(a))",
     ] {
@@ -186,6 +190,69 @@ fn sql_that_could_differ_is_refused_with_the_reason() {
         );
     }
     assert!(copies.running.reject(b"\x09").is_some());
+}
+
+#[test]
+fn used_up_row_ids_are_not_taken_for_a_full_disk() {
+    let mut copies =
+        Copies::with("CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE)");
+    copies
+        .execute("INSERT OR IGNORE INTO t VALUES (1, 1), (9223372036854775807, 1)")
+        .unwrap();
+    let insert = "INSERT INTO t (a) VALUES (2)";
+    assert!(matches!(copies.execute(insert), Err(SqlError::Limit(_))));
+    copies
+        .execute("UPDATE sqlite_sequence SET seq = 1")
+        .unwrap();
+    assert_eq!(copies.execute(insert).unwrap().last_insert_rowid, 2);
+}
+
+#[test]
+fn damaged_pages_halt_a_copy_but_an_index_that_sqlite_has_damaged_does_not() {
+    let mut copies = Copies::with(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, parent REFERENCES t ON DELETE SET NULL);
+         CREATE INDEX i ON t (parent); INSERT INTO t VALUES (1, 1, NULL), (2, 2, 1)",
+    );
+    copies
+        .execute("UPDATE OR REPLACE t SET a = 1 WHERE id = 2")
+        .unwrap();
+    let delete = "DELETE FROM t WHERE id > 0";
+    assert!(
+        copies
+            .execute(delete)
+            .unwrap_err()
+            .to_string()
+            .contains("REINDEX")
+    );
+    copies.execute("REINDEX").unwrap();
+    copies.execute(delete).unwrap();
+
+    copies.running.close().unwrap();
+    let file = copies.folder.path().join("database.sqlite");
+    let mut pages = std::fs::read(&file).unwrap();
+    pages[4096..].fill(0);
+    std::fs::write(file, pages).unwrap();
+    let mut damaged = open(copies.folder.path());
+    assert!(damaged.apply(at(9), &command(&[delete])).is_err() && damaged.halted().is_some());
+}
+
+#[test]
+fn deeply_nested_queries_overflow_no_stack() {
+    let links: Vec<_> = (0..6000)
+        .map(|link| format!("c{} AS (SELECT a FROM c{link})", link + 1))
+        .collect();
+    let chain = format!(
+        "WITH c0 AS (SELECT 7 a), {} SELECT a FROM c6000",
+        links.join(",")
+    );
+    let mut copies = Copies::with(&format!("CREATE VIEW chain AS {chain}"));
+    assert_eq!(copies.rows::<i64>("SELECT a FROM chain"), [7]);
+    assert!(
+        copies
+            .running
+            .apply(at(2), &command(&["SELECT a FROM chain"]))
+            .is_ok()
+    );
 }
 
 #[test]
