@@ -95,6 +95,9 @@ pub struct LogState {
     /// Host for which it slows the writes down, if it leads.
     #[doc(hidden)]
     pub slows_writes_for: Option<NodeId>,
+    /// Log index since which the states differ, while no majority agrees on one.
+    #[doc(hidden)]
+    pub undecided_since: Option<Position>,
 }
 
 impl LogState {
@@ -118,6 +121,7 @@ impl LogState {
             state_failure: None,
             lacks_room_to_fetch: false,
             slows_writes_for: None,
+            undecided_since: None,
         }
     }
 

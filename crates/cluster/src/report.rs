@@ -175,6 +175,8 @@ pub(crate) struct Lead {
     pub(crate) version: u16,
     /// Host for which it slows the writes down, so that its copy can catch up.
     pub(crate) slows_writes_for: Option<NodeId>,
+    /// Log index since which the states of the copies differ, while no majority agrees on one.
+    pub(crate) undecided_since: Option<Position>,
 }
 
 /// Commit index in a report. All compare as equal, so that a write is no news: news send a report
@@ -329,6 +331,7 @@ mod tests {
             is_blocked: true,
             version: 3,
             slows_writes_for: Some(NodeId(5)),
+            undecided_since: Some(Position(8)),
         };
         let progress = Progress {
             pace: Pace::Stalled(Stall::CutOff(NodeId(7))),
@@ -355,7 +358,8 @@ mod tests {
             }),
         });
         let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
-        let progress = b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x01\x04";
+        let progress =
+            b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x04";
         let bytes = [&older[..], details, progress].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);

@@ -136,7 +136,6 @@ pub use ranges::Ranges;
 pub use renamed::*;
 #[doc(hidden)]
 pub use replica::SessionLimits;
-
 #[doc(hidden)]
 pub use replica::joined_head;
 pub use replica::{

@@ -183,8 +183,10 @@ impl<S: StateMachine> Node<S> {
         let mut text = Text::default();
         text.status(&status);
         let compared = self.state_comparison();
-        let help = "1 while the state of this member differs from that of the majority";
-        let differs = compared.differs_since.is_some();
+        let help =
+            "1 while the state of this member differs from that of the majority, or there is none";
+        let undecided = self.handle.storage.borrow().troubles.undecided_since;
+        let differs = compared.differs_since.or(undecided).is_some();
         text.one("state_differs", "gauge", help, u8::from(differs));
         // A small state is rebuilt between two scrapes.
         let help = "Times that the state of this member was found to differ";

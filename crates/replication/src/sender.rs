@@ -223,6 +223,12 @@ impl Sender {
         Some(Credit::Only(allowance))
     }
 
+    /// Notes that the log has used its credit, even if the message is not sent. Otherwise it would
+    /// wait for more, while this side thinks that it still has some.
+    pub(crate) const fn spend(&mut self, bytes: u64) {
+        self.told.left = self.told.left.saturating_sub(bytes);
+    }
+
     /// Returns the log index from which on entries are in flight.
     pub(crate) fn in_transit(&self) -> Option<Position> {
         let current = self.flights.iter().filter(|one| one.stamp > self.ahead.1);
@@ -253,7 +259,7 @@ impl Sender {
             }
         }
         if next > span.last {
-            self.told.left = self.told.left.saturating_sub(bytes);
+            self.spend(bytes);
             return true;
         }
         if lowest.is_some_and(|lowest| span.first < lowest) {
@@ -286,7 +292,7 @@ impl Sender {
             self.done.1 = now;
         }
         self.sent += bytes;
-        self.told.left = self.told.left.saturating_sub(bytes);
+        self.spend(bytes);
         match kind {
             Kind::Entries(Some(span)) => self.ahead.0 = self.ahead.0.max(span.last),
             Kind::Entries(None) => {}

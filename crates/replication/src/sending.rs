@@ -70,7 +70,7 @@ impl<L: ReplicatedLog> Linked<L> {
         if in_flight > 0 && in_flight.saturating_add(bytes) > self.name.budget.held_max() {
             // Some large messages do not wait for credit, for example a promise with its votes. Beyond the limit they
             // are lost, as on a link with a full send queue.
-            return;
+            return self.peers[index].sender.spend(bytes);
         }
         let span = span(&message, self.log.status().epoch);
         let sender = &mut self.peers[index].sender;

@@ -10,7 +10,7 @@ use super::members::{Members, Step};
 use super::{Keeper, LINGER};
 use crate::catalog::{Change, CopyId, HostState, Log, Order};
 use crate::driver::{LogState, Task};
-use crate::report::{Condition, Pace, Stall};
+use crate::report::{Condition, Pace, Phase, Stall};
 use crate::view::Standing;
 use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE};
 
@@ -106,6 +106,19 @@ impl Keeper {
         let next = self.successor(id, state, &BTreeMap::new());
         if let Some(next) = next.filter(|_| self.catalog.is_managed) {
             self.give(id, Task::Transfer(next));
+        }
+    }
+
+    /// Asks for the lead of the catalog if a host in a crash loop has won it. That host has forgotten
+    /// its crashes, so it would never plan to replace its own copies.
+    pub(super) fn relieve_crashing_planner(&mut self, catalog: &LogState) {
+        let (own, id) = (self.id(), CopyId::CATALOG);
+        let crashes = |leader| leader != own && self.heard.is_in_crash_loop(leader, id);
+        let is_fit = catalog.configuration.votes(own)
+            && self.heard.is_live(own, id)
+            && self.phase == Phase::Running;
+        if self.catalog.is_managed && is_fit && catalog.status.leader.is_some_and(crashes) {
+            self.give(id, Task::Transfer(own));
         }
     }
 

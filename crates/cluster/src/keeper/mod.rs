@@ -192,6 +192,7 @@ impl Keeper {
                 self.admit();
                 self.plan(own);
             }
+            self.relieve_crashing_planner(own);
             self.ask_catalog(own);
         }
         self.orders.clear();

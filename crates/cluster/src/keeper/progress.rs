@@ -205,6 +205,7 @@ impl Keeper {
             is_blocked: waited >= STALL,
             version: state.version,
             slows_writes_for: state.slows_writes_for,
+            undecided_since: state.undecided_since,
         })
     }
 

@@ -244,9 +244,9 @@ impl Case<'_> {
         };
         match wanted.iter().find(|host| !is_fit(host)) {
             _ if wanted.is_empty() => Need::Nothing,
-            Some(host) => {
-                Need::Wait(Goal::Hosts.unmet(format!("host {host} cannot take a copy now")))
-            }
+            Some(host) => Need::Wait(Goal::Hosts.unmet(format!(
+                "host {host} cannot take a copy now: start or remove it, or name other hosts"
+            ))),
             None => Need::Move {
                 hosts: sorted(wanted.iter().copied()),
                 unmet: Goal::Hosts.unmet("an operator has named other hosts"),

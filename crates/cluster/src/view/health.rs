@@ -334,10 +334,10 @@ impl LogHealth {
         if log.history.is_some() {
             this.unmet.extend(placement(view, plan, copy, log));
         }
-        let version = view.catalog.version_of(&log.kind);
-        if matches!(view.lead(copy, log), Some((_, Some(lead))) if lead.version < version) {
-            this.unmet
-                .push(Goal::Version.unmet(format!("it has yet to switch to version {version}")));
+        if let Some(unmet) = state_of_machine(view, copy, log) {
+            // Each goal is one series of the metrics.
+            this.unmet.retain(|other| other.goal != unmet.goal);
+            this.unmet.push(unmet);
         }
         let preferred = log
             .leader
@@ -349,6 +349,18 @@ impl LogHealth {
         }
         this
     }
+}
+
+/// Returns the goal that the state machines of a log miss, as far as its leader knows.
+fn state_of_machine(view: &View<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoal> {
+    let lead = view.lead(copy, log)?.1?;
+    if let Some(since) = lead.undecided_since {
+        return Some(Goal::Copies.unmet(format!("their states differ since log index {since}, and no majority agrees on one: start all its \
+             hosts. If they run, make `apply` deterministic, and restore the log from a backup")));
+    }
+    let version = view.catalog.version_of(&log.kind);
+    (lead.version < version)
+        .then(|| Goal::Version.unmet(format!("it has yet to switch to version {version}")))
 }
 
 /// Returns the problem of a host whose copy of the catalog has failed, or keeps crashing. No goal

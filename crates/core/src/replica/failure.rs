@@ -92,7 +92,8 @@ impl RequestError {
                 "the type of the command or state cannot decode its own encoding; the member's log or \
                  `Encoding::encode` names the cause. postcard reads neither `skip_serializing_if`, \
                  `flatten`, nor tagged or untagged enums: add `const ENCODING: Encoding = Encoding::Cbor;` \
-                 to the state machine. With CBOR, avoid the values that its documentation lists",
+                 to the state machine. With CBOR, avoid the values that its documentation lists. \
+                 During an update, the member may just not know this query yet",
             ),
             Self::NOT_SWITCHED => (
                 "NOT_SWITCHED",

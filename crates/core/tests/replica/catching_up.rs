@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_core::{
     Batch, CommandId, Effect, EntryPage, EntryStamp, EntryTask, Epoch, Event, MissingEntries,
-    NodeId, Position, ReadLevel, ReplicaMessage, SenderInfo, SnapshotMeta, SnapshotSource,
+    NodeId, Position, ReadLevel, ReplicaMessage, Retention, SenderInfo, SnapshotMeta,
+    SnapshotSource,
 };
 
 use crate::order::Order;
@@ -194,4 +195,43 @@ fn a_complete_snapshot_comes_with_the_entries_that_it_replaces() {
     };
     assert_eq!(take(2), [Some(2), None]);
     assert_eq!(take(3), [None, Some(3)]);
+}
+
+#[test]
+fn a_member_reports_its_progress_also_between_two_fetches() {
+    let mut bench = member();
+    offer(&mut bench, None);
+    let snapshot = snapshot(4, 100_000);
+    bench.event(Event::Received { snapshot, upto: 0 });
+    for data in [Some(Batch::one(CommandId::default(), "abc".into())), None] {
+        bench.receive(
+            2,
+            ReplicaMessage::Chunk {
+                snapshot,
+                offset: 0,
+                data,
+            },
+        );
+    }
+    assert_eq!(fetched_bytes(&bench), None);
+    let info = bench
+        .replica
+        .sender_info(bench.clock, NodeId(2), &ReplicaMessage::Log(Order::Beat));
+    assert_eq!(info.fetched, Some((3, 100_000)));
+}
+
+#[test]
+fn a_repaired_member_asks_for_its_vote_again_right_after_a_long_fetch() {
+    let mut bench = member();
+    bench.replica.retain(bench.clock.now, Retention::Repaired);
+    bench.order(Order::Follow(1, 2));
+    for _ in 0..40 {
+        bench.after(1000).seen();
+    }
+    let snapshot = snapshot(4, 100_050);
+    let seen = bench.event(Event::Fetched { snapshot }).turn().seen();
+    assert!(
+        seen.iter().any(|effect| effect.contains("Forward")),
+        "{seen:?}"
+    );
 }

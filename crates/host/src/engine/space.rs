@@ -5,7 +5,7 @@
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
 
-use quorate_core::{Clock, Event, NodeId, ReplicatedLog, SnapshotMeta, StateMachine};
+use quorate_core::{Clock, Event, NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine};
 
 use super::{Driver, Engine, SnapshotTask};
 
@@ -40,6 +40,8 @@ pub struct Troubles {
     pub lacks_room_to_fetch: bool,
     /// Member for which this leader slows the writes down.
     pub slows_writes_for: Option<NodeId>,
+    /// Log index since which the states differ, while no majority agrees on one.
+    pub undecided_since: Option<Position>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +118,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             state: differs.or(undecodable.filter(|_| space.is_unstorable)),
             lacks_room_to_fetch: lasts(space.unfetched),
             slows_writes_for: self.replica.slows_writes_for(),
+            undecided_since: self.replica.undecided_since(),
         }
     }
 

@@ -49,6 +49,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.state_failure = troubles.state;
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.slows_writes_for = troubles.slows_writes_for;
+        state.undecided_since = troubles.undecided_since;
         state.is_full = space.is_full || space.is_memory_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         state

@@ -112,6 +112,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.comparison.disputed
     }
 
+    /// Does the same at once, although a majority may yet decide. An idle log gets no further digests.
+    #[doc(hidden)]
+    pub fn undecided_since(&self) -> Option<Position> {
+        self.comparison.contested.or(self.comparison.disputed)
+    }
+
     /// Returns the last log index at which this member's state was that of a majority, or zero.
     ///
     /// States are compared twice a second, and before the first later log time behind an entry that closes

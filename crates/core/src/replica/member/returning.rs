@@ -75,6 +75,12 @@ impl Returning {
         }
     }
 
+    /// Handles an installed snapshot, which may hide all proofs so far: the next proposal is due.
+    pub(crate) const fn on_install(&mut self, patience: Duration) {
+        self.patience = patience;
+        self.on_leader();
+    }
+
     /// Stores the facts that `from` sends about itself. Returns `false` if they come from a process before its return.
     pub(super) fn on_sender(&mut self, from: NodeId, info: &SenderInfo) -> bool {
         let Some(life) = info.life else { return true };

@@ -170,10 +170,12 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Tells the leader how fast this member catches up, as long as slower writes would help it.
     pub(crate) fn describe_fetch(&self, info: &mut SenderInfo) {
         let rounds = &self.snapshots.rounds;
-        let is_advancing = match &self.snapshots.fetch {
-            Some(fetch) => fetch.is_advancing(),
-            None => self.condition.is_loading(),
-        };
+        // Also between two fetches: without entries on disk, each new offer ends the last one.
+        let is_advancing = self
+            .snapshots
+            .fetch
+            .as_ref()
+            .is_none_or(Fetch::is_advancing);
         if is_advancing && rounds.received > 0 && !rounds.has_failed {
             info.fetched = Some((rounds.received, rounds.bytes));
         }

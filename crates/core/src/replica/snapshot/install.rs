@@ -46,6 +46,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.backlog.clear();
         self.panics.initial = None;
         self.comparison.on_install();
+        self.returning.on_install(self.config.retry_interval);
         self.skip_entries(snapshot);
         self.snapshots.on_installed(snapshot);
         self.condition.on_install(snapshot);

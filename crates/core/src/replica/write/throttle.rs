@@ -106,7 +106,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             expected_by: now + window,
         };
         let round = self.throttle.rounds.entry(from).or_insert(new);
-        if received < round.received {
+        // A pause of the member says nothing about the rate of its link.
+        let resumes = received > round.received && now > round.expected_by;
+        if received < round.received || resumes {
             *round = new;
         }
         let has_advanced = core::mem::replace(&mut round.received, received) < received;

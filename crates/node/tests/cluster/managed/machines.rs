@@ -1,5 +1,7 @@
 //! State machines with their own snapshots, and with versions.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use quorate_core::{
     ApplyContext, Encoding, ErrorKind, MalformedSnapshot, NodeId, ReadLevel, SnapshotSource,
@@ -296,5 +298,34 @@ async fn after_rewritten_snapshots_a_machine_may_get_attributes_that_postcard_ca
         .log::<Last<Flat, true>>("a")
         .await;
     assert!(log.unwrap().query(&()).await.unwrap().reply.plain.text == text);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_whose_copies_all_differ_is_not_ok_even_if_it_is_idle() {
+    static ROWS: AtomicUsize = AtomicUsize::new(0);
+    let unequal = || Rows {
+        rows: vec!["a".into(); ROWS.fetch_add(1, Ordering::Relaxed)],
+        ..Rows::default()
+    };
+    let cluster = TestCluster::start(3, move |config| config.machine("rows", unequal))
+        .await
+        .unwrap();
+    let log = cluster
+        .host(1)
+        .create::<Rows>("a", spec("raft").copies(3))
+        .await;
+    log.unwrap().propose("b").await.unwrap();
+    for id in 1..=3 {
+        eventually(async || {
+            cluster
+                .host(id)
+                .health()
+                .await
+                .to_string()
+                .contains("no majority agrees")
+        })
+        .await;
+    }
     cluster.shutdown().await;
 }

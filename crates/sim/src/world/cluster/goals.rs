@@ -102,10 +102,16 @@ impl World<'_> {
 
     /// Checks that the view gives the simulator's own reason for each goal that is excused and missed.
     pub(super) fn check_excuses(&self) -> Result<(), String> {
-        if self.is_stranded(0) && view_says(self, CopyId::CATALOG, NO_QUORUM) {
+        let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
+        // Then no host is left to give a reason.
+        let are_all_off = self
+            .cluster()
+            .truth
+            .members()
+            .all(|(host, _)| is_off(&host));
+        if are_all_off || (self.is_stranded(0) && view_says(self, CopyId::CATALOG, NO_QUORUM)) {
             return Ok(());
         }
-        let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
         for (id, log) in self.cluster().truth.all_logs() {
             let Err(missed) = self.check_log(id, log) else {
                 continue;

@@ -327,6 +327,7 @@ impl World<'_> {
         let met = met.filter(|it| it.0 == state && goals.is_ok());
         if was_still && !is_able {
             if let Err(why) = self.check_excuses() {
+                self.script().met = met;
                 return Ok(Err(why));
             }
             self.trace.mark("a cluster needed an operator");
