@@ -23,6 +23,7 @@ over_every_log! {
     x13_a_slow_puller_pins_neither_memory_nor_log
     what_is_confirmed_is_on_disk
     a_lost_fetch_is_asked_for_again
+    a_message_beyond_the_limit_of_a_link_is_sent_later
     a_peer_that_falls_behind_pulls_until_it_has_caught_up
     a_holder_that_does_not_answer_delays_one_body_and_not_each
     a_far_member_waits_for_the_bodies_that_it_asks_for
@@ -365,5 +366,24 @@ fn a_far_member_waits_for_the_bodies_that_it_asks_for<K: Kind>() {
     load(&mut world, leader, (20, 50_000), 10 * MS);
     world.run(Duration::from_secs(3));
     assert!(world.link(leader, far).hollow > before, "some went hollow");
+    world.assert_equal();
+}
+
+/// It was dropped, and the log never got its credit back.
+fn a_message_beyond_the_limit_of_a_link_is_sent_later<K: Kind>() {
+    let mut setup = Setup::three(ReplicationMode::Pull);
+    setup.budget.window_max = setup.budget.window_initial;
+    setup.budget.fetch_bytes = setup.budget.window_initial;
+    setup.budget.lend_bytes = 64 << 10;
+    let mut world: World<K> = World::new(&setup);
+    let leader = world.elect();
+    world.every_wire(|wire| wire.delay = 10 * MS);
+    for bytes in [100, setup.budget.held_max() as usize] {
+        world.propose(leader, bytes);
+        world.run(MS);
+    }
+    world.run(Duration::from_secs(3));
+    let status = world.host(leader).status();
+    assert_eq!(status.committed, status.last);
     world.assert_equal();
 }

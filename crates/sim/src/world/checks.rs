@@ -214,7 +214,8 @@ impl World<'_> {
         let state = &self.running(at).state;
         let (status, is_resting) = (state.status, state.is_resting);
         let has_omitted = state.has_omitted_heartbeat;
-        let rested_in = &mut self.histories[history].rested_in;
+        let history = &mut self.histories[history];
+        let rested_in = &mut history.rested_in;
         if has_omitted {
             self.trace.mark("entries stood for a heartbeat");
             rested_in.get_or_insert(status.epoch);
@@ -224,6 +225,11 @@ impl World<'_> {
             rested_in.get_or_insert(status.epoch);
         }
         let is_deposed = rested_in.is_some_and(|epoch| status.epoch > epoch);
+        if is_deposed && std::mem::take(&mut history.leader_gives_way) {
+            // A flood of another log can slow a leader's disk even without a fault.
+            *rested_in = Some(status.epoch);
+            return Ok(());
+        }
         let is_calm = self.family == Family::Hosts
             && self.managed.is_none()
             && self.plan.faults.is_empty()

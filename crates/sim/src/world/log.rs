@@ -133,6 +133,8 @@ pub(super) struct History {
     pub(super) voters: BTreeMap<usize, (Option<Incarnation>, Position)>,
     /// First epoch in which a member has rested, or has left out a heartbeat.
     pub(super) rested_in: Option<Epoch>,
+    /// `true` if a slow leader has begun to pass its lead on since.
+    pub(super) leader_gives_way: bool,
     /// Position of the last committed configuration.
     pub(super) configured: Position,
 }
@@ -196,6 +198,7 @@ impl World<'_> {
             operator,
             voters: BTreeMap::new(),
             rested_in: None,
+            leader_gives_way: false,
             configured: Position::ZERO,
         });
         history

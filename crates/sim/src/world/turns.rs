@@ -289,7 +289,11 @@ impl World<'_> {
             }
             Update::Transfer { to, why, progress } => {
                 if *why != TransferReason::Priority {
-                    self.on_slow_leader(at, matches!(progress, TransferProgress::Done(_)));
+                    let is_done = matches!(progress, TransferProgress::Done(_));
+                    self.on_slow_leader(at, is_done);
+                    if let Some(history) = self.history_mut(at).filter(|_| !is_done) {
+                        history.leader_gives_way = true;
+                    }
                 }
                 self.moved = self.now;
                 if let TransferProgress::Done(_) = progress {
