@@ -4,6 +4,9 @@
 //! possible time is the size of the state, divided by what the link carries beyond the writes.
 //! The program fails if a goal is missed. It takes about five minutes, and 6 GB on disk.
 //!
+//! A disk has to write a complete snapshot before the log is full, which is 4 s here. The members
+//! share one, so point `QUORATE_BENCH_DIR` at a tmpfs unless it writes 500 MB/s.
+//!
 //! ```text
 //! cargo run --release -p quorate-benches --example catching_up -- [megabits a second]
 //! ```

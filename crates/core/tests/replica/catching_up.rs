@@ -235,3 +235,19 @@ fn a_repaired_member_asks_for_its_vote_again_right_after_a_long_fetch() {
         "{seen:?}"
     );
 }
+
+#[test]
+fn entries_that_come_during_the_first_snapshot_follow_it_without_a_gap() {
+    let mut bench = Bench::with(|config| config.snapshot_every_bytes = 1);
+    bench.replica.store_entries(100);
+    bench.replica.share_entries();
+    bench.order(Order::Commit(foreign(2, 0, &[b"a"])));
+    bench.order(Order::Commit(foreign(2, 1, &[b"b"]))).seen();
+    let snapshot = snapshot(1, 100_000);
+    let Some(Effect::TakeSnapshot { image, .. }) =
+        bench.event(Event::SnapshotStored { snapshot }).out.pop()
+    else {
+        panic!("a snapshot is due");
+    };
+    assert_eq!(image.follows(), Some(snapshot));
+}

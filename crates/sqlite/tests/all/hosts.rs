@@ -79,6 +79,7 @@ async fn carry_out(cluster: &Cluster, order: &str) -> Result<String, ClusterErro
             assert!(settled.await.is_ok(), "{}", cluster.health().await);
         }
         ["ready"] => until("it is ready", async || cluster.ready().await.is_ok()).await,
+        ["snapshots"] => cluster.rewrite_snapshots().await?,
         ["read"] => {
             let database = Database::new(cluster.log(LOG).await?);
             database.query::<i64>("SELECT 1", Vec::new()).await.unwrap();

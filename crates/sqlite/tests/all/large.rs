@@ -6,19 +6,16 @@ use std::fs;
 use std::process::Command;
 use std::time::Instant;
 
-use quorate_sqlite::{Database, Statement, params};
+use quorate_sqlite::{Database, params};
 
 use crate::hosts::Hosts;
 use crate::transfers::{Load, check_copies};
 
 async fn add_megabytes(database: &Database, megabytes: usize) {
-    let row = Statement::new(
-        "INSERT INTO documents VALUES (?)",
-        params!["x".repeat(1000)],
-    );
-    let half = || database.transaction(vec![row.clone(); 500]);
-    for _ in 0..megabytes {
-        tokio::try_join!(half(), half()).unwrap();
+    let ten = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000) \
+        INSERT INTO documents SELECT randomblob(1000) FROM n";
+    for _ in 0..megabytes / 10 {
+        database.execute(ten, params![]).await.unwrap();
     }
 }
 
@@ -64,6 +61,13 @@ async fn two_gigabytes_are_served_moved_and_repaired_in_little_memory() {
     for (added, size) in [(200, "200 MB"), (1800, "2 GB")] {
         add_megabytes(&database, added).await;
         measure(&mut hosts, size, |hosts| drop(hosts.order(1, "settle")));
+        for id in 1..=3 {
+            // Otherwise a new copy would get the few commands, and not the database.
+            measure(&mut hosts, "  two complete snapshots", |hosts| {
+                hosts.order(id, "ready");
+                hosts.order(id, "snapshots");
+            });
+        }
         for id in 1..=3 {
             measure(&mut hosts, "  clean stop", |hosts| hosts.stop(id));
             measure(&mut hosts, "  start", |hosts| start(hosts, id));

@@ -30,6 +30,10 @@ pub(crate) struct RecentEntries {
     weight: u64,
     /// Weight of the entries in the snapshot that is being written.
     taken: u64,
+    /// `true` while a complete snapshot is being written, whose length is not known yet.
+    is_copying: bool,
+    /// Size of the state after the last entry, if the machine tells it.
+    state_bytes: Option<u64>,
     pub(super) sizes: SnapshotSizes,
 }
 
@@ -60,6 +64,7 @@ impl RecentEntries {
     /// Removes all entries. The next ones follow `after`.
     pub(super) fn restart(&mut self, after: Option<Position>) {
         (self.runs, self.weight) = (Vec::new(), 0);
+        self.is_copying = false;
         self.after = after.filter(|_| self.percent > 0);
     }
 
@@ -73,6 +78,16 @@ impl RecentEntries {
         }
         self.weight += weight;
         self.runs.push(run);
+        self.state_bytes = state_bytes;
+        // By the length of the last one, a state that has grown would lose its entries, and be copied again.
+        if !self.is_copying {
+            self.weigh();
+        }
+    }
+
+    /// Decides if the next snapshot is complete, and drops the entries if they are of no use then.
+    fn weigh(&mut self) {
+        let state_bytes = self.state_bytes;
         let SnapshotSizes { complete, entries } = self.sizes;
         let is_state_smaller = state_bytes.unwrap_or(complete + entries) < self.weight;
         let entries = entries + self.weight;
@@ -97,9 +112,10 @@ impl RecentEntries {
         runs
     }
 
-    /// Records that a complete snapshot is being taken. Until its length is known, that of the last one counts.
+    /// Records that a complete snapshot is being taken.
     pub(super) const fn on_copy(&mut self) {
         self.sizes.entries = 0;
+        self.is_copying = true;
         self.is_complete_due = false;
     }
 
@@ -109,7 +125,7 @@ impl RecentEntries {
     }
 
     /// Records that the snapshot is stored. `bytes` is its length if it is complete.
-    pub(super) const fn on_stored(&mut self, bytes: Option<u64>) {
+    pub(super) fn on_stored(&mut self, bytes: Option<u64>) {
         match bytes {
             Some(complete) => {
                 self.sizes = SnapshotSizes {
@@ -118,6 +134,9 @@ impl RecentEntries {
                 }
             }
             None => self.sizes.entries += self.taken,
+        }
+        if core::mem::take(&mut self.is_copying) {
+            self.weigh();
         }
     }
 

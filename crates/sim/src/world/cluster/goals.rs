@@ -3,7 +3,7 @@
 use quorate_cluster::{CopyId, HostState, Log, LogId};
 use quorate_core::{Configuration, NodeId, RoleKind};
 
-use super::probe::view_says;
+use super::probe::{view_says, views_of};
 use super::restores::Restores;
 use crate::world::{At, World, id, index};
 
@@ -103,13 +103,12 @@ impl World<'_> {
     /// Checks that the view gives the simulator's own reason for each goal that is excused and missed.
     pub(super) fn check_excuses(&self) -> Result<(), String> {
         let is_off = |host: &NodeId| self.cluster().places[index(*host)].is_off;
-        // Then no host is left to give a reason.
-        let are_all_off = self
-            .cluster()
-            .truth
-            .members()
-            .all(|(host, _)| is_off(&host));
-        if are_all_off || (self.is_stranded(0) && view_says(self, CopyId::CATALOG, NO_QUORUM)) {
+        let is_named = match views_of(self, CopyId::CATALOG).next() {
+            Some(_) => view_says(self, CopyId::CATALOG, NO_QUORUM),
+            // The latest catalog has died with its hosts. The others can only say that it is down.
+            None => self.healths().all(|(_, health)| !health.catalog.serves),
+        };
+        if self.is_stranded(0) && is_named {
             return Ok(());
         }
         for (id, log) in self.cluster().truth.all_logs() {

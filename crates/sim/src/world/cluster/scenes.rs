@@ -204,7 +204,7 @@ impl World<'_> {
         Ok(true)
     }
 
-    fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_cluster::Health)> {
+    pub(super) fn healths(&self) -> impl Iterator<Item = (NodeId, quorate_cluster::Health)> {
         self.cluster().truth.members().filter_map(|(id, _)| {
             let driver = self.hosts[self.places[index(id)]].driver.as_ref()?;
             Some((id, Arc::unwrap_or_clone(driver.keeper.view())))
