@@ -53,7 +53,6 @@ fn start(hosts: &mut Hosts, id: usize) {
 #[ignore = "takes minutes"]
 async fn two_gigabytes_are_served_moved_and_repaired_in_little_memory() {
     let (mut hosts, database) = Hosts::with("raft").await;
-    let load = Load::begin(&database).await;
     database
         .execute("CREATE TABLE documents (text)", params![])
         .await
@@ -75,6 +74,8 @@ async fn two_gigabytes_are_served_moved_and_repaired_in_little_memory() {
         hosts.kill(3);
         measure(&mut hosts, "  start after a crash", |hosts| start(hosts, 3));
     }
+    // Only now, because a start would also read the journal, which grows with the time of the load.
+    let load = Load::begin(&database).await;
     start(&mut hosts, 4);
     hosts.order(4, "move 2 3 4");
     measure(&mut hosts, "move", |hosts| drop(hosts.order(4, "settle")));
