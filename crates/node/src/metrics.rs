@@ -219,28 +219,7 @@ impl<S: StateMachine> Node<S> {
         let at = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let help = "Time of the last complete check of all files, in seconds since 1970; 0 if there was none yet";
         text.one("files_checked_timestamp_seconds", "gauge", help, at);
-        text.family(
-            "peer_lag_entries",
-            "gauge",
-            "On the leader: entries that a member does not have on disk yet",
-        );
-        for peer in &peers {
-            let behind = status.log.last.get().saturating_sub(peer.matched.get());
-            text.sample("peer_lag_entries", &format!("peer=\"{}\"", peer.id), behind);
-        }
-        text.family(
-            "peer_silence_seconds",
-            "gauge",
-            "On the leader: time since the last message of a member",
-        );
-        for peer in &peers {
-            let silence = peer.silent_for.as_secs_f64();
-            text.sample(
-                "peer_silence_seconds",
-                &format!("peer=\"{}\"", peer.id),
-                silence,
-            );
-        }
+        text.peers(&peers, &status);
         if with_links {
             text.links(&self.links());
         }
@@ -254,6 +233,31 @@ impl<S: StateMachine> Node<S> {
 pub(crate) struct Text(pub(crate) String);
 
 impl Text {
+    fn peers(&mut self, peers: &[crate::PeerProgress], status: &NodeStatus) {
+        self.family(
+            "peer_lag_entries",
+            "gauge",
+            "On the leader: entries that a member does not have on disk yet",
+        );
+        for peer in peers {
+            let behind = status.log.last.get().saturating_sub(peer.matched.get());
+            self.sample("peer_lag_entries", &format!("peer=\"{}\"", peer.id), behind);
+        }
+        self.family(
+            "peer_silence_seconds",
+            "gauge",
+            "On the leader: time since the last message of a member",
+        );
+        for peer in peers {
+            let silence = peer.silent_for.as_secs_f64();
+            self.sample(
+                "peer_silence_seconds",
+                &format!("peer=\"{}\"", peer.id),
+                silence,
+            );
+        }
+    }
+
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         let _ = writeln!(
             self.0,

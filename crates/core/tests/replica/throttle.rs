@@ -119,11 +119,11 @@ fn a_new_copy_slows_writes_only_in_the_place_of_a_silent_voter() {
         clock,
         out,
     } = &mut replacing.bench;
-    for millis in [0, 600] {
+    for (millis, received) in [(0, 1), (300, 4), (300, 7)] {
         clock.now = clock.now + Duration::from_millis(millis);
         let mut info = SenderInfo::default();
         info.sent = Some(Duration::ZERO);
-        info.fetched = Some((1 + millis / 100, 1 << 40));
+        info.fetched = Some((received, 1 << 40));
         let message = (ReplicaMessage::Log(Order::Doubt(false)), info);
         replica.receive(*clock, NodeId(4), message, out);
     }
