@@ -2,9 +2,9 @@
 //!
 //! Three members run Raft with the smallest budget, and a state of ten times that. The least
 //! possible time is the size of the state, divided by what the link carries beyond the writes.
-//! The program fails if a goal is missed. It takes about five minutes, and 6 GB on disk.
+//! The program fails if a goal is missed. It takes about a quarter of an hour, and 6 GB on disk.
 //!
-//! A disk has to write a complete snapshot before the log is full, which is 4 s here. The members
+//! A disk has to write a complete snapshot before the log is full, which is 8 s here. The members
 //! share one, so point `QUORATE_BENCH_DIR` at a tmpfs unless it writes 500 MB/s.
 //!
 //! ```text
@@ -42,7 +42,7 @@ type Failure = Box<dyn Error>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let megabits = std::env::args().nth(1);
-    let link = megabits.map_or(Ok(100), |text| text.parse::<u64>())? * 125_000;
+    let link = megabits.map_or(Ok(50), |text| text.parse::<u64>())? * 125_000;
     let goals = [below_the_link(link).await?, above_the_link(link).await?];
     if goals.contains(&false) {
         return Err("a goal is missed".into());

@@ -57,7 +57,10 @@ impl StateMachine for Tally {
                 .ok_or(MalformedSnapshot("a short head"))
         };
         let (commands, sum) = (number(0)?, number(8)?);
-        let ballast: Vec<u8> = chunks.flatten().collect();
+        let mut ballast = Vec::new();
+        for chunk in chunks {
+            ballast.extend_from_slice(&chunk);
+        }
         Ok(Self {
             commands,
             sum,
