@@ -110,7 +110,8 @@ impl<D: Disk> Store<D> {
         let mut files = Files::open(&this.disk, file, &identity, own, settings, environment)?;
         this.record = files.record(found, settings, (own, this.last()));
         files.restore_founders(&this.record)?;
-        files.unchanged = this.shared.is_some().then(|| this.disk.clone());
+        files.is_of_host = this.shared.is_some();
+        files.unchanged = files.is_of_host.then(|| this.disk.clone());
         (this.life, this.files) = (life, Some(files));
         Ok(this)
     }

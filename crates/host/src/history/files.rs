@@ -18,6 +18,8 @@ pub(crate) struct Files<D: Disk> {
     /// These two repeat parts of `history` for programs that do not know that file.
     pub(crate) peers: PeerDisks<D>,
     former: FormerDisks<D>,
+    /// `true` for a log of a host. All programs that can open one know `history`.
+    pub(crate) is_of_host: bool,
     /// Directory of a log of a host, until it records that its members have changed.
     pub(crate) unchanged: Option<D>,
 }
@@ -35,6 +37,7 @@ impl<D: Disk> Files<D> {
         let (durability, boot) = (settings.journal.durability, environment.boot);
         let mut this = Self {
             history,
+            is_of_host: false,
             unchanged: None,
             founders: FoundersFile::open(disk.clone(), cluster, id, own)?,
             peers: PeerDisks::open(disk.clone(), cluster, id, own)?,
@@ -126,8 +129,12 @@ impl<D: Disk> Files<D> {
 
     fn store_peers(&mut self, record: &Record) -> Result<(), JournalError> {
         for (id, known) in &record.peers {
-            let is_new = self.peers.known(*id) != Some(known.disk);
-            if is_new && self.peers.replace(*id, known.disk)? == PeerDiskCheck::NoRoom {
+            let stored = self.peers.known(*id);
+            let lacks_room = stored != Some(known.disk)
+                && self.peers.replace(*id, known.disk)? == PeerDiskCheck::NoRoom;
+            // A full disk has to accept the host that takes its copy over, and `history` is written in
+            // place. But a former disk id must not stay here, because a start would believe it.
+            if lacks_room && (stored.is_some() || !self.is_of_host) {
                 return Err(JournalError::NoRoom { bytes: 4096 });
             }
         }
@@ -186,6 +193,24 @@ mod tests {
         let files = Files::open(disk, file, &identity, own, &settings, environment).unwrap();
         let record = files.record(found, &settings, (own, last));
         (files, record)
+    }
+
+    #[test]
+    fn a_log_of_a_full_host_records_a_new_peer_but_no_other_disk_of_a_known_one() {
+        let disk = MemDisk::new();
+        let (mut files, mut record) = open(&disk, Mark(1));
+        files.is_of_host = true;
+        record.set_disk(NodeId(2), Incarnation(20));
+        files.store(&record, Standing::Admitted).unwrap();
+        disk.set_capacity(Some(disk.used_by(|_| true)));
+        record.set_disk(NodeId(3), Incarnation(30));
+        files.store(&record, Standing::Admitted).unwrap();
+
+        let mut replaced = record.clone();
+        replaced.set_disk(NodeId(2), Incarnation(21));
+        assert!(files.store(&replaced, Standing::Admitted).is_err());
+        disk.set_capacity(None);
+        assert_eq!(open(&disk, Mark(1)).1, record);
     }
 
     #[test]
