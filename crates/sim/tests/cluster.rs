@@ -1,4 +1,4 @@
-//! Tests of clusters that no seed draws.
+//! Tests of clusters that the fixed seeds do not draw.
 
 use quorate_sim::ExtendedPlan;
 use quorate_sim::protocols::{AnyProtocol, CLUSTER};
@@ -16,4 +16,14 @@ fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     let plan = CLUSTER.draw(3, &quorate_sim::Options::default());
     let [silent, traced] = [false, true].map(|readable| CLUSTER.run(&plan, readable));
     assert_eq!((silent.hash, silent.events), (traced.hash, traced.events));
+}
+
+#[test]
+fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
+    let report = CLUSTER.run(
+        &CLUSTER.draw(7_202_260, &quorate_sim::Options::default()),
+        false,
+    );
+    assert_eq!(report.violation, None);
+    assert!(report.marks.contains("a stop was refused"));
 }

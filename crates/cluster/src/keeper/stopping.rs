@@ -12,7 +12,7 @@ use super::Keeper;
 use crate::catalog::CopyId;
 use crate::driver::{Local, LogState, Task};
 use crate::report::{Phase, Report};
-use crate::view::thresholds::STOPPING;
+use crate::view::thresholds::{IN_FLIGHT, STOPPING};
 
 impl Keeper {
     /// Begins a planned stop. The driver goes on taking turns until [`Keeper::has_stopped`].
@@ -32,11 +32,11 @@ impl Keeper {
 
     /// Returns whether this host can stop without stopping a log, and otherwise the reason.
     ///
-    /// Returns `None` until each other host was heard after the time `asked`, or is silent. An
-    /// older report may be that of a host that has been killed since.
+    /// Returns `None` until each other host has sent a report after the time `asked`, or is silent.
+    /// An older report may be that of a host that has been killed since.
     #[doc(hidden)]
     pub fn ok_to_stop(&self, asked: Instant) -> Option<Result<(), String>> {
-        if !self.heard.has_heard_all_after(asked) {
+        if !self.heard.has_heard_all_after(asked + IN_FLIGHT) {
             return None;
         }
         let verdict = self.health().ok_to_stop(self.id());

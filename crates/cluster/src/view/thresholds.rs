@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+/// Time for which a report may be on its way, also through another host.
+pub(crate) const IN_FLIGHT: Duration = Duration::from_millis(400);
 /// Time without a direct report after which the link to a host counts as cut.
 pub(crate) const LINK_CUT: Duration = Duration::from_millis(1500);
 /// Time for which the requests of clients wait for an election, or for another trouble to pass.
