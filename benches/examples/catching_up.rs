@@ -1,7 +1,9 @@
 //! Measures how long a copy needs to catch up over a limited link, while the writes go on.
 //!
-//! Three members run Raft with the smallest budget, and a state of ten times that. The least
-//! possible time is the size of the state, divided by what the link carries beyond the writes.
+//! Three members run `raft/push`, as a `Cluster` does, with the smallest budget and a state of ten
+//! times that. The least possible time is the size of the state, divided by what the link carries
+//! beyond the writes.
+//!
 //! The program fails if a goal is missed. It takes about a quarter of an hour, and 6 GB on disk.
 //!
 //! A disk has to write a complete snapshot before the log is full, which is 8 s here. The members
@@ -21,9 +23,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_benches::cluster::{Nodes, Tally, VOTERS};
 use quorate_benches::journal::directory;
-use quorate_core::{ByteBudget, Durability, NodeId, Position};
+use quorate_core::{ByteBudget, Durability, NodeId, Position, ReplicationMode};
 use quorate_node::{Node, NodeConfig, StartError};
 use quorate_raft::{Raft, RaftConfig};
+use quorate_replication::{Linked, LinkedConfig};
 use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -90,7 +93,9 @@ fn config(id: NodeId, dir: &Path) -> NodeConfig {
 async fn start(config: NodeConfig, state_bytes: u64) -> Result<Node<Tally>, StartError> {
     let raft = RaftConfig::new(config.id, &VOTERS);
     let machine = move || Tally::heavy(state_bytes as usize);
-    Node::start_with::<Raft>(config, move |_| raft.clone(), machine).await
+    let id = config.id;
+    let linked = move |life| LinkedConfig::new(raft, id, life, &VOTERS, ReplicationMode::Push);
+    Node::start_with::<Linked<Raft>>(config, linked, machine).await
 }
 
 async fn start_majority(dir: &Path) -> Nodes {

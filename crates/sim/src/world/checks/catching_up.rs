@@ -23,7 +23,7 @@ pub(in crate::world) struct LargeState {
 enum Goal {
     /// Further faults may come.
     Later,
-    /// All voters have to apply this log index by that time.
+    /// All members have to apply this log index by that time.
     Open(Position, Moment),
     Met,
 }
@@ -58,7 +58,7 @@ impl World<'_> {
         }
     }
 
-    /// Sets the next goal, unless all voters have reached this one in time and no write is slowed.
+    /// Sets the next goal, unless all members have reached this one in time and no write is slowed.
     pub(super) fn follow_catching_up(&mut self) {
         let Some(Goal::Open(goal, due)) = self.large_state.map(|large| large.goal) else {
             return;
@@ -66,7 +66,7 @@ impl World<'_> {
         if self.now < due {
             return;
         }
-        let is_met = self.all_of(0).take(self.plan.voters()).all(|at| {
+        let is_met = self.all_of(0).take(self.plan.members).all(|at| {
             let state = self[at].running.as_ref().map(|running| &running.state);
             state.is_some_and(|state| state.applied >= goal && !state.slows_writes)
         });
