@@ -67,7 +67,12 @@ async fn two_gigabytes_are_served_moved_and_repaired_in_little_memory() {
                 hosts.order(id, "snapshots");
             });
         }
-        for id in 1..=3 {
+        // The snapshot of a host's first stop also deletes the older of those two.
+        for id in (1..=3).cycle().take(12) {
+            database
+                .execute("INSERT INTO documents VALUES (1)", params![])
+                .await
+                .unwrap();
             measure(&mut hosts, "  clean stop", |hosts| hosts.stop(id));
             measure(&mut hosts, "  start", |hosts| start(hosts, id));
         }
