@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Configuration, NodeId, Policy, Position, RoleKind, SnapshotFetch, Status,
-    TypedStateMachine,
+    Change, Configuration, NodeId, Policy, Position, ReplicationMode, RoleKind, SnapshotFetch,
+    Status, TypedStateMachine,
 };
 
 use crate::catalog::{Catalog, CopyId};
@@ -80,6 +80,8 @@ pub struct LogState {
     pub applied: Position,
     /// Version of its state machine that is in force. Default: 1.
     pub version: u16,
+    /// Mode that [`Task::SetMode`] has set since it was last opened or repaired.
+    pub mode: Option<ReplicationMode>,
     /// Time for which its event loop has been within the state machine. All else is that old.
     #[doc(hidden)]
     pub applying_for: Duration,
@@ -116,6 +118,7 @@ impl LogState {
             hint: None,
             applied: status.committed,
             version: 1,
+            mode: None,
             applying_for: Duration::ZERO,
             snapshot_failure: None,
             state_failure: None,
@@ -226,6 +229,8 @@ pub enum Task {
     Touch,
     /// Switches its state machine to this version.
     Switch(u16),
+    /// Gives all its links this mode.
+    SetMode(ReplicationMode),
 }
 
 /// Settings with which a copy is opened.

@@ -37,7 +37,7 @@ mod view;
 
 pub use catalog::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
-    Order, Outcome,
+    Order, Outcome, ReadCopies,
 };
 pub use driver::{Action, CopyState, Local, LogState, Opening, Peer, Task};
 pub use keeper::Keeper;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, NodeId, Position};
+use quorate_core::{Epoch, NodeId, Position, ReplicationMode};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
@@ -177,6 +177,8 @@ pub(crate) struct Lead {
     pub(crate) slows_writes_for: Option<NodeId>,
     /// Log index since which the states of the copies differ, while no majority agrees on one.
     pub(crate) undecided_since: Option<Position>,
+    /// Mode that its keeper has set in place of the first one.
+    pub(crate) mode: Option<ReplicationMode>,
 }
 
 /// Commit index in a report. All compare as equal, so that a write is no news: news send a report
@@ -332,6 +334,7 @@ mod tests {
             version: 3,
             slows_writes_for: Some(NodeId(5)),
             undecided_since: Some(Position(8)),
+            mode: Some(ReplicationMode::Pull),
         };
         let progress = Progress {
             pace: Pace::Stalled(Stall::CutOff(NodeId(7))),
@@ -359,7 +362,7 @@ mod tests {
         });
         let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
         let progress =
-            b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x04";
+            b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x01\x01\x04";
         let bytes = [&older[..], details, progress].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);

@@ -146,7 +146,7 @@ pub use offline::{
 #[cfg(feature = "policy")]
 pub use quorate_cluster::{
     Catalog, CopyHealth, Goal, Health, HostHealth, HostState, LogHealth, LogId, LogSpec,
-    Standing as CopyStanding, UnmetGoal,
+    ReadCopies, Standing as CopyStanding, UnmetGoal,
 };
 pub use quorate_core::{Halted, ReadOptions, ReadStamp};
 pub use quorate_host::engine::{JournalStatus, RuntimeLimits};

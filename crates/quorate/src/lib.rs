@@ -102,7 +102,7 @@ pub use quorate_node::{
 #[doc(hidden)]
 pub use quorate_node::{
     ClusterEnd, ClusterError, CopyHealth, CopyStanding, DiskMachine, Health, HostHealth,
-    LogContext, LogHealth,
+    LogContext, LogHealth, ReadCopies,
 };
 #[cfg(feature = "paxos")]
 #[doc(hidden)]

@@ -5,6 +5,8 @@
 
 mod copies;
 mod order;
+mod policy;
+mod read_copies;
 mod restore;
 mod spec;
 mod stored;
@@ -23,6 +25,7 @@ use quorate_core::{
 use serde::{Deserialize, Serialize};
 
 pub use self::order::{Order, Outcome};
+pub use self::read_copies::ReadCopies;
 pub use self::spec::LogSpec;
 use self::versions::Versions;
 
@@ -214,7 +217,7 @@ pub struct Log {
     pub is_restoring: bool,
     /// Number of its open change.
     pub change: Option<u32>,
-    /// Number of its last change that has ended.
+    /// Number of its last change that has ended. Other `readers` take a number, too.
     pub placed: u32,
     /// Hosts that no longer serve it, and may still be members of it.
     pub leaving: Vec<NodeId>,
@@ -233,6 +236,15 @@ pub struct Log {
     /// Log whose name it takes once it is restored.
     #[serde(skip)]
     pub replaces: Option<LogId>,
+    /// Policy with which it was created, once an order has set another.
+    #[serde(skip)]
+    pub first_policy: Option<Policy>,
+    /// Wanted copies without a vote. `None` if nobody has ever asked for any.
+    #[serde(skip)]
+    pub read_copies: Option<ReadCopies>,
+    /// Hosts with such copies, in ascending order. None of them is among its other hosts.
+    #[serde(skip)]
+    pub readers: Vec<NodeId>,
 }
 
 /// One attempt to move a log, or to fill a new one. A log has at most one open change.
@@ -395,7 +407,7 @@ impl Catalog {
 
     /// Returns `true` if `host` has to run a copy of the log.
     pub fn is_on(&self, log: &Log, host: NodeId) -> bool {
-        let lists = [&log.hosts, &log.leaving, self.next_hosts(log)];
+        let lists = [&log.hosts, &log.readers, &log.leaving, self.next_hosts(log)];
         lists.iter().any(|hosts| hosts.contains(&host))
     }
 

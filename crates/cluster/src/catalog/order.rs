@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use quorate_core::parts::list_limit;
-use quorate_core::{Configuration, Durability, Epoch, NodeId, Position, Timestamp};
+use quorate_core::{Configuration, Durability, Epoch, NodeId, Policy, Position, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
-    sorted,
+    ReadCopies, sorted,
 };
 
 /// Order of an operator or of the planner, or report of a host.
@@ -119,6 +119,26 @@ pub enum Order {
     WantVersion(String, u16),
     /// Puts a version of a kind in force, if that is still wanted.
     SwitchVersion(String, u16),
+    /// Gives a log a policy that differs only in its mode or its read level.
+    SetPolicy(LogId, Policy),
+    /// Sets the wanted read copies of a log.
+    ReadCopies {
+        /// The log.
+        log: LogId,
+        /// The copies.
+        wanted: ReadCopies,
+        /// `true` if it has no effect after another such order.
+        is_first: bool,
+    },
+    /// Names the hosts of a log's read copies.
+    Readers {
+        /// The log.
+        log: LogId,
+        /// Its [`Log::placed`] when they were chosen.
+        after: u32,
+        /// The hosts.
+        hosts: Vec<NodeId>,
+    },
 }
 
 impl Order {
@@ -129,7 +149,10 @@ impl Order {
             | Self::CreateReplacement { .. }
             | Self::CancelRestore(_)
             | Self::WantVersion(..)
-            | Self::SwitchVersion(..) => 2,
+            | Self::SwitchVersion(..)
+            | Self::SetPolicy(..)
+            | Self::ReadCopies { .. }
+            | Self::Readers { .. } => 2,
             _ => 1,
         }
     }
@@ -242,6 +265,13 @@ impl Catalog {
             Order::Upgrade => self.is_upgraded = true,
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
+            Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,
+            Order::ReadCopies {
+                log,
+                wanted,
+                is_first,
+            } => self.want_read_copies(log, wanted, is_first)?,
+            Order::Readers { log, after, hosts } => self.set_readers(log, after, hosts)?,
             Order::Drop(id) => self.drop_log(id)?,
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {
@@ -348,7 +378,7 @@ impl Catalog {
             .try_for_each(|it| check_name(it))?;
         if let Some((id, log)) = self.find(&name) {
             let is_reserved = restorer.is_some() || log.replaces.is_some();
-            if is_reserved || (&log.kind, log.policy) != (&kind, spec.policy) {
+            if is_reserved || log.kind != kind || !log.answers_to(spec.policy) {
                 let Log { kind, policy, .. } = log;
                 return Err(format!("log {name:?} exists, as {kind:?} with {policy}"));
             }
@@ -533,6 +563,7 @@ impl Catalog {
         (log.leader, log.is_leader_named) = (Some(founders[0]), false);
         (log.settled, log.settled_in) = (Position::ZERO, Epoch::default());
         (log.founders, log.heirs) = (founders, Vec::new());
+        log.readers.clear();
         log.note_arrival();
         Ok(())
     }
@@ -546,6 +577,8 @@ impl Catalog {
         self.check_hosts(&change.hosts, &self.logs[&id].hosts)?;
         let log = self.log(id)?;
         (log.change, log.evened_at) = (Some(number), evens_at.or(log.evened_at));
+        // A read copy that is to get a vote keeps its data, and is a new host like any other.
+        log.readers.retain(|host| !change.hosts.contains(host));
         change.hosts.sort_unstable();
         Ok(self.add_change(change))
     }
@@ -645,7 +678,7 @@ impl Catalog {
 
 impl Log {
     /// Lets those of these hosts leave that do not serve the log.
-    fn end_change(&mut self, number: u32, hosts: &[NodeId]) {
+    pub(super) fn end_change(&mut self, number: u32, hosts: &[NodeId]) {
         self.leaving = sorted(self.leaving.iter().chain(hosts).copied());
         self.leaving.retain(|host| !self.hosts.contains(host));
         (self.change, self.placed) = (None, number);
@@ -695,7 +728,7 @@ fn check_count(count: u64) -> Checked<u8> {
     Ok(count as u8)
 }
 
-fn check_name(name: &str) -> Checked {
+pub(super) fn check_name(name: &str) -> Checked {
     let most = Catalog::NAME_BYTES_MAX;
     if !(1..=most).contains(&name.len()) || name.chars().any(char::is_control) {
         return Err(format!(

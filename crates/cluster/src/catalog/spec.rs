@@ -3,6 +3,8 @@
 use quorate_core::{NodeId, Policy};
 use serde::{Deserialize, Serialize};
 
+use super::ReadCopies;
+
 /// Policy and place of a new log. The default is Raft with three copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[must_use]
@@ -11,6 +13,9 @@ pub struct LogSpec {
     pub(super) copies: Option<u64>,
     pub(super) hosts: Vec<NodeId>,
     pub(super) leader_zone: Option<String>,
+    /// Older programs read the other fields, so these travel in an order of their own.
+    #[serde(skip)]
+    read_copies: Option<ReadCopies>,
 }
 
 impl LogSpec {
@@ -40,6 +45,19 @@ impl LogSpec {
         self.hosts = hosts.into_iter().collect();
         self.copies = Some(self.hosts.len() as u64);
         self
+    }
+
+    /// Adds copies without a vote. They serve the reads of their hosts, and no commit waits for them.
+    /// The serialized form of a `LogSpec` leaves them out.
+    pub fn read_copies(mut self, copies: ReadCopies) -> Self {
+        self.read_copies = Some(copies);
+        self
+    }
+
+    /// Returns the read copies, if it names any.
+    #[doc(hidden)]
+    pub const fn wanted_read_copies(&self) -> Option<&ReadCopies> {
+        self.read_copies.as_ref()
     }
 
     /// Lets a host of this zone lead whenever it can.

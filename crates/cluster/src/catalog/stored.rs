@@ -8,11 +8,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_core::NodeId;
+use quorate_core::{NodeId, Policy};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Catalog, Change, HostEntry, Log, LogId, Versions};
+use super::{Catalog, Change, HostEntry, Log, LogId, ReadCopies, Versions};
 
 /// Fields of the catalog. postcard writes nothing for `()`, which stands for an absent field.
 #[derive(Serialize, Deserialize)]
@@ -47,6 +47,10 @@ struct Additions {
     /// Changes with [`Change::evens`].
     evening: Vec<u32>,
     versions: BTreeMap<String, Versions>,
+    /// Logs with their [`Log::first_policy`].
+    first_policies: Vec<(LogId, Policy)>,
+    /// Logs with their [`Log::read_copies`] and [`Log::readers`].
+    read_copies: Vec<(LogId, ReadCopies, Vec<NodeId>)>,
 }
 
 impl Additions {
@@ -60,6 +64,12 @@ impl Additions {
                 .extend(log.has_default_copies.then_some(id));
             this.replacements
                 .extend(log.replaces.map(|former| (id, former)));
+            this.first_policies
+                .extend(log.first_policy.map(|policy| (id, policy)));
+            if let Some(wanted) = &log.read_copies {
+                this.read_copies
+                    .push((id, wanted.clone(), log.readers.clone()));
+            }
         }
         for (number, change) in &catalog.changes {
             this.evening.extend(change.evens.then_some(number));
@@ -75,6 +85,14 @@ impl Additions {
         }
         for (id, former) in self.replacements {
             Arc::make_mut(catalog.logs.get_mut(&id)?).replaces = Some(former);
+        }
+        for (id, policy) in self.first_policies {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).first_policy = Some(policy);
+        }
+        for (id, wanted, readers) in self.read_copies {
+            let log = Arc::make_mut(catalog.logs.get_mut(&id)?);
+            log.read_copies = Some(wanted);
+            log.readers = readers;
         }
         for number in self.evening {
             Arc::make_mut(catalog.changes.get_mut(&number)?).evens = true;

@@ -78,7 +78,7 @@ impl Kept {
                 LINGER
             }
             Task::Touch => Duration::ZERO,
-            Task::Open(_) | Task::Close | Task::Reconfigure(_) => TICK.0,
+            Task::Open(_) | Task::Close | Task::Reconfigure(_) | Task::SetMode(_) => TICK.0,
         };
         let last = self.last_task.as_ref();
         last.is_some_and(|(at, last)| last == task && now.since(*at) < pause)
@@ -214,6 +214,9 @@ impl Keeper {
             self.resign(id, state);
         } else {
             self.follow(id, log, state);
+        }
+        if log.lacks_mode(state.mode) {
+            self.give(id, Task::SetMode(log.policy.strategy));
         }
     }
 

@@ -337,15 +337,19 @@ impl Keeper {
             .filter(|it| self.catalog.is_managed && !self.heard.is_behind(*it))
     }
 
-    /// Returns the task that leaves only the hosts of a log as its members, with their priorities.
+    /// Returns a task towards a log whose members are its hosts, with their priorities, and its readers.
     fn only_hosts(&self, log: &Log, members: &Members<'_>) -> Option<Task> {
         let preferred = self.preferred(log);
-        members.edit(|member| {
+        let edit = members.edit(|member| {
+            if log.readers.contains(&member.id) {
+                return true;
+            }
             // Any priority makes the configuration differ from that of the founders.
             let least = u8::from(preferred.is_some() || log.is_in_memory());
             member.priority = least + u8::from(Some(member.id) == preferred);
             log.hosts.contains(&member.id)
-        })
+        });
+        edit.or_else(|| members.add(log.readers.iter().copied()))
     }
 
     /// Writes the members of a new log into it.

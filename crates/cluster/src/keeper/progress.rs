@@ -206,6 +206,7 @@ impl Keeper {
             version: state.version,
             slows_writes_for: state.slows_writes_for,
             undecided_since: state.undecided_since,
+            mode: state.mode,
         })
     }
 
@@ -259,7 +260,8 @@ impl Keeper {
         id == CopyId::CATALOG
             || self.catalog.log_of(id).is_some_and(|log| {
                 let is_due = log.change.is_some_and(|number| self.due.contains(&number));
-                is_due || log.hosts.contains(&self.id())
+                let reads = log.change.is_none() && log.readers.contains(&self.id());
+                is_due || reads || log.hosts.contains(&self.id())
             })
     }
 }

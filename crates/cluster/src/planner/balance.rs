@@ -128,6 +128,7 @@ fn may_swap(view: &View<'_>, one: &Movable<'_>, from: NodeId, to: NodeId) -> boo
     };
     let is_named = log.is_leader_named && log.leader == Some(from);
     !hosts.contains(&to)
+        && !log.readers.contains(&to)
         && !is_named
         && (stays_in_zone || keeps_zones())
         && view.can_take(to, log)

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `choice.rs` | which hosts get a copy, a new log or a lead |
 //! | `needs.rs` | the next move of one log, or the reason for which it has to wait |
+//! | `readers.rs` | the same for its read copies |
 //! | `balance.rs` | moves and leaders that even out the hosts |
 //! | `restores.rs` | when a restored log serves, or is given up |
 //! | `upgrade.rs` | when the catalog or a kind of machine gets its next version |
@@ -19,6 +20,7 @@ mod balance;
 mod choice;
 mod forecast;
 mod needs;
+mod readers;
 mod restores;
 #[cfg(test)]
 mod tests;
@@ -145,6 +147,7 @@ impl Planner {
         let mut plan = Plan::new(view, orders);
         self.found_logs(view, &mut plan);
         let is_repairing = self.repair(view, &mut plan);
+        readers::place(view, &mut plan);
         let is_joining = catalog.active().any(|id| view.is_joining(id));
         let calm = if is_joining { CALM_WHILE_JOINING } else { CALM };
         let is_calm = now.since(self.usable.1) >= calm && !is_repairing;

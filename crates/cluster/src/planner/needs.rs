@@ -27,6 +27,10 @@ pub enum Goal {
     Balance,
     /// It is switched to the version that is in force for its kind.
     Version,
+    /// It runs in the mode of its policy.
+    Policy,
+    /// It has the wanted read copies, and they are live.
+    ReadCopies,
 }
 
 impl fmt::Display for Goal {
@@ -40,6 +44,8 @@ impl fmt::Display for Goal {
             Self::Leader => "leader",
             Self::Balance => "balance",
             Self::Version => "version",
+            Self::Policy => "policy",
+            Self::ReadCopies => "read_copies",
         })
     }
 }
@@ -74,7 +80,7 @@ pub(crate) enum Need {
 
 impl Need {
     /// Returns this if it is a move, and otherwise the `next` one. The first reason to wait stays.
-    fn or(self, next: impl FnOnce() -> Self) -> Self {
+    pub(super) fn or(self, next: impl FnOnce() -> Self) -> Self {
         if matches!(self, Self::Move { .. }) {
             return self;
         }
@@ -86,12 +92,12 @@ impl Need {
 }
 
 /// One log in a view.
-struct Case<'a> {
-    view: &'a View<'a>,
-    copy: CopyId,
-    log: &'a Log,
-    loads: &'a Loads,
-    failures: &'a Failures,
+pub(super) struct Case<'a> {
+    pub(super) view: &'a View<'a>,
+    pub(super) copy: CopyId,
+    pub(super) log: &'a Log,
+    pub(super) loads: &'a Loads,
+    pub(super) failures: &'a Failures,
 }
 
 impl View<'_> {
@@ -112,13 +118,7 @@ impl View<'_> {
         };
         let need = urgent.or(|| case.named()).or(|| case.repair());
         let need = need.or(|| case.shrink()).or(|| case.wait_for_copies());
-        match (need.or(|| case.spread()), case.obstacle()) {
-            (Need::Move { mut unmet, .. }, Some(obstacle)) => {
-                unmet.why = format!("{}, but {obstacle}", unmet.why);
-                Need::Wait(unmet)
-            }
-            (need, _) => need,
-        }
+        case.unless_hindered(need.or(|| case.spread()))
     }
 
     /// Returns the next step for the voters of the catalog.
@@ -137,11 +137,11 @@ impl View<'_> {
 }
 
 impl Case<'_> {
-    fn is_live(&self, host: NodeId) -> bool {
+    pub(super) fn is_live(&self, host: NodeId) -> bool {
         self.standing(host) == Standing::Live
     }
 
-    fn standing(&self, host: NodeId) -> Standing {
+    pub(super) fn standing(&self, host: NodeId) -> Standing {
         self.view.standing(host, self.copy, self.log)
     }
 
@@ -179,6 +179,17 @@ impl Case<'_> {
         })
     }
 
+    /// Turns a move into a wait while the members of the log cannot change.
+    pub(super) fn unless_hindered(&self, need: Need) -> Need {
+        match (need, self.obstacle()) {
+            (Need::Move { mut unmet, .. }, Some(obstacle)) => {
+                unmet.why = format!("{}, but {obstacle}", unmet.why);
+                Need::Wait(unmet)
+            }
+            (need, _) => need,
+        }
+    }
+
     /// Returns the reason for which the members of the log cannot change.
     fn obstacle(&self) -> Option<&'static str> {
         let counts = |host: &&NodeId| self.view.heard.counts(**host, self.copy);
@@ -196,7 +207,7 @@ impl Case<'_> {
     }
 
     /// Returns the reason for which a host has to lose its copy.
-    fn must_leave(&self, host: NodeId) -> Option<UnmetGoal> {
+    pub(super) fn must_leave(&self, host: NodeId) -> Option<UnmetGoal> {
         let view = self.view;
         let state = view.catalog.hosts.get(&host).map(|it| it.state);
         if state.is_some_and(|it| it != HostState::Active) {

@@ -63,6 +63,8 @@ pub struct LogHealth {
     pub policy: Policy,
     /// Its copies, also those that come or leave in a move, in the order of their hosts.
     pub copies: Vec<CopyHealth>,
+    /// Hosts of its read copies, which are among the [`Self::copies`].
+    pub readers: Vec<NodeId>,
     /// Its hosts after the move that is under way. Empty without one.
     pub moving_to: Vec<NodeId>,
     /// Part of that move that is done, in percent.
@@ -113,7 +115,7 @@ impl Health {
                 .unwrap_or_default(),
             copies: catalog
                 .all_logs()
-                .filter(|it| it.1.hosts.contains(&id))
+                .filter(|(_, log)| log.hosts.contains(&id) || log.readers.contains(&id))
                 .count(),
         };
         let waiting = view.heard.reports().flat_map(|it| &it.waiting);
@@ -292,7 +294,8 @@ impl LogHealth {
         let live = log.hosts.iter().filter(|it| view.heard.is_live(**it, copy));
         let zones: BTreeSet<_> = live.map(|it| view.catalog.zone_of(*it)).collect();
         let voters = view.voters(copy, log);
-        let hosts = sorted(view.hosts_of(log).chain(voters.iter().flatten().copied()));
+        let others = voters.iter().flatten().chain(&log.readers);
+        let hosts = sorted(view.hosts_of(log).chain(others.copied()));
         let copies: Vec<_> = hosts
             .into_iter()
             .map(|host| view.copy_health(host, copy, log))
@@ -324,6 +327,7 @@ impl LogHealth {
             has_lost_quorum: outage.as_ref().is_some_and(|outage| outage.needs_rescue),
             unmet: Vec::from_iter(outage.map(|outage| Goal::Service.unmet(outage.why))),
             policy: log.policy,
+            readers: log.readers.clone(),
             copies,
             moving_to: change
                 .map(|change| change.hosts.clone())
@@ -331,23 +335,39 @@ impl LogHealth {
             percent: change.map_or(0, |change| percent(&change.state)),
             voters,
         };
+        this.add_unmet_goals(view, plan, copy, log);
+        this
+    }
+
+    /// Adds the goals that it misses beside its service.
+    fn add_unmet_goals(&mut self, view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) {
         if log.history.is_some() {
-            this.unmet.extend(placement(view, plan, copy, log));
+            self.unmet.extend(placement(view, plan, copy, log));
         }
         if let Some(unmet) = state_of_machine(view, copy, log) {
             // Each goal is one series of the metrics.
-            this.unmet.retain(|other| other.goal != unmet.goal);
-            this.unmet.push(unmet);
+            self.unmet.retain(|other| other.goal != unmet.goal);
+            self.unmet.push(unmet);
+        }
+        if let Need::Move { unmet, .. } | Need::Wait(unmet) =
+            view.need_of_readers(copy, log, plan.loads())
+        {
+            self.unmet.push(unmet);
+        }
+        if let Some((_, Some(lead))) = view.lead(copy, log)
+            && log.lacks_mode(lead.mode)
+        {
+            let why = format!("its leader has yet to change to `{}`", log.policy.strategy);
+            self.unmet.push(Goal::Policy.unmet(why));
         }
         let preferred = log
             .leader
-            .filter(|_| view.catalog.is_managed && this.unmet.is_empty());
-        if let Some(host) = preferred.filter(|it| Some(*it) != this.leader) {
+            .filter(|_| view.catalog.is_managed && self.unmet.is_empty());
+        if let Some(host) = preferred.filter(|it| Some(*it) != self.leader) {
             let why =
                 format!("host {host} should lead, and does so once it is as fit as the leader");
-            this.unmet.push(Goal::Leader.unmet(why));
+            self.unmet.push(Goal::Leader.unmet(why));
         }
-        this
     }
 }
 
@@ -368,6 +388,11 @@ fn state_of_machine(view: &View<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoa
 fn failed_catalog(view: &View<'_>, report: &Report) -> Option<String> {
     let host = report.id;
     match &report.copies.get(&CopyId::CATALOG)?.condition {
+        Condition::Failed { .. } if view.catalog.is_upgraded && !view.heard.is_current(host) => {
+            Some(format!(
+                "host {host} cannot read the catalog: update Quorate on it"
+            ))
+        }
         Condition::Failed { why, .. } if !report.is_full => Some(format!(
             "the catalog has failed on host {host}: {why}. If its directory is damaged or an \
              older copy, start it on an empty one"

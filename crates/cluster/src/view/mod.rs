@@ -76,6 +76,7 @@ impl<'a> View<'a> {
             holders.extend(
                 log.hosts
                     .iter()
+                    .chain(&log.readers)
                     .chain(&log.leaving)
                     .chain(catalog.next_hosts(log)),
             );
@@ -229,7 +230,7 @@ impl<'a> View<'a> {
         let mut loads: Loads = self.catalog.members().map(|(id, _)| (id, 0)).collect();
         for (id, log) in self.catalog.all_logs() {
             let size = self.size(CopyId::new(id, log.birth), log);
-            for host in self.catalog.next_hosts(log) {
+            for host in self.catalog.next_hosts(log).iter().chain(&log.readers) {
                 *loads.entry(*host).or_default() += size;
             }
         }

@@ -8,6 +8,7 @@ use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
 use quorate_host::HistoryId;
 
 use super::folders;
+use crate::log::retries::lock;
 use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
@@ -43,6 +44,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.fetch = self.snapshot_fetch();
         state.applied = status.applied;
         state.version = self.handle.version.load(Ordering::Relaxed);
+        state.mode = *lock(&run.mode);
         state.applying_for = run.applying.lasted();
         let troubles = self.handle.storage.borrow().troubles;
         state.snapshot_failure = troubles.snapshot;
@@ -83,6 +85,10 @@ impl<S: StateMachine> AnyNode for Node<S> {
                 Task::Promote => drop(self.promote(None, false).await),
                 Task::Touch => drop(touch(self).await),
                 Task::Switch(version) => switch(self, version).await,
+                Task::SetMode(mode) => {
+                    let run = self.handle.run();
+                    *lock(&run.mode) = self.set_replication_mode(None, mode).ok().map(|()| mode);
+                }
                 task => unreachable!("{task:?} is no order to a log"),
             }
             // The status follows the answer, at the end of that iteration of the event loop.

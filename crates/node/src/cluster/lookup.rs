@@ -18,7 +18,8 @@ impl Cluster {
     /// Creates a log, or finds the one with this name, and returns a client once it serves.
     ///
     /// All hosts may make the same call at once. A name is any text of 1 to 128 bytes without
-    /// control characters. A log that exists keeps its copies, whatever `spec` says about them.
+    /// control characters. A log that exists keeps its copies, whatever `spec` says about them. It
+    /// gets the read copies of `spec` only if nobody has chosen any for it before.
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if the log exists with another kind or policy, if it would exceed
@@ -47,16 +48,24 @@ impl Cluster {
                 .map_err(ClusterError::Refused)?;
             let until = self.deadline();
             let fits = |log: &Log| {
-                log.kind == kind && log.policy == spec.policy() && log.replaces.is_none()
+                let has_read_copies =
+                    log.read_copies.is_some() || spec.wanted_read_copies().is_none();
+                log.kind == kind
+                    && log.answers_to(spec.policy())
+                    && log.replaces.is_none()
+                    && has_read_copies
             };
             loop {
                 // A log that exists is also found while the catalog has no quorum.
                 let id = match self.look_up(name, until).await? {
                     Some((id, log)) if fits(&log) => id,
-                    _ => LogId::new(
-                        self.order(vec![Order::create(name, kind, spec.clone())])
-                            .await?,
-                    ),
+                    _ => {
+                        self.check_read_copies(&spec).await?;
+                        let create = Order::create(name, kind, spec.clone());
+                        let id = LogId::new(self.order(vec![create]).await?);
+                        self.add_read_copies(id, &spec).await?;
+                        id
+                    }
                 };
                 match self.once_it_serves(name, id, Some(self.deadline())).await {
                     Err(ClusterError::NotFound(_) | ClusterError::Log(ClientError::Gone))

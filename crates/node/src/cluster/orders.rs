@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::{Catalog, CopyId, HostRecord, HostState, Order, Outcome};
-use quorate_core::{NodeId, RequestError, decode_command};
+use quorate_cluster::{
+    Catalog, CopyId, HostRecord, HostState, LogId, LogSpec, Order, Outcome, ReadCopies,
+};
+use quorate_core::{NodeId, Policy, RequestError, decode_command};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::config::check_address;
@@ -120,6 +122,75 @@ impl Cluster {
     pub async fn set_copies(&self, name: &str, copies: usize) -> Result<(), ClusterError> {
         let order = Order::Copies(self.find(name).await?.0, copies as u64);
         self.order(vec![order]).await.map(drop)
+    }
+
+    /// Changes the replication mode or the read level of a running log, without a pause.
+    ///
+    /// [`Client::query`](crate::Client::query) uses the new level on all hosts that follow the catalog.
+    /// A client in another process learns it in the background, at most 2 s after its next call.
+    /// [`Self::create`] still finds the log by its first policy.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if another part of the policy differs, or while a host may run
+    /// Quorate 0.1.2. Otherwise as [`Self::drop`].
+    pub async fn set_policy(&self, name: &str, policy: Policy) -> Result<(), ClusterError> {
+        // No host could decode an order with parts that contradict each other.
+        let policy = policy
+            .checked()
+            .map_err(|why| ClusterError::Refused(why.to_string()))?;
+        self.until_upgraded().await?;
+        self.order(vec![Order::SetPolicy(self.find(name).await?.0, policy)])
+            .await?;
+        // A host that is behind follows when it has caught up.
+        let _ = timeout_at(Instant::now() + SHOWN_WITHIN, self.until_drops_are_known()).await;
+        Ok(())
+    }
+
+    /// Sets the copies without a vote that a log should have, in place of the present ones.
+    ///
+    /// # Errors
+    /// [`ClusterError::Refused`] if its policy can lose writes, or while a host may run Quorate
+    /// 0.1.2. Otherwise as [`Self::drop`].
+    pub async fn set_read_copies(
+        &self,
+        name: &str,
+        wanted: ReadCopies,
+    ) -> Result<(), ClusterError> {
+        self.until_upgraded().await?;
+        let (log, _) = self.find(name).await?;
+        self.order(vec![Order::ReadCopies {
+            log,
+            wanted,
+            is_first: false,
+        }])
+        .await
+        .map(drop)
+    }
+
+    /// Refuses the read copies of a `spec` before its log is made.
+    pub(super) async fn check_read_copies(&self, spec: &LogSpec) -> Result<(), ClusterError> {
+        let Some(wanted) = spec.wanted_read_copies() else {
+            return Ok(());
+        };
+        wanted.check(spec.policy()).map_err(ClusterError::Refused)?;
+        self.until_upgraded().await
+    }
+
+    /// Asks for the read copies of a `spec`, unless somebody has chosen those of the log before.
+    pub(super) async fn add_read_copies(
+        &self,
+        log: LogId,
+        spec: &LogSpec,
+    ) -> Result<(), ClusterError> {
+        if let Some(wanted) = spec.wanted_read_copies().cloned() {
+            self.order(vec![Order::ReadCopies {
+                log,
+                wanted,
+                is_first: true,
+            }])
+            .await?;
+        }
+        Ok(())
     }
 
     /// Moves a log to these hosts, of which the first is to lead. It stays on each, unless that is

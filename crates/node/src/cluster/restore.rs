@@ -168,6 +168,7 @@ impl Cluster {
 
     /// Makes the files of a founder in `dir`, creates the log, and gives this host those files.
     async fn import(&self, restore: Restore, dir: &Path) -> Result<LogId, ClusterError> {
+        self.check_read_copies(&restore.spec).await?;
         let name = restore.first_name();
         let kinds = Arc::clone(&self.0.front.kinds);
         let kind = kinds.names_of(restore.machine)?[0].to_owned();
@@ -199,18 +200,19 @@ impl Cluster {
         let create = match former {
             Some(former) => Order::CreateReplacement {
                 former,
-                spec,
+                spec: spec.clone(),
                 restorer: own,
             },
             None => Order::Create {
                 name: name.clone(),
                 kind,
-                spec,
+                spec: spec.clone(),
                 restorer: Some(own),
             },
         };
         let imported = async {
             let id = CopyId::new(LogId::new(self.order(vec![create]).await?), 0);
+            self.add_read_copies(id.log, &spec).await?;
             self.0.host.import(&Typed::name(id), dir).await?;
             Ok::<_, ClusterError>(id)
         };

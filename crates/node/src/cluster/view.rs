@@ -120,7 +120,7 @@ impl View {
             let copy = health.and_then(|health| health.copy_on(*host));
             copy.is_some_and(|copy| copy.standing == Standing::Live)
         };
-        let mut hosts = log.hosts.clone();
+        let mut hosts = [&log.hosts[..], &log.readers].concat();
         hosts.retain(|host| self.hosts.contains_key(host));
         hosts.sort_by_key(|host| (!is_live(host), Some(*host) != leader));
         let live_copies = hosts.partition_point(is_live);
@@ -314,6 +314,12 @@ impl Service for Front {
             .borrow()
             .copy(target)
             .map_or(Presence::Absent, |copy| copy.presence)
+    }
+
+    fn read_level(&self, target: Target) -> Option<ReadLevel> {
+        let view = self.view.borrow();
+        let log = view.catalog.logs.get(&LogId::new(target.log))?;
+        (!view.is_outdated).then_some(log.policy.read_level)
     }
 
     fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {

@@ -77,6 +77,8 @@ pub(crate) struct Run {
     pub(crate) applying: Applying,
     /// Set once this run has ended, and the host prepares the next one.
     pub(crate) is_restarting: AtomicBool,
+    /// Mode that the keeper has set. The next run begins with that of the config again.
+    pub(crate) mode: Mutex<Option<quorate_core::ReplicationMode>>,
 }
 
 impl Run {

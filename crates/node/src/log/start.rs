@@ -192,6 +192,7 @@ impl Connected {
             file_check: LastCheck::default(),
             applying: Applying::default(),
             is_restarting: false.into(),
+            mode: None.into(),
         }
     }
 }

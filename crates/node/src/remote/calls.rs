@@ -46,6 +46,11 @@ pub(crate) trait Service: Send + Sync {
         Presence::Absent
     }
 
+    /// Returns the read level of such a log, unless other hosts may know a later one.
+    fn read_level(&self, _: Target) -> Option<ReadLevel> {
+        None
+    }
+
     fn answer(&self, request: Request) -> BoxFuture<'_, Answer>;
 }
 

@@ -140,7 +140,7 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        self.read(self.members.read_level, query).await
+        self.read(self.members.read_level(), query).await
     }
 
     /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a

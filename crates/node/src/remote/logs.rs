@@ -49,9 +49,6 @@ impl Logs {
             OnceLock::from(target.history).into(),
         );
         members.shared_by = Some(Arc::downgrade(self));
-        if let Some(log) = found.log_details() {
-            members.read_level = log.read_level;
-        }
         let mut shared = lock(&self.shared);
         if shared.len() == shared.capacity() {
             // Their sessions have expired, and their logs may be gone.

@@ -30,8 +30,6 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, ClientError>>;
 pub(crate) struct Members {
     pub(super) retrying: Retrying<Member>,
     history: Arc<OnceLock<HistoryId>>,
-    /// Level of the reads that name none.
-    pub(super) read_level: ReadLevel,
     pub(super) waits: Waits,
     /// Table from which all who ask a cluster for this log get it.
     pub(super) shared_by: Option<Weak<Logs>>,
@@ -46,7 +44,6 @@ impl Members {
         Self {
             retrying: Retrying::new(members, timeouts),
             history,
-            read_level: ReadLevel::Linearizable,
             waits: Waits::default(),
             shared_by: None,
         }
@@ -66,6 +63,12 @@ impl Members {
             config.timeouts,
             history,
         )
+    }
+
+    /// Returns the level of the reads that name none.
+    pub(super) fn read_level(&self) -> ReadLevel {
+        self.route()
+            .map_or(ReadLevel::Linearizable, Route::read_level)
     }
 
     /// Returns the way to the log, if that is in a cluster.

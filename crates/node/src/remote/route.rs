@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{ErrorKind, RequestError};
+use quorate_cluster::Catalog;
+use quorate_core::{ErrorKind, ReadLevel, RequestError};
 use tokio::time::{Instant, sleep};
 
 use super::calls::Presence;
@@ -17,8 +18,8 @@ use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
 use crate::log::retries::{Access, NO_ANSWER, lock};
 
-/// Largest number of hosts that a client asks: those of a log, and the one in its process.
-pub(super) const STOPS_MAX: usize = 17;
+/// Largest number of hosts that a client asks: a log's voters and readers, and the one in its process.
+pub(super) const STOPS_MAX: usize = 2 * Catalog::COPIES_MAX + 1;
 /// Shortest time between two questions for the hosts of one log.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which calls begin elsewhere after a host has failed one.
@@ -37,6 +38,8 @@ pub(super) struct Route {
 struct Stops {
     /// Serial number of the catalog that has named them.
     serial: u64,
+    /// Read level of the log in that catalog.
+    read_level: ReadLevel,
     /// Time from which on the next call begins a lookup.
     stale_at: Instant,
     /// The host in this process, which may get a copy at any time, then the leader, then the others.
@@ -83,6 +86,7 @@ impl Route {
             target,
             stops: Mutex::new(Stops {
                 serial: 0,
+                read_level: ReadLevel::Linearizable,
                 stale_at: Instant::now() + LOOKUP_PAUSE,
                 list: Vec::new(),
             }),
@@ -128,7 +132,19 @@ impl Route {
         if found.serial >= stops.serial {
             stops.list = list.take(STOPS_MAX).collect();
             stops.serial = found.serial;
+            if let Some(log) = found.log_details() {
+                stops.read_level = log.read_level;
+            }
         }
+    }
+
+    /// Returns the read level of the log's policy.
+    pub(super) fn read_level(&self) -> ReadLevel {
+        let local = self
+            .all
+            .local()
+            .and_then(|host| host.local.as_ref()?.read_level(self.target));
+        local.unwrap_or_else(|| lock(&self.stops).read_level)
     }
 
     fn presence(&self, stop: &Stop) -> Presence {

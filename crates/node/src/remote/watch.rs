@@ -101,7 +101,7 @@ async fn next_answer(
         Ok((answer, Instant::now() + QUERY_GAP.max(began.elapsed())))
     };
     let Some((mut last, mut not_before)) = last else {
-        return read(members.read_level.into()).await;
+        return read(members.read_level().into()).await;
     };
     loop {
         sleep_until(not_before).await;

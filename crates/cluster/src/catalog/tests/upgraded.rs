@@ -209,7 +209,7 @@ fn version_2_has_these_bytes() {
     });
     let golden = [
         &older[..older.len() - 1],
-        b"\x02\x01\x02\x01\x02\x01\x01\x01\x01\x01k\x03\x02",
+        b"\x02\x01\x02\x01\x02\x01\x01\x01\x01\x01k\x03\x02\0\0",
     ]
     .concat();
     assert_eq!(encode_command(&catalog), golden);
@@ -249,4 +249,74 @@ fn a_wanted_version_can_be_taken_back_until_it_is_in_force() {
     catalog.accept([want(2), switch(2), want(1)]);
     assert!(catalog.order(switch(1)).is_err());
     assert_eq!(catalog.version_of("k"), 2);
+}
+
+fn want(wanted: ReadCopies) -> Order {
+    Order::ReadCopies {
+        log: LOG,
+        wanted,
+        is_first: false,
+    }
+}
+
+fn readers(after: u32, hosts: &[u64]) -> Order {
+    Order::Readers {
+        log: LOG,
+        after,
+        hosts: hosts.iter().copied().map(host).collect(),
+    }
+}
+
+/// All later versions must read these.
+#[test]
+fn policies_and_read_copies_have_these_bytes() {
+    let mut catalog = with_default_log(3, true);
+    catalog.accept([add(4)]);
+    let orders = [
+        Order::SetPolicy(LOG, "raft/pull".parse().expect("a policy")),
+        want(ReadCopies::default().anywhere(1).in_zone("z", 1)),
+        readers(0, &[4]),
+    ];
+    let golden = "\x1c\x01\x23raft/pull/quorum/linearizable/fsync\x1d\x01\x02\0\x01\x01z\0\x1e\x01\0\x01\x04";
+    assert_eq!(encode_command(&orders), golden);
+    catalog.accept(orders);
+    let bytes = encode_command(&catalog);
+    let end = b"\x01\x01\x23raft/push/quorum/linearizable/fsync\x01\x01\x02\0\x01\x01z\x01\x04";
+    assert!(bytes.ends_with(end), "{bytes:?}");
+    assert_eq!(decode_command(&bytes), Some(catalog));
+}
+
+#[test]
+fn read_copies_go_only_to_free_hosts_and_leave_like_voters() {
+    let mut catalog = with_default_log(3, true);
+    catalog.accept([
+        add(4),
+        add(5),
+        drain(5),
+        want(ReadCopies::default().anywhere(1)),
+    ]);
+    let too_many = want(ReadCopies::default().anywhere(usize::MAX));
+    for refused in [
+        too_many,
+        readers(0, &[1]),
+        readers(0, &[5]),
+        readers(1, &[4]),
+    ] {
+        assert!(catalog.order(refused).is_err());
+    }
+    catalog.accept([readers(0, &[4]), readers(1, &[])]);
+    assert_eq!(catalog.logs[&LOG].leaving, [host(4)]);
+    assert!(catalog.order(readers(2, &[4])).is_err());
+}
+
+#[test]
+fn a_policy_that_loses_writes_has_no_read_copies() {
+    let allows = |policy: &str| {
+        ReadCopies::default()
+            .anywhere(1)
+            .check(policy.parse().expect("a policy"))
+            .is_ok()
+    };
+    assert!(allows("paxos") && allows("primary-backup/push/all"));
+    assert!(!allows("primary-backup/push/one/local") && !allows("raft/push/quorum/local/memory"));
 }

@@ -211,8 +211,10 @@ function copyChip(log, copy) {
   const leads = copy.host === log.leader;
   const chip = element("span", `copy ${tone}`, `${leads ? "★" : ""}${sign}${copy.host}`);
   chip.classList.toggle("leader", leads);
-  chip.classList.toggle("passing", !log.hosts.includes(copy.host));
-  const facts = [leads && "leader", copy.standing.replace("_", " "), copy.why];
+  const reads = log.readers.includes(copy.host);
+  chip.classList.toggle("reader", reads);
+  chip.classList.toggle("passing", !reads && !log.hosts.includes(copy.host));
+  const facts = [leads && "leader", reads && "read copy", copy.standing.replace("_", " "), copy.why];
   chip.title = `Host ${copy.host}: ${facts.filter(Boolean).join(", ")}`;
   return chip;
 }

@@ -9,6 +9,7 @@ mod http;
 mod machines;
 mod moves;
 mod names;
+mod policies;
 mod stops;
 
 use std::collections::BTreeMap;

@@ -291,7 +291,7 @@ impl World<'_> {
             )?;
         }
         for (id, log) in truth.all_logs() {
-            let all = log.hosts.iter().chain(&log.leaving);
+            let all = log.hosts.iter().chain(&log.leaving).chain(&log.readers);
             let mut new = truth
                 .next_hosts(log)
                 .iter()
@@ -387,6 +387,18 @@ impl World<'_> {
     /// Checks a change of a log that has begun or ended.
     fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
         let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
+        if before.readers.iter().any(|host| log.leaving.contains(host)) {
+            self.trace.mark("a read copy left its log");
+        }
+        let is_given = log
+            .readers
+            .iter()
+            .any(|host| !before.readers.contains(host));
+        ensure(
+            !is_given || log.hosts.len() > 1,
+            "a sole voter gets no read copy (G4)",
+            what,
+        )?;
         let ended = truth
             .changes
             .get(&log.placed)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{CopyId, CopyState, LogState, Opening, Task};
-use quorate_core::{Durability, Participation, Position, SessionCall, SessionId};
+use quorate_core::{Durability, Participation, Position, ReplicationMode, SessionCall, SessionId};
 use quorate_host::engine::{Request, WriteKind};
 use quorate_host::{HistoryId, LogDirectory, Settings, Store};
 
@@ -15,6 +15,7 @@ use crate::checker::Verdict;
 use crate::disk::SimDisk;
 use crate::world::checks::Facts;
 use crate::world::directory::Task as Work;
+use crate::world::engine::Input;
 use crate::world::journal::Process;
 use crate::world::{At, Step, World};
 use crate::{Cluster, Moment};
@@ -26,6 +27,8 @@ pub(in crate::world) struct Copy {
     opening: Option<Opening>,
     /// `true` while the keeper waits for its opening or removal.
     is_awaited: bool,
+    /// Mode that the keeper has set in this run.
+    pub(super) mode: Option<ReplicationMode>,
     /// Time since which it runs and counts, and the last time at which it did.
     pub(super) live_since: Option<Moment>,
     pub(super) live_at: Option<Moment>,
@@ -75,6 +78,7 @@ impl World<'_> {
         (running.engine).describe(&mut state, driver.keeper.watches(copy).then_some(local));
         state.applying_for = slot.copy.machine.hangs_for(now).unwrap_or_default();
         state.version = version;
+        state.mode = slot.copy.mode;
         let has_data = !is_in_memory || state.status.configured > Position::ZERO;
         let is_live = state.history.is_some() && has_data && !state.is_returning;
         let is_new = is_live && slot.copy.live_since.is_none();
@@ -135,10 +139,18 @@ impl World<'_> {
                 };
                 return self.ask(at, awaited, promote);
             }
+            Task::SetMode(mode) => return self.set_mode(at, copy, mode),
             Task::Touch | Task::Switch(_) => return self.touch(at, awaited),
             task => unreachable!("no keeper asks for {task:?}"),
         }
         Ok(())
+    }
+
+    fn set_mode(&mut self, at: At, copy: CopyId, mode: ReplicationMode) -> Verdict {
+        self.trace.mark("a running log changed its mode");
+        self[at].copy.mode = Some(mode);
+        self.driver(at.host).keeper.on_done(copy);
+        self.give(at, Input::Request(Request::SetReplicationMode(None, mode)))
     }
 
     /// Commits an entry without effect.
@@ -161,6 +173,7 @@ impl World<'_> {
         directory: &LogDirectory<SimDisk>,
     ) -> Step {
         let opening = self[at].copy.opening.clone().expect("it has the task");
+        self[at].copy.mode = None;
         let (name, mut members) = (self.logs[at.log].name.clone(), opening.voters);
         members.sort_unstable();
         let cluster = Cluster {

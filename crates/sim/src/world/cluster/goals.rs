@@ -4,6 +4,7 @@ use quorate_cluster::{CopyId, HostState, Log, LogId};
 use quorate_core::{Configuration, NodeId, RoleKind};
 
 use super::probe::{view_says, views_of};
+use super::readers;
 use super::restores::Restores;
 use crate::world::{At, World, id, index};
 
@@ -25,6 +26,10 @@ const FEW_HOSTS: &[&str] = &[
 ];
 /// Words of the view for the brake.
 const BRAKE: &str = "none is replaced";
+
+fn has_copy(log: &Log, host: NodeId) -> bool {
+    log.hosts.contains(&host) || log.readers.contains(&host)
+}
 
 impl World<'_> {
     pub(super) fn runs(&self, host: NodeId) -> bool {
@@ -116,7 +121,7 @@ impl World<'_> {
                 continue;
             };
             let mut reasons = Vec::from_iter(self.is_stuck().then_some(BRAKE));
-            if self.usable().len() < log.copies.into() || log.wanted_hosts.iter().any(is_off) {
+            if self.lacks_hosts(log) || log.wanted_hosts.iter().any(is_off) {
                 reasons.extend(FEW_HOSTS);
             }
             if self
@@ -153,11 +158,17 @@ impl World<'_> {
                 || view_says(self, copy, &["may still take writes"]))
     }
 
+    fn lacks_hosts(&self, log: &Log) -> bool {
+        let usable = self.usable();
+        usable.len() < log.copies.into()
+            || !readers::suffice(&self.cluster().truth, log, usable.clone(), &usable)
+    }
+
     /// Returns `true` if only an operator can bring a log to its goals.
     fn needs_operator(&self, id: LogId, log: &Log) -> bool {
         let is_dead = |host: &NodeId| self.cluster().places[index(*host)].is_off;
 
-        self.usable().len() < log.copies.into()
+        self.lacks_hosts(log)
             || log.wanted_hosts.iter().any(is_dead)
             || self
                 .index_of(id, log)
@@ -183,7 +194,11 @@ impl World<'_> {
         let holders = dead.filter(|(host, _)| {
             let mut logs = self.cluster().truth.all_logs();
             voters.contains(host)
-                || logs.any(|(_, log)| log.hosts.contains(host) || log.leaving.contains(host))
+                || logs.any(|(_, log)| {
+                    [&log.hosts, &log.leaving, &log.readers]
+                        .iter()
+                        .any(|hosts| hosts.contains(host))
+                })
         });
         self.is_stranded(0) || holders.count() > 1
     }
@@ -252,7 +267,9 @@ impl World<'_> {
                     .live_since
                     .is_some()
         };
-        match voters.iter().find(|it| !is_live(it)) {
+        // Each host is a member of the catalog, also a drained one.
+        let needed = if log == 0 { voters } else { members };
+        match needed.iter().find(|it| !is_live(it)) {
             Some(host) => Err(format!("has no live copy on an active host {host}")),
             None => Ok(self.id_of(leader)),
         }
@@ -282,8 +299,15 @@ impl World<'_> {
         if !is_placed || log.hosts.len() != log.copies.into() {
             return Err("is not on its hosts".to_owned());
         }
-        let leader = self.check_members(index, &log.hosts, &log.hosts)?;
+        let mut members = [&log.hosts[..], &log.readers].concat();
+        members.sort_unstable();
+        let leader = self.check_members(index, &log.hosts, &members)?;
         let truth = &self.cluster().truth;
+        readers::check_goal(truth, log, &self.usable())?;
+        let mode = self.leader_of(index).and_then(|at| self[at].copy.mode);
+        if log.first_policy.is_some() && mode != Some(log.policy.strategy) {
+            return Err(format!("has the mode {mode:?}"));
+        }
         if self.cluster().versions.of_log(index) < truth.version_of(&log.kind) {
             return Err("is not switched".to_owned());
         }
@@ -322,7 +346,7 @@ impl World<'_> {
         for (id, host) in truth.members() {
             let driver = self.hosts[self.places[index(id)]].driver.as_ref();
             let mut copies = driver.iter().flat_map(|it| it.local.copies.keys());
-            let is_named = |it: CopyId| truth.log_of(it).is_some_and(|it| it.hosts.contains(&id));
+            let is_named = |it: CopyId| truth.log_of(it).is_some_and(|log| has_copy(log, id));
             if let Some(copy) = copies.find(|it| **it != CopyId::CATALOG && !is_named(**it)) {
                 return Err(format!("host {id} keeps a copy of log {copy}"));
             } else if host.state == HostState::Leaving {
@@ -345,7 +369,7 @@ impl World<'_> {
     /// Returns the number of copies on a host.
     pub(super) fn load_of(&self, host: NodeId) -> usize {
         let logs = self.cluster().truth.all_logs();
-        logs.filter(|(_, log)| log.hosts.contains(&host)).count()
+        logs.filter(|(_, log)| has_copy(log, host)).count()
     }
 
     /// Checks that no log could close a gap between two hosts. All logs count as equally large.
@@ -371,7 +395,7 @@ impl World<'_> {
                 .iter()
                 .filter(|it| hosts.contains(&it.0) && !is_named(it.0))
             {
-                let mut free = loads.iter().filter(|it| !hosts.contains(&it.0));
+                let mut free = loads.iter().filter(|it| !has_copy(log, it.0));
                 let fits = |it: &&(NodeId, usize)| {
                     it.1 + (full / 10).max(1) < full && keeps_zones(from, it.0)
                 };

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
 //! | `operator.rs` | orders, and faults that only a cluster has |
+//! | `readers.rs` | read copies, and changes of the mode |
 //! | `reuse.rs` | removed hosts that start again under their ids |
 //! | `restores.rs` | restores, with their faults and invariants |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
@@ -19,6 +20,7 @@ mod goals;
 mod machines;
 mod operator;
 mod probe;
+mod readers;
 mod restores;
 mod reuse;
 mod scenes;

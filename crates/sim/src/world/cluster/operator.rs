@@ -162,7 +162,11 @@ impl World<'_> {
             } else {
                 self.draw_order(rng)
             };
-            self.propose(host, Awaited::Nothing, order.into_iter().collect())?;
+            let mut orders = Vec::from_iter(order);
+            if self.plan.seed % 4 == 3 && self.places.len() <= HOSTS_MAX {
+                orders.extend(super::readers::draw_order(rng, &self.cluster().truth));
+            }
+            self.propose(host, Awaited::Nothing, orders)?;
         }
         Ok(())
     }
