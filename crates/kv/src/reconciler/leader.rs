@@ -182,7 +182,14 @@ impl<H: Logs> Work<'_, H> {
                 change.goal.hosts.iter().copied().filter(is_new).collect(),
             );
         }
-        for (member, room) in host.memory_room(id).await {
+        let rooms = host.memory_room(id).await;
+        // A small shard can arrive before the first look, and must not count twice.
+        for peer in host.peers(id).await {
+            if peer.matched > Position(0) && rooms.get(&peer.id).is_some_and(|room| *room > 0) {
+                self.unchecked.1.retain(|it| *it != peer.id);
+            }
+        }
+        for (member, room) in rooms {
             if self.unchecked.1.contains(&member) {
                 let bytes = host.read(id, ReadLevel::Local, |store, _| store.memory_bytes());
                 if let Err(why) = check_room(member, room, bytes.await.ok()?) {

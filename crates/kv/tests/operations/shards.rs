@@ -9,6 +9,7 @@ use quorate_kv::store::slot_of;
 use redis::{Connection, FromRedisValue};
 
 use crate::cluster::Cluster;
+use crate::data_sets::fill;
 use crate::ports::reserved_address;
 use crate::process::{Member, set, start_three, succeed, until};
 
@@ -121,6 +122,22 @@ fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
     assert_eq!(member.ask("SELECT 1\nGET k\n"), "+OK\r\n$3\r\none\r\n");
     until(|| std::net::TcpStream::connect(&ports[1]).is_ok());
     assert_eq!(ask::<String>(&mut connect(&ports[1]), "GET k"), "one");
+}
+
+/// A new copy loads the newest snapshot, and may have no memory for the keys of other shards.
+#[test]
+fn a_small_split_is_followed_by_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &[]);
+    member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    fill(&member, 1);
+    let has_none = || {
+        let status: Row = ask(&mut connect(&member.client), "QUORATE SHARD 1 STATUS");
+        status["snapshot"] == "0"
+    };
+    assert!(has_none());
+    change(&member, "SHARD 1 SPLIT 14000");
+    until(|| !has_none());
 }
 
 #[test]

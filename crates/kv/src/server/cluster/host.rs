@@ -453,10 +453,10 @@ async fn keep_sample(node: &Node<KvStore>, sample: &Mutex<Sample>) -> Infallible
         let applied = Some(node.status().borrow().applied);
         let look =
             |store: &KvStore, at| (at, *store.ownership(), store.snapshot_bytes().unwrap_or(0));
+        // A store that has freed its keys for a snapshot shows an earlier index.
         if applied != seen
             && let Ok((at, own, bytes)) = node.inspect(look).await
-// A store that has freed its keys for a snapshot shows an earlier index.
-&& Some(at) >= applied
+            && Some(at) >= applied
         {
             let slots = u64::from(own.owned.len()).max(1);
             if own.purge_from.is_none() {

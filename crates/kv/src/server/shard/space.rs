@@ -43,9 +43,15 @@ pub(crate) async fn free_space_of_moved_slots(
     mut generation: u64,
     mut news: watch::Receiver<()>,
 ) -> Infallible {
+    // Number of the slots whose keys the newest snapshot may have.
+    let mut stored_slots = 0;
     loop {
         let applied = node.status().borrow().applied;
-        match node.inspect(|store, _| *store.ownership()).await {
+        let seen = node.inspect(|store, _| *store.ownership()).await;
+        if let Ok(own) = &seen {
+            stored_slots = own.owned.len().max(stored_slots);
+        }
+        match seen {
             Ok(own) if own.generation <= generation => {
                 // The news are those of all shards, and a quiet log is not woken. Its status follows them a moment later.
                 let _ = news.changed().await;
@@ -58,6 +64,11 @@ pub(crate) async fn free_space_of_moved_slots(
             Ok(own) if own.purge_from.is_none() => {
                 generation = own.generation;
                 let mut missing = if has_shrunk(node).await { 2 } else { 0 };
+                if missing == 0 && own.owned.len() < stored_slots {
+                    // Otherwise, a new copy would need the memory for the keys of those slots, too.
+                    take_snapshot(node).await;
+                }
+                stored_slots = own.owned.len();
                 while missing > 0 {
                     sleep(CHECK_EVERY).await;
                     missing -= u8::from(take_snapshot(node).await);
