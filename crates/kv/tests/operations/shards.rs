@@ -129,7 +129,7 @@ fn data_sets_have_their_own_keys_events_and_ports_also_after_a_restart() {
 fn a_small_split_is_followed_by_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let member = alone(dir.path(), &[]);
-    member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    member.until("QUORATE DATABASE 1 CREATE raft CLUSTER\n", "+OK\r\n");
     fill(&member, 1);
     let has_none = || {
         let status: Row = ask(&mut connect(&member.client), "QUORATE SHARD 1 STATUS");
