@@ -328,7 +328,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     pub(super) fn describe_disks(&self, now: Instant, info: &mut SenderInfo) {
         info.disk_full = self.disks.is_full;
-        info.memory_room = self.disks.memory_room.filter(|_| !self.is_catching_up());
+        // A member that catches up stops no writes, but its room shows whether the state will fit.
+        let is_told = |room: &u64| *room > 0 || !self.is_catching_up();
+        info.memory_room = self.disks.memory_room.filter(is_told);
         if self.leads() {
             let space = self.disk_space(now);
             info.quorum_full = space.is_quorum_full;

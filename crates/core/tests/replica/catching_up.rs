@@ -167,6 +167,9 @@ fn a_member_that_catches_up_does_not_report_full_memory() {
     assert_eq!(told(&bench).memory_room, Some(0));
     offer(&mut bench, None);
     assert_eq!(told(&bench).memory_room, None);
+    bench.replica.set_memory_room(Some(7));
+    assert_eq!(told(&bench).memory_room, Some(7));
+    bench.replica.set_memory_room(Some(0));
     install(&mut bench);
     assert_eq!(told(&bench).memory_room, None);
 }
