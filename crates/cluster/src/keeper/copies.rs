@@ -186,6 +186,7 @@ impl Keeper {
         kept.is_of_history = state.history.is_some_and(|it| log.has_history(it));
         kept.serves = kept.is_of_history && !log.is_restoring && self.is_informed;
         kept.serves &= !self.refusals.is_superseded;
+        kept.serves &= kept.is_trusted;
         // A copy in memory may not know that it has lost everything, but its members are gone, too.
         let known = if is_unrecorded {
             state.status.last
@@ -337,8 +338,11 @@ impl Keeper {
                 }
             }
         }
+        // A sole voter that is being restarted may come back with the same files.
+        let is_judged = is_alone || !state.is_sole_voter(self.id());
         let kept = self.copies.entry(id).or_default();
-        (kept.is_trusted, kept.held) = (true, None);
+        kept.is_trusted |= is_judged;
+        kept.held = None;
         true
     }
 

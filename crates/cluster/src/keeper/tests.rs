@@ -193,6 +193,17 @@ fn a_sole_voter_serves_only_once_the_catalog_and_its_heirs_show_no_successor() {
 }
 
 #[test]
+fn an_older_sole_voter_is_set_aside_although_it_was_first_seen_in_a_restart() {
+    let mut restarting = running(HISTORY, &[1], 0);
+    restarting.log.as_mut().expect("it runs").is_returning = true;
+    let mut bench = Bench::new(Some(restarting), |log| log.settled = Position(5));
+    bench.run(1);
+    assert!(!bench.keeper.serves(COPY));
+    bench.local.copies.insert(COPY, running(HISTORY, &[1], 0));
+    assert_eq!(bench.run(1), [Task::SetAside]);
+}
+
+#[test]
 fn a_log_that_is_being_replaced_is_not_served_by_a_host_that_is_cut_off() {
     for is_replaced in [false, true] {
         let mut bench = Bench::new(Some(running(HISTORY, &[1], 0)), |_| {});
