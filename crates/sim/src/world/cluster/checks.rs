@@ -384,6 +384,17 @@ impl World<'_> {
         })
     }
 
+    pub(super) fn note_planned_moves(&mut self, orders: &[Order]) {
+        let now = self.now;
+        for facts in &mut self.cluster_mut().logs {
+            let moves =
+                |it: &Order| matches!(it, Order::Change { log, .. } if *log == facts.copy.log);
+            if orders.iter().any(moves) {
+                facts.planned = Some(now);
+            }
+        }
+    }
+
     /// Checks a change of a log that has begun or ended.
     fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
         let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
@@ -419,10 +430,12 @@ impl World<'_> {
             return Ok(());
         };
         let cluster = self.cluster();
-        let mut new = change.hosts.iter().filter(|it| !log.hosts.contains(it));
-        let holds = new.all(|it| self.is_recent(cluster.places[index(*it)].ran));
-        ensure(holds, "only live hosts get copies (G5)", what)?;
         let facts = &cluster.logs[cluster.indexes[&CopyId::new(id, log.birth)]];
+        // A catalog without a quorum can take any time to commit what was planned.
+        let was_recent = |at: Moment| at.after(STALE) >= facts.planned.unwrap_or(self.now);
+        let mut new = change.hosts.iter().filter(|it| !log.hosts.contains(it));
+        let holds = new.all(|it| was_recent(cluster.places[index(*it)].ran));
+        ensure(holds, "only live hosts get copies (G5)", what)?;
         let mut old = log.hosts.iter().filter(|it| !change.hosts.contains(it));
         let is_early = |host: &NodeId| {
             let heard = cluster.places[index(*host)].was_audible;
@@ -435,7 +448,7 @@ impl World<'_> {
         ensure(holds, "a host is not replaced before its time (G8)", what)?;
         let grows = change.why == "it has 1 of 3 copies" && !log.is_restoring;
         ensure(!grows || change.hosts.len() == 3, GROWTH, what)?;
-        let holds = self.is_recent(facts.had_quorum);
+        let holds = was_recent(facts.had_quorum);
         ensure(holds, "a log without a quorum is not touched (G3)", what)?;
         if before.evened_at.is_some() && (change.evens || log.evened_at != before.evened_at) {
             // The end of its rest has caused this move, and not the scene.

@@ -289,6 +289,7 @@ impl World<'_> {
         if matches!(awaited, Awaited::Nothing) {
             self.cluster_mut().restores.note_orders(&orders);
         }
+        self.note_planned_moves(&orders);
         // The checkers need commands that differ. This order is refused.
         orders.push(Order::Drop(LogId::new(u32::MAX - self.cluster().requests)));
         let command = encode_command(&orders);

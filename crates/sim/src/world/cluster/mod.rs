@@ -116,6 +116,8 @@ struct LogFacts {
     born: Option<Moment>,
     /// Last time at which it may have had a quorum.
     had_quorum: Moment,
+    /// Last time at which a move of it was proposed.
+    planned: Option<Moment>,
     /// Leaders that have given way for their slowness, although no fault was at work.
     slow_leaders: Vec<NodeId>,
 }
