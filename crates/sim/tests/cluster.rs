@@ -27,3 +27,11 @@ fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
     assert_eq!(report.violation, None);
     assert!(report.marks.contains("a stop was refused"));
 }
+
+#[test]
+fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
+    let plan = CLUSTER.draw(7_305_050, &quorate_sim::Options::default());
+    let report = CLUSTER.run(&plan, false);
+    assert_eq!(report.violation, None);
+    assert!(report.marks.contains("a keeper promoted a backup"));
+}

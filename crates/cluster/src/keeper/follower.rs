@@ -26,12 +26,15 @@ impl Keeper {
     /// Looks after an open copy that does not lead.
     pub(super) fn follow(&mut self, id: CopyId, log: &Log, state: &LogState) {
         let (now, votes) = (self.now(), state.configuration.votes(self.id()));
+        // A voter whose removal is not committed may be the only one with all entries.
+        let is_outgoing = state.status.configured > state.status.committed
+            && (log.hosts.contains(&self.id()) || log.leaving.contains(&self.id()));
         let kept = self.copies.entry(id).or_default();
         let is_orphan = state.status.leader.is_none();
         kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
         kept.duty = None;
         self.is_busy |= !kept.is_whole;
-        if !kept.is_whole || !votes {
+        if !kept.is_whole || !(votes || is_outgoing) {
             return;
         }
         let may_promote = kept.is_orphan(now) && !log.policy.protocol.is_consensus();
@@ -47,8 +50,9 @@ impl Keeper {
     fn promote(&mut self, id: CopyId, log: &Log, state: &LogState, waited: Duration) {
         let voters = state.configuration.members().iter().map(|it| it.id);
         let voters = voters.filter(|it| state.configuration.votes(*it));
+        let outgoing = Some(self.id()).filter(|it| !state.configuration.votes(*it));
         let last = |host| Some((Reverse(self.heard.copy(host, id)?.orphan?), host));
-        let mut orphans: Vec<_> = voters.filter_map(last).collect();
+        let mut orphans: Vec<_> = voters.chain(outgoing).filter_map(last).collect();
         orphans.sort_unstable();
         let is_orphan = |host| orphans.iter().any(|(_, orphan)| *orphan == host);
         let has_quorum = state
