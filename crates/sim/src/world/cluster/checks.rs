@@ -395,6 +395,16 @@ impl World<'_> {
         }
     }
 
+    /// Returns `true` if a log drops its entries before a slow host can store two chunks.
+    fn outruns_fetches(&self, copy: CopyId) -> bool {
+        let cluster = self.cluster();
+        let log = cluster.indexes[&copy];
+        let copies = self.all_of(log).filter_map(|at| self[at].running.as_ref());
+        let dropped = copies.map(|it| it.state.status.compacted).max();
+        let mut commits = cluster.logs[log].commits.iter();
+        commits.any(|(at, index)| at.after(2 * cluster.slow) > self.now && Some(*index) <= dropped)
+    }
+
     /// Checks a change of a log that has begun or ended.
     fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
         let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
@@ -421,7 +431,11 @@ impl World<'_> {
             } else {
                 "a move was undone"
             });
-            let holds = is_done || !self.cluster().script.is_patient;
+            let blames_writes =
+                matches!(&change.state, ChangeState::Undone(why) if why.ends_with("clients write"));
+            let holds = is_done
+                || !self.cluster().script.is_patient
+                || (blames_writes && self.outruns_fetches(CopyId::new(id, log.birth)));
             ensure(holds, "a slow move is not given up (G9)", || {
                 format!("{change:?}")
             })?;
