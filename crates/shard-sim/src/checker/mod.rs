@@ -280,7 +280,10 @@ impl World {
     }
 
     pub(crate) fn check_deletion(&mut self, id: CopyId, host: NodeId) {
-        let counts = |log: &Log| log.head.members.votes(host) && log.is_admitted(host);
+        // A founder in memory gives up its wait, and the first election can fall into its removal.
+        let is_empty = |log: &Log| log.is_in_memory() && log.head.position.get() <= 1;
+        let counts =
+            |log: &Log| log.head.members.votes(host) && log.is_admitted(host) && !is_empty(log);
         if self.is_needed(id) && self.logs.get(&id).is_some_and(counts) {
             let invariant = "no log is deleted while it is needed (K4)";
             self.fail(invariant, format_args!("host {host} votes in shard {id}"));
