@@ -23,6 +23,8 @@ use crate::{
 
 /// Time without a message after which the space of a member no longer counts.
 const SILENT_MAX: Duration = Duration::from_secs(2);
+/// Time that an allocator may take to return the memory that a start or a fetch has used.
+const RELEASE_TIME: Duration = Duration::from_secs(2);
 
 /// Space on the disks and in the memory of a cluster, as one member knows it.
 ///
@@ -121,6 +123,8 @@ pub(super) struct Disks {
     is_full: bool,
     reserve: Option<u64>,
     memory_room: Option<u64>,
+    /// Time at which the memory of the last start or fetch is free. `None` before the first message.
+    released_at: Option<Instant>,
     told: BTreeMap<NodeId, Report>,
     unwritten: Unwritten,
     waiting: VecDeque<Waiting>,
@@ -173,7 +177,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// no limit by default.
     ///
     /// At 0, commands that add data fail with [`RequestError::NO_MEMORY`]: on all members, unless
-    /// this one fetches or loads a snapshot. Committed commands are still applied.
+    /// this one has fetched or loaded a snapshot in the last 2 s. Committed commands are still applied.
     pub const fn set_memory_room(&mut self, bytes: Option<u64>) {
         self.disks.memory_room = bytes;
     }
@@ -326,10 +330,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         Rejection::Overloaded { retry_after }
     }
 
+    /// Returns `true` while this member catches up, or has just started from a snapshot.
+    const fn needs_extra_memory(&self) -> bool {
+        self.is_catching_up() || (self.disks.released_at.is_none() && self.snapshot().is_some())
+    }
+
     pub(super) fn describe_disks(&self, now: Instant, info: &mut SenderInfo) {
         info.disk_full = self.disks.is_full;
         // A member that catches up stops no writes, but its room shows whether the state will fit.
-        let is_told = |room: &u64| *room > 0 || !self.is_catching_up();
+        let is_settled = !self.needs_extra_memory() && self.disks.released_at <= Some(now);
+        let is_told = |room: &u64| *room > 0 || is_settled;
         info.memory_room = self.disks.memory_room.filter(is_told);
         if self.leads() {
             let space = self.disk_space(now);
@@ -341,6 +351,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     }
 
     pub(super) fn on_disks(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {
+        if self.needs_extra_memory() {
+            self.disks.released_at = Some(now + RELEASE_TIME);
+        }
+        self.disks.released_at.get_or_insert(now);
         // Messages with entries carry no facts, and every other one has the clock.
         if info.sent.is_some() {
             let report = Report {

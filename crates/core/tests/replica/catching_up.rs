@@ -164,7 +164,15 @@ fn a_member_that_catches_up_does_not_report_full_memory() {
     };
     let mut bench = member();
     bench.replica.set_memory_room(Some(0));
-    assert_eq!(told(&bench).memory_room, Some(0));
+    // It has a snapshot before it hears of another member, as after a start.
+    let first = (
+        ReplicaMessage::Log(Order::Doubt(false)),
+        SenderInfo::default(),
+    );
+    (bench.replica).receive(bench.clock, NodeId(2), first, &mut bench.out);
+    assert_eq!(told(bench.after(1999)).memory_room, None);
+    assert_eq!(told(bench.after(1)).memory_room, Some(0));
+    bench.seen();
     offer(&mut bench, None);
     assert_eq!(told(&bench).memory_room, None);
     bench.replica.set_memory_room(Some(7));
