@@ -170,11 +170,13 @@ impl World<'_> {
             return Ok(());
         }
         let has_changed = running.state.status.configured > Position::ZERO;
+        // The tick in which it gets its vote has not seen that yet.
+        let was_voting = self[at].facts.is_voting;
         self.decide(at, None, Admission::tick)?;
         self[at].facts.has_seen_change |= has_changed;
         let has_room = self.hosts[at.host].full_until < self[at].facts.last_start;
-        let facts = &self[at].facts;
-        self[at].facts.is_alone |= facts.is_voting && has_room && self.is_only_voter(at);
+        let is_voting = was_voting && self[at].facts.is_voting;
+        self[at].facts.is_alone |= is_voting && has_room && self.is_only_voter(at);
         self.set_wake(at);
         Ok(())
     }
