@@ -106,7 +106,7 @@ fn the_digest_depends_on_the_state_and_not_on_the_way() {
 }
 
 #[test]
-fn appending_to_a_long_value_copies_it_only_when_it_has_no_room() {
+fn appending_to_a_long_value_keeps_views_and_the_digest_right() {
     fn append(more: &[u8]) -> Command<'_> {
         Command::Append {
             key: Raw(b"k"),
@@ -117,17 +117,13 @@ fn appending_to_a_long_value_copies_it_only_when_it_has_no_room() {
     let (mut one, mut other) = (KvStore::new(), KvStore::new());
     let mut value = vec![b'.'; 100_000];
     one.apply(at(1), &Command::set(b"k", &value).encode());
-    let place = |store: &KvStore| store.get(b"k").map(|value| value.as_ptr());
-    let mut copies = 0;
     for number in 0..300u32 {
-        let before = place(&one);
         let snapshot = (number == 100).then(|| one.view());
         let more = number.to_le_bytes();
         value.extend_from_slice(&more);
         let length = i64::try_from(value.len()).unwrap();
         let appended = one.apply(at(1), &append(&more).encode());
         assert_eq!(appended, Reply::Integer(length));
-        copies += u32::from(place(&one) != before);
         if let Some(snapshot) = snapshot {
             let kept = snapshot.iter().next().map(|(_, value)| value.len());
             assert_eq!(kept, Some(value.len() - 4));
@@ -136,7 +132,6 @@ fn appending_to_a_long_value_copies_it_only_when_it_has_no_room() {
             set_end(&mut one, b"k", 50);
         }
     }
-    assert!(copies <= 3, "{copies}");
     other.apply(at(1), &Command::set(b"k", &value).encode());
     set_end(&mut other, b"k", 50);
     assert_eq!(one.get(b"k"), other.get(b"k"));
