@@ -137,6 +137,19 @@ fn fetched_entries_are_applied_to_the_state_before_those_of_the_log() {
 #[test]
 fn a_state_is_released_before_the_load_and_gives_no_read_or_copy() {
     let mut bench = member();
+    // Only a member that has caught up once serves local reads at all.
+    bench
+        .order(Order::Follow(0, 2))
+        .read_at(9, ReadLevel::Local);
+    let read_index = ReplicaMessage::ReadFrom {
+        round: Bench::own(1),
+        leased: false,
+        answer: Ok(Position(2)),
+    };
+    bench.receive(2, read_index).seen();
+    let seen = bench.read_at(8, ReadLevel::Local).seen();
+    assert_eq!(seen, ["Read 8: local at 2"]);
+
     let upto = install(&mut bench);
     assert!(!bench.replica.is_released());
     (bench.replica).on_entries_read(Position(3), upto, None, &mut bench.out);
