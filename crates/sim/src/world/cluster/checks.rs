@@ -405,21 +405,7 @@ impl World<'_> {
         commits.any(|(at, index)| at.after(2 * cluster.slow) > self.now && Some(*index) <= dropped)
     }
 
-    /// Checks a change of a log that has begun or ended.
-    fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
-        let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
-        if before.readers.iter().any(|host| log.leaving.contains(host)) {
-            self.trace.mark("a read copy left its log");
-        }
-        let is_given = log
-            .readers
-            .iter()
-            .any(|host| !before.readers.contains(host));
-        ensure(
-            !is_given || log.hosts.len() > 1,
-            "a sole voter gets no read copy (G4)",
-            what,
-        )?;
+    fn check_ended_move(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
         let ended = truth
             .changes
             .get(&log.placed)
@@ -440,6 +426,25 @@ impl World<'_> {
                 format!("{change:?}")
             })?;
         }
+        Ok(())
+    }
+
+    /// Checks a change of a log that has begun or ended.
+    fn check_change(&mut self, truth: &Catalog, id: LogId, before: &Log, log: &Log) -> Verdict {
+        let what = || format!("{before:?} has become {log:?}, {:?}", truth.change_of(log));
+        if before.readers.iter().any(|host| log.leaving.contains(host)) {
+            self.trace.mark("a read copy left its log");
+        }
+        let is_given = log
+            .readers
+            .iter()
+            .any(|host| !before.readers.contains(host));
+        ensure(
+            !is_given || log.hosts.len() > 1,
+            "a sole voter gets no read copy (G4)",
+            what,
+        )?;
+        self.check_ended_move(truth, id, before, log)?;
         let Some((_, change)) = truth.change_of(log).filter(|_| log.change != before.change) else {
             return Ok(());
         };
