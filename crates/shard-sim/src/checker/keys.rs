@@ -162,6 +162,8 @@ impl World {
     pub(crate) fn check_watch(&mut self, attempt: &Attempt, store: &KvStore, was_written: bool) {
         let Some(watch) = attempt.watch else { return };
         self.mark(Rare::WatchHeld, watch.token.is_some());
+        // The policy may have lost that write while the transaction waited.
+        let was_written = was_written && self.checker.is_intact(attempt.route.data_set);
         let has_changed = store.fingerprint(&KEYS[watch.key]) != watch.fingerprint;
         if was_written || has_changed || !serves(store.ownership(), watch.key) {
             let invariant = "a write to a watched key aborts the transaction (K3)";
