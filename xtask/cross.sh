@@ -54,7 +54,7 @@ rustc --version
 # All features that users have. One list for both systems lets them share the macros.
 features=quorate/default,quorate/tls,quorate/metrics,quorate-kv/default,quorate-sim/default
 programs=(--workspace --exclude quorate-benches --exclude quorate-sqlite --no-default-features --features "$features")
-pure=(-p quorate-core -p quorate-raft -p quorate-paxos -p quorate-primary-backup -p quorate-replication)
+pure=(-p quorate-core -p quorate-raft -p quorate-paxos -p quorate-primary-backup -p quorate-replication -p quorate-switch)
 # The bindings of SQLite come from the script that compiles its C, so it is checked only for this system.
 check "$(rustc --print host-tuple)" std -p quorate-sqlite
 check $macos std "${programs[@]}"

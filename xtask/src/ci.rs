@@ -89,6 +89,10 @@ const FRESH_HOSTS: u64 = 120;
 const CLUSTERS: u64 = 300;
 /// New seeds of clusters.
 const FRESH_CLUSTERS: u64 = 50;
+/// Clusters whose logs change their protocols, on seeds that reach every rare state.
+const SWITCHES: u64 = 200;
+/// New seeds of those.
+const FRESH_SWITCHES: u64 = 100;
 /// Shards, on seeds that reach every rare state.
 const SHARD_SEEDS: u64 = 150;
 /// Logs that also run with short lists, and the number of seeds for each.
@@ -106,6 +110,7 @@ pub(crate) fn fixed_seeds() -> String {
     let others = [
         ("hosts", HOSTS),
         ("cluster", CLUSTERS),
+        ("switches", SWITCHES),
         ("shards", SHARD_SEEDS),
     ];
     let usual = SIMULATED.iter().map(|it| (it.0, it.1)).chain(others);
@@ -179,12 +184,14 @@ fn simulations(seed: u32) -> Vec<Step> {
     let short = format!("xtask sim --log {logs} --seeds {seeds} --short-lists");
     let hosts = format!("xtask sim --log hosts --seeds {HOSTS} --coverage");
     let clusters = format!("xtask sim --log cluster --seeds {CLUSTERS} --coverage");
+    let switches = format!("xtask sim --log switches --seeds {SWITCHES} --coverage");
     let others = [
         ("simulation of each mode", &*modes),
         ("simulation with too many damaged disks", &damaged),
         ("simulation with short lists", &short),
         ("simulation of hosts", &hosts),
         ("simulation of clusters", &clusters),
+        ("simulation of switches", &switches),
         ("logs and a model", "xtask sim --differential --seeds 40"),
     ];
     let (first, count) = LOST_DIRECTORIES;
@@ -192,8 +199,10 @@ fn simulations(seed: u32) -> Vec<Step> {
     let lost = format!("xtask sim --log {all} --from {from} --seeds {count}");
     let hosts = format!("xtask sim --log hosts --from {seed} --seeds {FRESH_HOSTS}");
     let clusters = format!("xtask sim --log cluster --from {seed} --seeds {FRESH_CLUSTERS}");
+    let switches = format!("xtask sim --log switches --from {seed} --seeds {FRESH_SWITCHES}");
     let fresh = [
         ("simulation of clusters, fresh", clusters),
+        ("simulation of switches, fresh", switches),
         ("simulation of lost directories, fresh", lost),
         ("simulation of hosts, fresh", hosts),
     ];
@@ -261,6 +270,7 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
         step.arguments.push(server.to_string_lossy().into_owned());
     }
     steps.push(step("a cluster that heals", "xtask demo --heal").slow());
+    steps.push(step("a log that changes its protocol", "xtask demo --switch").slow());
     let upgrade = step("upgrade", "xtask upgrade").needs(&[needs::RELEASES]);
     steps.push(upgrade.slow());
     Ok(steps)

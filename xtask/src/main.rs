@@ -47,9 +47,9 @@ Commands:
 const DEMO_HELP: &str = include_str!("demo_help.txt");
 const UPGRADE: &str =
     "test --package quorate-kv --test operations upgrade -- --ignored --nocapture";
-/// Its hosts are programs on the library, which the lab does not link. Without optimisation, they
-/// would overload a small machine.
-const HEAL: &str = "run --release --package quorate --features metrics --example heal";
+/// The hosts of these demos are programs on the library, which the lab does not link. Without
+/// optimisation, they would overload a small machine.
+const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
 
 fn main() -> ExitCode {
@@ -90,7 +90,8 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "demo" | "cluster" | "ci" | "cross" | "wine" | "tidy" | "upgrade" if cfg!(windows) => {
             anyhow::bail!("`{verb}` does not run on Windows")
         }
-        "demo" if arguments == ["--heal"] => run::run(HEAL)?,
+        "demo" if arguments == ["--heal"] => run::run(&format!("{LIBRARY_DEMO} heal"))?,
+        "demo" if arguments == ["--switch"] => run::run(&format!("{LIBRARY_DEMO} switch"))?,
         #[cfg(unix)]
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" => run::sim(arguments)?,

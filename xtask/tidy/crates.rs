@@ -11,11 +11,11 @@ const PROTOCOLS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-bac
 #[rustfmt::skip]
 const PROTOCOLS_AND_KIT: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-test-kit"];
 #[rustfmt::skip]
-const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication"];
+const LOGS: Names = &["quorate-raft", "quorate-paxos", "quorate-primary-backup", "quorate-replication", "quorate-switch"];
 #[rustfmt::skip]
 const SIMULATED: Names = &[
     "quorate-cluster", "quorate-core", "quorate-host", "quorate-journal", "quorate-raft", "quorate-paxos", "quorate-primary-backup",
-    "quorate-replication",
+    "quorate-replication", "quorate-switch",
 ];
 #[rustfmt::skip]
 const RUNTIME: Names = &["quorate-cluster", "quorate-core", "quorate-handoff", "quorate-host", "quorate-journal", "quorate-transport"];
@@ -26,6 +26,7 @@ const TOOLS: Names = &[
     "quorate-load",
     "quorate-netsim",
     "quorate-shard-sim",
+    "quorate-switch",
     "quorate-test-kit",
     "quorate-tutorial",
     "xtask",
@@ -40,6 +41,16 @@ fn allowed(name: &str) -> Option<(Names, Names)> {
         protocol if PROTOCOLS.contains(&protocol) => (CORE, &["quorate-test-kit"]),
         // It knows the contract only, and is tested over real logs.
         "quorate-replication" => (CORE, PROTOCOLS_AND_KIT),
+        "quorate-switch" => (
+            &[
+                "quorate-core",
+                "quorate-raft",
+                "quorate-paxos",
+                "quorate-primary-backup",
+                "quorate-replication",
+            ],
+            &[],
+        ),
         // It decides for the node and for the simulator, so it knows no runtime. Its tests start real logs.
         "quorate-host" => (&["quorate-core", "quorate-journal"], PROTOCOLS),
         // Only the choice by a policy knows the protocols.

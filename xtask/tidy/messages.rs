@@ -6,8 +6,8 @@ use super::workspace::Workspace;
 
 /// Crates that programs with other flags than the server's embed.
 #[rustfmt::skip]
-const LIBRARIES: [&str; 9] = [
-    "core", "host", "journal", "node", "paxos", "primary-backup", "raft", "replication", "transport",
+const LIBRARIES: [&str; 10] = [
+    "core", "host", "journal", "node", "paxos", "primary-backup", "raft", "replication", "switch", "transport",
 ];
 const TRANSLATIONS: &str = "crates/kv/src/config/flags.rs";
 

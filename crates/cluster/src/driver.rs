@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Change, Configuration, NodeId, Policy, Position, ReplicationMode, RoleKind, SnapshotFetch,
-    Status, TypedStateMachine,
+    Change, Configuration, Generation, NodeId, Policy, Position, ReplicationMode, RoleKind,
+    SealStatus, SnapshotFetch, Status, TypedStateMachine,
 };
 
 use crate::catalog::{Catalog, CopyId};
@@ -100,6 +100,9 @@ pub struct LogState {
     /// Log index since which the states differ, while no majority agrees on one.
     #[doc(hidden)]
     pub undecided_since: Option<Position>,
+    /// Its way to the next generation of its log.
+    #[doc(hidden)]
+    pub sealing: SealStatus,
 }
 
 impl LogState {
@@ -125,12 +128,22 @@ impl LogState {
             lacks_room_to_fetch: false,
             slows_writes_for: None,
             undecided_since: None,
+            sealing: SealStatus::IMPOSSIBLE,
         }
     }
 
     pub(crate) fn leads(&self) -> bool {
         // The others may have elected another leader since a hanging copy has last looked.
         self.status.role == RoleKind::Leader && !self.hangs()
+    }
+
+    /// Returns the last committed entry that it has to apply. Those behind a seal are void.
+    pub(crate) const fn committed(&self) -> Position {
+        match self.sealing.seal {
+            Some(seal) => seal.at,
+            None if self.sealing.generation.is_retired => self.applied,
+            None => self.status.committed,
+        }
     }
 
     pub(crate) fn hangs(&self) -> bool {
@@ -231,6 +244,12 @@ pub enum Task {
     Switch(u16),
     /// Gives all its links this mode.
     SetMode(ReplicationMode),
+    /// Proposes the seal of the generation with this number.
+    #[doc(hidden)]
+    Seal(u32),
+    /// Tells it of a later generation.
+    #[doc(hidden)]
+    Succeed(Arc<Generation>),
 }
 
 /// Settings with which a copy is opened.
@@ -241,10 +260,13 @@ pub struct Opening {
     pub name: String,
     /// Kind of its state machine. Empty for the catalog.
     pub kind: String,
-    /// Its policy.
+    /// Its policy, with the protocol and the acknowledgement of its founding.
     pub policy: Policy,
     /// Voters that its config names.
     pub voters: Vec<NodeId>,
     /// `true` if an empty copy founds the log with those voters. Otherwise it joins them.
     pub founds: bool,
+    /// Number of the log's latest generation.
+    #[doc(hidden)]
+    pub generation: u32,
 }

@@ -48,6 +48,8 @@ pub use view::{CopyHealth, Health, HostHealth, LogHealth, Standing};
 #[doc(hidden)]
 pub use backoff::pause_after;
 #[doc(hidden)]
+pub use catalog::Succession;
+#[doc(hidden)]
 pub use settings::Timing;
 #[doc(hidden)]
 pub use view::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, NodeId, Position, ReplicationMode};
+use quorate_core::{Epoch, Life, NodeId, Position, ReplicationMode, Seal};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CopyId, HostRecord, LogId};
@@ -140,6 +140,39 @@ pub(crate) struct Progress {
     pub(crate) lead: Option<Lead>,
     /// The voters, and in a joint configuration also the former ones. Empty if the catalog has them.
     pub(crate) voters: Vec<Vec<NodeId>>,
+    /// `None` unless it is sealed, or is to be.
+    pub(crate) sealing: Option<Sealing>,
+}
+
+/// Way of a copy to the end of its generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sealing {
+    pub(crate) generation: u32,
+    pub(crate) step: SealStep,
+    /// `true` if it has long been sealed.
+    pub(crate) is_late: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SealStep {
+    /// Its program has only one protocol, or its epochs are used up.
+    Impossible,
+    /// It writes its whole state. A seal would wait for that, and with it the clients.
+    WritesState,
+    Ready,
+    /// It knows that a seal is committed.
+    Storing,
+    Stored(StoredSeal),
+}
+
+/// Seal with which the newest snapshot of a copy ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredSeal {
+    pub(crate) seal: Seal,
+    /// Round of the copy's epoch.
+    pub(crate) round: u64,
+    /// Start number of the copy.
+    pub(crate) life: Life,
 }
 
 /// Distance of a copy from the commit index of its leader.
@@ -343,6 +376,18 @@ mod tests {
             applies: true,
             lead: Some(lead),
             voters: vec![vec![NodeId(4)]],
+            sealing: Some(Sealing {
+                generation: 2,
+                step: SealStep::Stored(StoredSeal {
+                    seal: Seal {
+                        at: Position(9),
+                        epoch: Epoch::default(),
+                    },
+                    round: 7,
+                    life: Life(6),
+                }),
+                is_late: true,
+            }),
         };
         let mut report = Report::default();
         report.copies.entry(CopyId::CATALOG).or_default().progress = Some(progress);
@@ -363,7 +408,8 @@ mod tests {
         let details = b"\x02\x01\0\0\x05\x01\x06\x01\x01\x01a\x01\x01k\x03\x01\x02\0\x01\x08\x09";
         let progress =
             b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x01\x01\x04";
-        let bytes = [&older[..], details, progress].concat();
+        let sealing = b"\x01\x02\x04\x09\0\0\x07\x06\x01";
+        let bytes = [&older[..], details, progress, sealing].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);
         assert_eq!(

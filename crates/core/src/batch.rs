@@ -82,6 +82,8 @@ impl Batch {
     pub(crate) const READMISSIONS: u64 = 1 << 62;
     /// First number of no-ops that record the version of commands that every member knows. Lower than the readmissions.
     const VERSIONS: u64 = 1 << 61;
+    /// Number of the no-op that seals a generation.
+    const SEAL: u64 = 1 << 60;
 
     /// Creates a batch without a command. Applying it advances log time to `time`.
     pub fn noop(time: Timestamp) -> Self {
@@ -111,6 +113,20 @@ impl Batch {
             sequence: Self::VERSIONS | u64::from(version),
             ..CommandId::default()
         })
+    }
+
+    /// Creates the no-op behind which the entries of a generation are void.
+    pub(crate) fn seal() -> Self {
+        Self::noop_of(CommandId {
+            sequence: Self::SEAL,
+            ..CommandId::default()
+        })
+    }
+
+    /// Returns `true` for a seal.
+    #[doc(hidden)]
+    pub fn is_seal(&self) -> bool {
+        self.is_noop() && self.label().sequence == Self::SEAL
     }
 
     /// Returns the version in a no-op of [`Self::common_version`].
@@ -389,6 +405,7 @@ impl Eq for Batch {}
 impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind() {
+            BatchKind::Noop if self.is_seal() => return f.write_str("seal"),
             BatchKind::Noop => return f.write_str("noop"),
             BatchKind::Configuration => {
                 return match self.configured() {

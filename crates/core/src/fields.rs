@@ -19,6 +19,26 @@ pub(crate) fn push(bytes: &mut Vec<u8>, tag: u8, number: u64) {
     bytes.extend_from_slice(&number.to_le_bytes()[..length]);
 }
 
+/// Appends a value of any length, as fields that each hold a part of it.
+pub(crate) fn push_parts(bytes: &mut Vec<u8>, tag: u8, value: &[u8]) {
+    for part in value.chunks(u8::MAX.into()) {
+        bytes.extend([tag, part.len() as u8]);
+        bytes.extend_from_slice(part);
+    }
+}
+
+/// Returns the value that [`push_parts`] has appended. It is empty if there is no such field.
+pub(crate) fn joined(bytes: &[u8], wanted: u8) -> Option<Vec<u8>> {
+    let mut value = Vec::new();
+    read(bytes, |tag, part| {
+        if tag == wanted {
+            value.extend_from_slice(part);
+        }
+        Some(true)
+    })?;
+    Some(value)
+}
+
 /// Passes each field up to the end of `bytes` to `take`, which returns `Some(false)` for an unknown tag.
 ///
 /// Returns `None` if a field is cut off or malformed, or if it is unknown and must be understood.

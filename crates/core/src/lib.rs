@@ -83,6 +83,7 @@ mod durability;
 mod error_kind;
 mod fields;
 mod founders;
+mod generation;
 mod id;
 mod link;
 mod log;
@@ -115,12 +116,16 @@ pub use disk_state::{DiskState, Restorer};
 pub use durability::{Durability, UnknownDurability};
 pub use error_kind::ErrorKind;
 pub use founders::{Founders, FoundersError, KnownMembers};
+#[doc(hidden)]
+pub use generation::{Generation, RunningGeneration, Seal, SealStatus};
 pub use id::{
     ClusterId, Epoch, Incarnation, Life, Mark, NodeId, Position, Serial, SessionId, Ticket,
 };
 pub use link::{
     ActiveMode, LinkEvent, LinkReason, LinkStatus, ReplicationMode, UnknownReplicationMode,
 };
+#[doc(hidden)]
+pub use log::Decoders;
 pub use log::{
     Appended, CommitInfo, Committed, Credit, Input, Message, Outbox, Output, PeerStatus,
     PersistedState, Record, Rejection, ReplicatedLog, RestoreError, RoleKind, Status, SurvivingLog,

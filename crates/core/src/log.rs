@@ -13,13 +13,13 @@ use core::fmt::Debug;
 use core::time::Duration;
 
 use crate::{
-    Batch, ByteBudget, Change, Configuration, Epoch, Founders, Instant, LinkEvent, LinkStatus,
-    Mark, NodeId, Participation, Position, ReplicationMode, Report, SenderInfo, SnapshotMeta,
-    Ticket, WriteAck,
+    Batch, ByteBudget, Change, Configuration, Epoch, Founders, Generation, Instant, LinkEvent,
+    LinkStatus, Mark, NodeId, Participation, Position, ReplicationMode, Report, RunningGeneration,
+    SenderInfo, SnapshotMeta, Ticket, WriteAck, decode, decode_with_info,
 };
 
 pub use self::credit::{CommitInfo, Credit};
-pub use self::encoded::{Message, Record};
+pub use self::encoded::{Decoders, Message, Record};
 pub use self::memory::{Appended, PersistedState, RestoreError, SurvivingLog};
 pub use self::outbox::Outbox;
 pub use self::rejection::Rejection;
@@ -294,6 +294,52 @@ pub trait ReplicatedLog: Sized {
     fn disproved_by(&self) -> Option<NodeId> {
         None
     }
+
+    /// Returns [`Self::ELECTS`], or the same for the present protocol of a log that has generations.
+    #[doc(hidden)]
+    fn elects(&self) -> bool {
+        Self::ELECTS
+    }
+
+    /// Returns the decoders that drivers use. They can depend on a protocol that `config` names.
+    #[doc(hidden)]
+    fn decoders(config: &Self::Config) -> Decoders<Self::Message, Self::Record> {
+        let _ = config;
+        Decoders {
+            message: decode_with_info,
+            record: decode,
+        }
+    }
+
+    /// Writes the generation of the newest snapshot into `config`, before the log is restored.
+    #[doc(hidden)]
+    fn set_generation(config: &mut Self::Config, generation: &Generation) {
+        let _ = (config, generation);
+    }
+
+    /// Returns the present generation. `None` for a log that keeps its protocol.
+    #[doc(hidden)]
+    fn generation(&self) -> Option<RunningGeneration> {
+        None
+    }
+
+    /// Lets the log reject all requests and ignore all else, until it begins another generation.
+    #[doc(hidden)]
+    fn retire(&mut self) {}
+
+    /// Replaces a retired log by an empty one of the generation `next`, behind a durable `snapshot`
+    /// of that generation. `configured` is the last configuration in the snapshot.
+    #[doc(hidden)]
+    fn begin_generation(
+        &mut self,
+        now: Instant,
+        next: &Generation,
+        snapshot: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) -> Result<(), RestoreError> {
+        let _ = (now, next, snapshot, configured);
+        Err(RestoreError::Config("this log keeps its protocol"))
+    }
 }
 
 /// Event for a member.
@@ -413,6 +459,49 @@ pub enum Input<M> {
     },
 }
 
+impl<M> Input<M> {
+    /// Converts the message, if there is one. Returns `None` if `convert` does.
+    #[doc(hidden)]
+    pub fn try_map<N>(self, convert: impl FnOnce(M) -> Option<N>) -> Option<Input<N>> {
+        Some(match self {
+            Self::Receive { from, message } => Input::Receive {
+                from,
+                message: convert(message)?,
+            },
+            Self::Tick => Input::Tick,
+            Self::Propose { ticket, batch } => Input::Propose { ticket, batch },
+            Self::Read { ticket } => Input::Read { ticket },
+            Self::Durable { upto } => Input::Durable { upto },
+            Self::Room { available } => Input::Room { available },
+            Self::Credit { peer, credit } => Input::Credit { peer, credit },
+            Self::Direct { peer, direction } => Input::Direct { peer, direction },
+            Self::Compact { upto, snapshot } => Input::Compact { upto, snapshot },
+            Self::Fetched { snapshot } => Input::Fetched { snapshot },
+            Self::Gone { snapshot } => Input::Gone { snapshot },
+            Self::Held {
+                by,
+                snapshot,
+                configured,
+            } => Input::Held {
+                by,
+                snapshot,
+                configured,
+            },
+            Self::Promote {
+                ticket,
+                round,
+                force,
+            } => Input::Promote {
+                ticket,
+                round,
+                force,
+            },
+            Self::Reconfigure { ticket, change } => Input::Reconfigure { ticket, change },
+            Self::Transfer { ticket, to } => Input::Transfer { ticket, to },
+        })
+    }
+}
+
 /// Action requested by a member. Carry them out in this order.
 #[derive(Clone, Debug)]
 pub enum Output<M, R> {
@@ -477,6 +566,36 @@ pub enum Output<M, R> {
     },
     /// Report this to the operator.
     Report(Report),
+}
+
+impl<M, R> Output<M, R> {
+    /// Converts the message or the record, if there is one.
+    #[doc(hidden)]
+    pub fn map<N, S>(
+        self,
+        of_message: impl FnOnce(M) -> N,
+        of_record: impl FnOnce(R) -> S,
+    ) -> Output<N, S> {
+        match self {
+            Self::Persist { mark, record } => Output::Persist {
+                mark,
+                record: of_record(record),
+            },
+            Self::Send { to, message } => Output::Send {
+                to,
+                message: of_message(message),
+            },
+            Self::Commit(run) => Output::Commit(run),
+            Self::ReadReady { ticket, at } => Output::ReadReady { ticket, at },
+            Self::Reject { ticket, why } => Output::Reject { ticket, why },
+            Self::Fetch { from, snapshot } => Output::Fetch { from, snapshot },
+            Self::Install { snapshot } => Output::Install { snapshot },
+            Self::Reclaim { below } => Output::Reclaim { below },
+            Self::Link(event) => Output::Link(event),
+            Self::Snapshot { from } => Output::Snapshot { from },
+            Self::Report(report) => Output::Report(report),
+        }
+    }
 }
 
 /// Consecutive committed commands.

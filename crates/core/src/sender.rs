@@ -76,6 +76,9 @@ pub struct SenderInfo {
     /// Bytes that it has received since a fetch was last complete, and the length of its present
     /// fetch, while it fetches or loads a snapshot.
     pub fetched: Option<(u64, u64)>,
+    /// Number of the generation whose protocol it runs.
+    #[doc(hidden)]
+    pub generation: u32,
 }
 
 const WALL: u8 = 1;
@@ -107,6 +110,7 @@ const RESTS: u8 = 33;
 const MEMORY_ROOM: u8 = 34;
 const VOTER_MEMORY_FULL: u8 = 35;
 const FETCHED: [u8; 2] = [36, 37];
+const GENERATION: u8 = 38;
 
 impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
@@ -143,6 +147,10 @@ impl SenderInfo {
             (VOTER_MEMORY_FULL, self.voter_memory_full.then_some(1)),
             (FETCHED[0], self.fetched.map(|(received, _)| received)),
             (FETCHED[1], self.fetched.map(|(_, length)| length)),
+            (
+                GENERATION,
+                (self.generation > 0).then_some(self.generation.into()),
+            ),
         ];
         for (tag, number) in facts {
             if let Some(number) = number {
@@ -166,7 +174,7 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let mut facts = [None; FETCHED[1] as usize + 1];
+        let mut facts = [None; GENERATION as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {
                 return Some(false);
@@ -218,6 +226,7 @@ impl SenderInfo {
             memory_room: fact(MEMORY_ROOM),
             voter_memory_full: holds(VOTER_MEMORY_FULL),
             fetched: fact(FETCHED[0]).zip(fact(FETCHED[1])),
+            generation: fact(GENERATION).unwrap_or(0).try_into().ok()?,
         })
     }
 }
@@ -268,6 +277,7 @@ mod tests {
             memory_room: Some(0),
             voter_memory_full: true,
             fetched: Some((5, 256)),
+            generation: 3,
         }
     }
 
@@ -304,6 +314,7 @@ mod tests {
             &[32, 1, 1, 33, 1, 1],
             &[34, 0, 35, 1, 1],
             &[36, 1, 5, 37, 2, 0, 1],
+            &[38, 1, 3],
             &[12, 1, 9, 13, 1, 1, 14, 2, 1, 2],
             &[15, 1, 8, 16, 1, 2, 17, 0],
         ];

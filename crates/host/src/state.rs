@@ -180,7 +180,7 @@ pub(crate) fn check<L: ReplicatedLog>(
         return Ok(());
     };
     let last = log.status().last;
-    let differs = |(proposed, _)| !L::ELECTS && proposed != epoch;
+    let differs = |(proposed, _)| !log.elects() && proposed != epoch;
     let why = if state > last {
         format!(
             "the journal ends at position {last}, but the state on disk includes position {state}: \

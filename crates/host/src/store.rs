@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_core::{
     ClusterId, Incarnation, Instant, Life, Mark, PersistedState, Replica, ReplicaConfig,
-    ReplicatedLog, RestoreError, Rng, StateMachine, SurvivingLog, decode,
+    ReplicatedLog, RestoreError, Rng, StateMachine, SurvivingLog,
 };
 use quorate_journal::{
     Disk, Identity, Journal, JournalError, Recovery, SnapshotStore, StreamId, surviving_records,
@@ -162,6 +162,9 @@ impl<D: Disk> Store<D> {
     ) -> Result<Recovered<D, L, S>, RecoveryError> {
         let id = self.settings.id;
         let configured = L::member_id(&mut log, id);
+        if let Some(generation) = state.restored.generation() {
+            L::set_generation(&mut log, generation);
+        }
         let recorded = self.files.as_ref().and_then(|all| all.founders.founders());
         let has_history = recorded.is_some() && !self.record.is_blank();
         if self.settings.joins || (self.settings.has_seeds && has_history) {
@@ -201,7 +204,7 @@ impl<D: Disk> Store<D> {
             at: now,
             founders,
             is_used,
-            elects: L::ELECTS,
+            elects: replica.log().elects(),
         };
         let mut admission = Admission::new(start, self.record, self.files, self.rng);
         replica.retain(now, admission.retention());
@@ -234,6 +237,7 @@ impl<D: Disk> Store<D> {
         now: Instant,
     ) -> Result<L, RecoveryError> {
         let mut failed = None;
+        let decode = L::decoders(&log).record;
         let recorded = self.recovery().into_iter().flat_map(Recovery::records);
         let shared = self.shared.iter().flat_map(|shared| &shared.records);
         let mut records = recorded.chain(shared.cloned().map(Ok)).map_while(|record| {
@@ -284,6 +288,7 @@ impl<D: Disk> Store<D> {
             return Ok(None);
         };
         let all = records.len();
+        let decode = L::decoders(config).record;
         let records = records.into_iter();
         let readable = records.map_while(|(mark, payload)| Some((mark, decode(payload).ok()?)));
         let readable: Vec<(_, L::Record)> = readable.collect();

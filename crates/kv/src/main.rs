@@ -347,7 +347,7 @@ async fn serve(
         .with_cluster(surroundings.cluster)
         .with_answer_time(settings.node.replica.request_timeout + ANSWER_GRACE);
     let server = match host {
-        Some(host) => server.with_host(host, start::shard_logs(settings)),
+        Some(host) => server.with_switchable_host(host, start::shard_logs(settings)),
         None => server,
     };
     let server = match surroundings.max_memory {

@@ -1,15 +1,13 @@
 //! Start of the host with its first log, and the configs of all logs.
 
-use quorate_core::{NodeId, Policy, ReplicatedLog, ReplicationMode};
+use quorate_cluster::Opening;
+use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
 use quorate_kv::KvStore;
 use quorate_kv::config::{LogConfig as Protocol, Options, Settings};
 use quorate_kv::server::ClusterOptions;
 use quorate_node::{Host, HostConfig, HostError, LogConfig, Node};
-use quorate_paxos::Paxos;
-use quorate_primary_backup::PrimaryBackup;
-use quorate_raft::Raft;
-use quorate_replication::{Linked, LinkedConfig};
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 
 use crate::End;
 
@@ -38,8 +36,14 @@ pub(crate) async fn start(
     if settings.server.allow_faults {
         config = config.delay_syncs(disk.clone());
     }
-    let (members, mode) = (settings.founding.members(), settings.server.policy.strategy);
-    let first = log(settings.log.clone(), members, mode, KvStore::new);
+    let protocols = vec![settings.log.clone()];
+    let first = log(
+        settings.server.policy,
+        0,
+        protocols,
+        settings.founding.members(),
+        KvStore::new,
+    );
     let started = Host::start_with_first_log(config, first).await;
     started.map_err(|error| match error {
         HostError::Start(error) => End::of_start(error, settings),
@@ -49,36 +53,44 @@ pub(crate) async fn start(
 }
 
 /// Returns the source of the configs of shards.
-pub(crate) fn shard_logs(
-    settings: &Settings,
-) -> impl Fn(Policy, &[NodeId]) -> LogConfig<KvStore> + use<> {
+pub(crate) fn shard_logs(settings: &Settings) -> impl Fn(&Opening) -> LogConfig<KvStore> + use<> {
     let first = settings.log.clone();
-    move |policy, voters| {
-        let (protocol, voters) = (first.for_shard(policy, voters), voters.to_vec());
-        log(protocol, voters, policy.strategy, KvStore::without_slots).durability(policy.durability)
+    move |opening| {
+        let policy = opening.policy;
+        let of_protocol =
+            |protocol| first.for_shard(Policy { protocol, ..policy }, &opening.voters);
+        let protocols = quorate_core::Protocol::ALL.map(of_protocol).into();
+        log(
+            policy,
+            opening.generation,
+            protocols,
+            opening.voters.clone(),
+            KvStore::without_slots,
+        )
+        .durability(policy.durability)
     }
 }
 
-/// Returns the config of a log. Its links use this replication `mode` until they are changed.
+/// Returns the config of a log that was founded with this `policy`, and has reached this
+/// `generation`. `protocols` has the settings of each one that it can get.
 fn log(
-    protocol: Protocol,
+    policy: Policy,
+    generation: u32,
+    protocols: Vec<Protocol>,
     members: Vec<NodeId>,
-    mode: ReplicationMode,
     empty: fn() -> KvStore,
 ) -> LogConfig<KvStore> {
-    match protocol {
-        Protocol::Raft(raft) => linked::<Raft>(raft, members, mode, empty),
-        Protocol::Paxos(paxos) => linked::<Paxos>(paxos, members, mode, empty),
-        Protocol::PrimaryBackup(plain) => linked::<PrimaryBackup>(plain, members, mode, empty),
-    }
-}
-
-fn linked<L: ReplicatedLog<Config: Clone + Send + Sync> + Send + 'static>(
-    log: L::Config,
-    members: Vec<NodeId>,
-    mode: ReplicationMode,
-    empty: fn() -> KvStore,
-) -> LogConfig<KvStore> {
-    let linked = move |id, life| LinkedConfig::new(log.clone(), id, life, &members, mode);
-    LogConfig::with::<Linked<L>>(linked, empty)
+    let config = move |id, life| {
+        let mut config = SwitchableConfig::new(policy, &members, id, life);
+        config.latest = generation;
+        for protocol in protocols.iter().cloned() {
+            match protocol {
+                Protocol::Raft(raft) => config.raft.log = raft,
+                Protocol::Paxos(paxos) => config.paxos.log = paxos,
+                Protocol::PrimaryBackup(plain) => config.primary_backup.log = plain,
+            }
+        }
+        config
+    };
+    LogConfig::with::<SwitchableLog>(config, empty)
 }

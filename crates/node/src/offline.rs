@@ -10,9 +10,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::{
-    Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Incarnation,
-    Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored, SnapshotMeta,
-    SnapshotSource, StateMachine, Status, Timestamp, decode, encode,
+    Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Generation,
+    Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored,
+    SnapshotMeta, SnapshotSource, StateMachine, Status, Timestamp, encode,
 };
 use quorate_host::StoredHistory;
 use quorate_journal::{
@@ -108,8 +108,13 @@ struct Files<'a> {
     damage: Option<String>,
 }
 
-/// Newest snapshot, and the members in it.
-type Newest = (Option<SnapshotMeta>, Option<(Position, Configuration)>);
+/// Newest snapshot, with the members and the generation in it.
+#[derive(Clone)]
+struct Newest {
+    snapshot: Option<SnapshotMeta>,
+    configuration: Option<(Position, Configuration)>,
+    generation: Option<Generation>,
+}
 
 /// Source of the state before the first entry.
 type Empty<'a, S> = Box<dyn FnOnce() -> S + 'a>;
@@ -193,10 +198,12 @@ fn read<S: StateMachine>(
             .map_err(|why| StartError::MalformedSnapshot { snapshot, why })
     };
     let newest = found.newest.map(load).transpose()?;
-    let configured = newest
-        .as_ref()
-        .and_then(|newest| newest.configuration().cloned());
-    let log = open_log(&history, (found.newest, configured))?;
+    let described = Newest {
+        snapshot: found.newest,
+        configuration: newest.as_ref().and_then(Restored::configuration).cloned(),
+        generation: newest.as_ref().and_then(Restored::generation).cloned(),
+    };
+    let log = open_log(&history, described)?;
     let fits = |snapshot: &SnapshotMeta| snapshot.position <= upto;
     let base = match (base, newest) {
         (Some(base), _) => base,
@@ -229,7 +236,15 @@ fn read<S: StateMachine>(
         history,
         is_set_aside: false,
         configuration,
-        last: (status.last, epoch),
+        // Entries behind a seal are void.
+        last: (
+            if state.is_sealed() {
+                position
+            } else {
+                status.last
+            },
+            epoch,
+        ),
         // The entries that a protocol adds by itself, such as the first of a term, have no time.
         written: time.max(state.time()),
         damage,
@@ -259,11 +274,19 @@ fn set_founders<L: ReplicatedLog>(
 /// Restores the log from its records, as a start does.
 fn restore<'a, L: ReplicatedLog + 'a, R>(
     dir: &Path,
-    config: L::Config,
+    mut config: L::Config,
     all: &[(Mark, R)],
     payload: impl Fn(&R) -> Result<Bytes, JournalError>,
-    (snapshot, configuration): Newest,
+    Newest {
+        snapshot,
+        configuration,
+        generation,
+    }: Newest,
 ) -> Result<Box<dyn Entries + 'a>, StartError> {
+    if let Some(generation) = &generation {
+        L::set_generation(&mut config, generation);
+    }
+    let decode = L::decoders(&config).record;
     let shown = || dir.display().to_string();
     let mut failed = None;
     let mut records = all.iter().map_while(|&(mark, ref record)| {

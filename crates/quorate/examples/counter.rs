@@ -37,6 +37,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let spec = LogSpec::new("raft".parse()?); // any policy, such as "paxos/pull"
     let visits = hosts[0].create::<Counter>("visits", spec).await?;
     visits.execute(&3).await?; // returns once two of the three disks have it
+    hosts[0].set_policy("visits", "paxos".parse()?).await?; // while the log runs
+    hosts[0].until_settled().await?;
 
     hosts[0].shutdown().await;
     assert_eq!(visits.read(ReadLevel::Linearizable, &()).await?.reply, 3);

@@ -118,6 +118,8 @@ enum Log {
     Hosts,
     /// Hosts that found a cluster, and place their logs by themselves.
     Cluster,
+    /// A cluster whose logs change their protocols.
+    Switches,
 }
 
 fn main() -> ExitCode {
@@ -151,6 +153,8 @@ fn protocol(name: &str) -> &'static dyn AnyProtocol {
         return &protocols::HOSTS;
     } else if name == protocols::CLUSTER.name() {
         return &protocols::CLUSTER;
+    } else if name == protocols::SWITCHES.name() {
+        return &protocols::SWITCHES;
     }
     protocols::named(name).expect("the library has every protocol that is offered here")
 }

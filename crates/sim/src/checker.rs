@@ -8,6 +8,7 @@ mod choices;
 mod durable;
 mod feed;
 mod freshness;
+mod generations;
 mod levels;
 mod log_times;
 mod losses;
@@ -23,10 +24,10 @@ use quorate_core::{Committed, Configuration, Epoch, Mark, NodeId, Position, Role
 
 use crate::{Claim, Guarantee, Remembered, Rules};
 use applied::Applied;
-use choices::Choices;
-use durable::{DiskView, Said, having};
+use durable::{Said, having};
+use generations::{GenerationView, Views};
 use losses::Losses;
-use members::{Camp, Members};
+use members::Camp;
 use opinions::Opinions;
 use states::States;
 
@@ -39,10 +40,7 @@ pub use verdict::Violation;
 
 /// All checkers of a run.
 pub(crate) struct Checkers {
-    rules: Rules,
-    members: Members,
-    disks: Vec<DiskView>,
-    choices: Choices,
+    views: Views,
     applied: Applied,
     states: States,
     opinions: Opinions,
@@ -54,13 +52,15 @@ impl Checkers {
     /// Creates the checkers for `hosts` hosts, each with a member of its own. `founders` has a bit
     /// for each member that votes at the start.
     pub(crate) fn new(hosts: usize, founders: u64, rules: Rules, guarantee: Guarantee) -> Self {
-        let disk = |member| DiskView::new(member, rules.chained);
+        let members: Vec<_> = (0..hosts).collect();
         let losses = Losses::new(hosts, guarantee);
         Self {
-            rules,
-            members: Members::new(hosts, founders, rules, losses.is_some()),
-            disks: (0..hosts).map(disk).collect(),
-            choices: Choices::new(rules, Camp::founders(founders, rules.choosing)),
+            views: Views::new(GenerationView::new(
+                &members,
+                founders,
+                rules,
+                losses.is_some(),
+            )),
             applied: Applied::default(),
             states: States::new(hosts),
             opinions: Opinions::new(hosts),
@@ -70,8 +70,7 @@ impl Checkers {
 
     /// Adds a further host for `member`, whose disk is empty. Quorums count each member once.
     pub(crate) fn add_host(&mut self, member: usize) {
-        self.disks.push(DiskView::new(member, self.rules.chained));
-        self.members.add_host();
+        self.views.add_host(member);
         self.states.add_host();
         self.opinions.add_host();
     }
@@ -94,66 +93,76 @@ impl Checkers {
                     ..
                 } => {
                     for (at, epoch, all) in configured {
-                        self.choices.on_configured(*at, *epoch, Camp::of(all));
+                        self.views[host]
+                            .choices
+                            .on_configured(*at, *epoch, Camp::of(all));
                     }
-                    self.choices.on_proposed(*first, values)?;
+                    self.views[host].choices.on_proposed(*first, values)?;
                     if let Some(losses) = &mut self.losses {
                         losses.has_changed |= !configured.is_empty();
                         losses.on_written(host, *first, values)?;
                     }
                 }
                 Said::Chosen { upto } => self.is_chosen(host, *upto)?,
-                Said::Learned { first, values } => self.choices.on_learned(host, *first, values)?,
+                Said::Learned { first, values } => {
+                    self.views[host].choices.on_learned(host, *first, values)?;
+                }
                 Said::Promise { .. } | Said::Base { .. } => {}
             }
             // If commits can be lost, a leader can only rely on its own.
             let last = self.losses.as_ref().map(|losses| losses.last_commit(host));
+            let GenerationView {
+                choices, members, ..
+            } = &mut self.views[host];
             let own = |epoch| match last {
                 Some(last) => last.is_some_and(|(_, value)| value.epoch == epoch),
-                None => self.choices.has_chosen_in(epoch),
+                None => choices.has_chosen_in(epoch),
             };
-            let committed = last
-                .flatten()
-                .map_or(self.choices.committed(), |(at, _)| at);
-            self.members.on_persist(host, said, own, committed)?;
+            let committed = last.flatten().map_or(choices.committed(), |(at, _)| at);
+            members.on_persist(host, said, own, committed)?;
         }
-        self.disks[host].on_persist(mark, payload, said)
+        self.views[host].disks[host].on_persist(mark, payload, said)
     }
 
     /// Records that all records up to `upto` are durable.
     pub(crate) fn on_synced(&mut self, host: usize, upto: Mark) -> Verdict {
-        self.disks[host].on_synced(upto, &mut self.choices)
+        let view = &mut self.views[host];
+        view.disks[host].on_synced(upto, &mut view.choices)
     }
 
     /// Records that a disk has lost data which its member had confirmed.
     pub(crate) fn on_loss(&mut self, host: usize) {
         self.states.on_loss(host);
         self.opinions.on_loss(host);
-        self.disks[host].on_loss();
+        for view in &mut self.views.all {
+            view.disks[host].on_loss();
+        }
     }
 
     /// Records that a member knows of its data loss and is excluded.
     pub(crate) fn on_excluded(&mut self, host: usize) {
-        self.disks[host].on_excluded();
+        self.views[host].disks[host].on_excluded();
     }
 
     /// Records that a member is readmitted.
     pub(crate) fn on_readmitted(&mut self, host: usize, has_taken_back: bool) -> Verdict {
         if has_taken_back {
-            self.disks[host].judge_taken_back()?;
+            self.views[host].disks[host].judge_taken_back()?;
         }
-        self.disks[host].on_readmitted(&mut self.choices)
+        let view = &mut self.views[host];
+        view.disks[host].on_readmitted(&mut view.choices)
     }
 
     /// Records that the journal may delete the records below `below`.
     pub(crate) fn on_reclaimed(&mut self, host: usize, below: Mark) {
-        self.disks[host].on_reclaimed(below);
+        self.views[host].disks[host].on_reclaimed(below);
     }
 
     /// Records a snapshot that is durable and has been read back.
     pub(crate) fn on_snapshot(&mut self, host: usize, upto: Position) {
-        self.disks[host].on_snapshot(upto);
-        self.members.on_snapshot(host, upto);
+        self.views[host].disks[host].on_snapshot(upto);
+        self.views[host].members.on_snapshot(host, upto);
+        self.views[host].note_snapshot(host, upto);
     }
 
     /// Records that a member has stored the snapshot of another one.
@@ -178,25 +187,27 @@ impl Checkers {
         });
         let records: Vec<(Mark, u64, Vec<Said>)> = records.collect();
         let said = records.iter().flat_map(|(_, _, said)| said);
-        self.members.on_recovered(host, snapshot, said);
-        self.disks[host].on_recovered(snapshot, records, &mut self.choices)
+        let view = &mut self.views[host];
+        view.note_snapshot(host, snapshot);
+        view.members.on_recovered(host, snapshot, said);
+        view.disks[host].on_recovered(snapshot, records, &mut view.choices)
     }
 
     /// Checks the claims of a message when it is sent.
     pub(crate) fn on_claims(&mut self, host: usize, claims: &[Claim]) -> Verdict {
         for claim in claims {
-            self.disks[host].judge(claim)?;
+            self.views[host].disks[host].judge(claim)?;
             match claim {
                 Claim::Leads(epoch) => self.on_leader(host, *epoch)?,
                 Claim::Seeks(epoch) => self.states.on_candidate(host, *epoch)?,
                 Claim::Chosen { upto } => self.is_chosen(host, *upto)?,
                 Claim::Teaches { first, runs } => {
                     let values: Vec<_> = value::held(runs).collect();
-                    self.choices.on_learned(host, *first, &values)?;
+                    self.views[host].choices.on_learned(host, *first, &values)?;
                 }
                 Claim::Proposes { first, runs } => {
                     let values: Vec<_> = value::held(runs).collect();
-                    self.choices.on_proposed(*first, &values)?;
+                    self.views[host].choices.on_proposed(*first, &values)?;
                 }
                 Claim::Vote { .. } if !self.may_lead(host) => {
                     return Err(no_vote(host, "gives a vote"));
@@ -213,18 +224,21 @@ impl Checkers {
     }
 
     fn may_lead(&self, host: usize) -> bool {
-        self.members.may_lead(host, self.disks[host].member)
+        self.views[host]
+            .members
+            .may_lead(host, self.views[host].disks[host].member)
     }
 
     /// Checks that everything which a member reports as chosen is chosen.
     fn is_chosen(&self, host: usize, upto: Position) -> Verdict {
-        if upto.0 <= self.committed() {
+        let lossy = self.losses.as_ref().map(Losses::last);
+        if upto <= lossy.unwrap_or(self.views[host].choices.committed()) {
             return Ok(());
         }
         let what = format!(
             "member {} says that all up to {upto} is chosen, known is {}",
             host + 1,
-            self.choices.committed()
+            self.views[host].choices.committed()
         );
         Err(Violation::new(
             "what is said to be chosen is (D3, R8, P8)",
@@ -244,9 +258,12 @@ impl Checkers {
         if self.is_lossy() {
             return self.judge_appointment(host, epoch);
         }
-        let member = self.disks[host].member;
-        let votes = having(&self.disks, |disk| disk.voted(epoch, member));
-        let camp = self.members.in_force(host).sized(self.rules.electing);
+        let member = self.views[host].disks[host].member;
+        let votes = having(&self.views[host].disks, |disk| disk.voted(epoch, member));
+        let camp = self.views[host]
+            .members
+            .in_force(host)
+            .sized(self.views[host].rules.electing);
         if !camp.decides(votes) {
             let what = format!(
                 "member {} leads {epoch} by the votes {votes:#b} on disk, of {camp:?}",
@@ -254,11 +271,11 @@ impl Checkers {
             );
             return Err(Violation::new("a quorum elects (R1, B6, P4)", what));
         }
-        if !self.rules.chained {
+        if !self.views[host].rules.chained {
             return Ok(());
         }
-        match self.choices.last_before(epoch) {
-            Some((at, value)) if !self.disks[host].will_have(at, value) => {
+        match self.views[host].choices.last_before(epoch) {
+            Some((at, value)) if !self.views[host].disks[host].will_have(at, value) => {
                 let what = format!(
                     "member {} leads {epoch} without what is chosen at {at}",
                     host + 1
@@ -273,17 +290,25 @@ impl Checkers {
     pub(crate) fn on_commit(&mut self, host: usize, now: Epoch, run: &Committed) -> Verdict {
         if self.is_lossy() {
             if let Some(configuration) = run.batch.configured() {
-                self.members.on_chosen(run.first, &configuration);
+                self.views[host]
+                    .members
+                    .on_chosen(run.first, &configuration);
             }
             return self.judge_level(host, now, run);
         }
-        let camp = self.members.in_force(host).sized(self.rules.choosing);
-        self.choices
-            .on_commit(host, run, now, (&self.disks, camp))?;
+        let view = &mut self.views[host];
+        let camp = view.members.in_force(host).sized(view.rules.choosing);
+        view.choices
+            .on_commit(host, run, now, (&view.disks, camp))?;
+        if run.batch.is_seal() {
+            view.seal.get_or_insert(run.first);
+        }
         if let Some(configuration) = run.batch.configured() {
-            self.members.on_chosen(run.first, &configuration);
-            if !self.rules.chained {
-                return self.disks[host].judge_entry(run.first);
+            self.views[host]
+                .members
+                .on_chosen(run.first, &configuration);
+            if !self.views[host].rules.chained {
+                return self.views[host].disks[host].judge_entry(run.first);
             }
         }
         Ok(())
@@ -294,7 +319,7 @@ impl Checkers {
     /// Only a leader that has committed everything up to there can have told it. A former leader must forget the votes that
     /// it counted itself, because a configuration may precede them.
     pub(crate) fn on_ahead(&self, host: usize, upto: Position) -> Verdict {
-        let committed = self.choices.committed();
+        let committed = self.views[host].choices.committed();
         if upto <= committed {
             return Ok(());
         }
@@ -310,7 +335,7 @@ impl Checkers {
 
     /// Records a new host and the voters that its config names.
     pub(crate) fn on_founded(&mut self, host: usize, voters: &[NodeId]) {
-        self.members.on_founded(host, voters);
+        self.views[host].members.on_founded(host, voters);
     }
 
     /// Checks the configuration that a member uses.
@@ -320,23 +345,25 @@ impl Checkers {
         at: Position,
         configuration: &Configuration,
     ) -> Verdict {
-        self.members.on_configured(host, at, configuration)
+        self.views[host]
+            .members
+            .on_configured(host, at, configuration)
     }
 
     /// Checks a completed membership change.
     pub(crate) fn on_reconfigured(&self, host: usize, at: Position) -> Verdict {
-        self.members.on_reconfigured(host, at)
+        self.views[host].members.on_reconfigured(host, at)
     }
 
     /// Returns `true` if the hosts in `with` form a quorum of every configuration that can be in force. `running` are those
     /// that run.
     pub(crate) fn can_decide(&self, with: u64, running: u64) -> bool {
-        self.members.can_decide(with, running)
+        self.views.latest().members.can_decide(with, running)
     }
 
     /// Returns `true` if this member is known to have led this epoch.
     pub(crate) fn leads(&self, member: NodeId, epoch: Epoch) -> bool {
-        let mut hosts = self.disks.iter().enumerate();
+        let mut hosts = self.views.latest().disks.iter().enumerate();
         hosts.any(|(host, disk)| {
             disk.member as u64 + 1 == member.0 && self.states.leads(host, epoch)
         })
@@ -346,7 +373,7 @@ impl Checkers {
         if self.is_lossy() {
             return Ok(());
         }
-        let chosen = self.choices.committed();
+        let chosen = self.views.latest().committed();
         self.applied.on_applied(host, (at, command), chosen)
     }
 
@@ -386,6 +413,13 @@ impl Checkers {
             committed: upto,
             ..
         } = shown.status;
+        if self.is_void(host, shown.applied) {
+            let what = format!("member {} has applied {}", host + 1, shown.applied);
+            return Err(Violation::new(
+                "a generation applies nothing behind its seal (V7)",
+                what,
+            ));
+        }
         self.opinions.on_state(host, shown)?;
         if role == RoleKind::Leader {
             self.on_leader(host, epoch)?;
@@ -394,8 +428,8 @@ impl Checkers {
             return losses.on_state(host, shown);
         }
         if role == RoleKind::Leader {
-            let own = self.choices.epoch_at(upto) == Some(epoch);
-            if committed && self.rules.chained && !own {
+            let own = self.views[host].choices.epoch_at(upto) == Some(epoch);
+            if committed && self.views[host].rules.chained && !own {
                 let what = format!("member {} leads {epoch} and commits {upto}", host + 1);
                 return Err(Violation::new(
                     "counting commits only what is of this term (R6, B8)",
@@ -414,18 +448,22 @@ impl Checkers {
     /// Returns the number of committed positions.
     pub(crate) fn committed(&self) -> u64 {
         let losses = self.losses.as_ref();
-        losses.map_or(self.choices.committed(), Losses::last).0
+        losses
+            .map_or(self.views.latest().committed(), Losses::last)
+            .0
     }
 
     /// Returns the last chosen position, even if no member has reported it.
     pub(crate) fn chosen(&self) -> Position {
-        self.choices.chosen()
+        self.views.latest().choices.chosen()
     }
 
     /// Returns the rare states that were reached.
     pub(crate) fn marks(&self) -> BTreeSet<&'static str> {
-        let disks = self.disks.iter().flat_map(|disk| &disk.marks);
-        let all = disks.chain(&self.choices.marks).chain(&self.members.marks);
+        let all = self.views.all.iter().flat_map(|view| {
+            let disks = view.disks.iter().flat_map(|disk| &disk.marks);
+            disks.chain(&view.choices.marks).chain(&view.members.marks)
+        });
         all.copied().collect()
     }
 }

@@ -25,6 +25,23 @@ pub trait Protocol {
     /// Returns rules that are specific to this protocol. They are the same for all members.
     fn rules(&self, cluster: &Cluster) -> Rules;
 
+    /// Tells a log that has generations the latest one that its keeper knows.
+    #[doc(hidden)]
+    fn set_latest_generation(
+        &self,
+        config: &mut <Self::Log as ReplicatedLog>::Config,
+        number: u32,
+    ) {
+        let _ = (config, number);
+    }
+
+    /// Returns the number of the generation that has written a record.
+    #[doc(hidden)]
+    fn generation_of(&self, record: &<Self::Log as ReplicatedLog>::Record) -> u32 {
+        let _ = record;
+        0
+    }
+
     /// Returns the meaning of a record for the checkers.
     fn remembered(&self, record: &<Self::Log as ReplicatedLog>::Record) -> Vec<Remembered>;
 

@@ -12,10 +12,11 @@ mod paxos_model;
 mod primary_backup;
 mod raft;
 mod raft_model;
+mod switchable;
 
 use quorate_core::ReplicationMode::{Mixed, Pull, Push};
 
-pub use cluster::{CLUSTER, ManagedHosts};
+pub use cluster::{CLUSTER, ManagedHosts, SWITCHES};
 pub use hosts::{HOSTS, Hosts};
 pub use linked::LinkedProtocol;
 pub use paxos::PaxosProtocol;

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use quorate_core::{
-    ByteBudget, Committed, Founders, Input, Instant, Mark, NodeId, Outbox, Output, PersistedState,
-    ReplicatedLog, RestoreError, SurvivingLog, forward_log,
+    ByteBudget, Committed, Configuration, Decoders, Founders, Generation, Input, Instant, Mark,
+    NodeId, Outbox, Output, PersistedState, Position, ReplicatedLog, RestoreError,
+    RunningGeneration, SnapshotMeta, SurvivingLog, forward_log,
 };
 
 /// A log with its new commits. Each commit has the number of records written before it.
@@ -72,6 +73,36 @@ impl<L: ReplicatedLog> ReplicatedLog for TappedLog<L> {
     fn step(&mut self, now: Instant, input: Input<L::Message>, out: &mut Outbox<Self>) {
         self.log.step(now, input, &mut self.outbox);
         self.pass_on(out);
+    }
+
+    fn elects(&self) -> bool {
+        self.log.elects()
+    }
+
+    fn decoders(config: &L::Config) -> Decoders<L::Message, L::Record> {
+        L::decoders(config)
+    }
+
+    fn set_generation(config: &mut L::Config, generation: &Generation) {
+        L::set_generation(config, generation);
+    }
+
+    fn generation(&self) -> Option<RunningGeneration> {
+        self.log.generation()
+    }
+
+    fn retire(&mut self) {
+        self.log.retire();
+    }
+
+    fn begin_generation(
+        &mut self,
+        now: Instant,
+        next: &Generation,
+        snapshot: SnapshotMeta,
+        configured: Option<(Position, Configuration)>,
+    ) -> Result<(), RestoreError> {
+        self.log.begin_generation(now, next, snapshot, configured)
     }
 
     forward_log!(log);

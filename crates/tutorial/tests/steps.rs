@@ -113,9 +113,8 @@ fn the_tutorial_works_as_written() {
     assert_eq!(end.code(), Some(77));
 
     // Change a policy.
-    new.expect("copy visits visits2 paxos/pull", "done");
-    new.expect("add visits2 1", "visits2 is 9");
-    new.expect("drop visits", "done");
-    let status = new.until_status(&WHOLE);
-    assert!(status.contains("visits2: paxos/pull/") && !status.contains("visits:"));
+    new.expect("policy visits paxos/pull", "done");
+    new.expect("add visits 1", "visits is 9");
+    new.until_status(&["visits: paxos/pull/"]);
+    new.expect("add visits 1", "visits is 10");
 }

@@ -19,12 +19,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorate_core::{
-    ApplyContext, Durability, Epoch, MalformedSnapshot, NodeId, Policy, Position, Timestamp,
-    TypedStateMachine, decode_command,
+    ApplyContext, Durability, Epoch, Generation, MalformedSnapshot, NodeId, Policy, Position,
+    Timestamp, TypedStateMachine, decode_command,
 };
 use serde::{Deserialize, Serialize};
 
 pub use self::order::{Order, Outcome};
+pub use self::policy::Succession;
 pub use self::read_copies::ReadCopies;
 pub use self::spec::LogSpec;
 use self::versions::Versions;
@@ -245,9 +246,20 @@ pub struct Log {
     /// Hosts with such copies, in ascending order. None of them is among its other hosts.
     #[serde(skip)]
     pub readers: Vec<NodeId>,
+    /// Policy that it gets with its next seal.
+    #[serde(skip)]
+    pub wanted_policy: Option<Policy>,
+    /// Its latest generation, once it has changed its protocol or its acknowledgement.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub generation: Option<Arc<Generation>>,
+    /// Policy of its first generation, once it has a later one.
+    #[serde(skip)]
+    pub(crate) founding_policy: Option<Policy>,
 }
 
-/// One attempt to move a log, or to fill a new one. A log has at most one open change.
+/// One attempt to move a log, to change its policy, or to fill a new one. A log has at most one
+/// open change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {
@@ -266,6 +278,9 @@ pub struct Change {
     /// `true` if it only evens out the hosts, so that the log rests once it is done.
     #[serde(skip)]
     pub evens: bool,
+    /// Policy that the log gets in place. `None` for other changes.
+    #[serde(skip)]
+    pub policy: Option<Policy>,
 }
 
 /// State of a change.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Catalog, Change, ChangeState, CopyId, HostEntry, HostRecord, HostState, Log, LogId, LogSpec,
-    ReadCopies, sorted,
+    ReadCopies, Succession, sorted,
 };
 
 /// Order of an operator or of the planner, or report of a host.
@@ -119,7 +119,7 @@ pub enum Order {
     WantVersion(String, u16),
     /// Puts a version of a kind in force, if that is still wanted.
     SwitchVersion(String, u16),
-    /// Gives a log a policy that differs only in its mode or its read level.
+    /// Gives a log a policy: at once, or by a seal if the protocol or the acknowledgement differs.
     SetPolicy(LogId, Policy),
     /// Sets the wanted read copies of a log.
     ReadCopies {
@@ -139,6 +139,19 @@ pub enum Order {
         /// The hosts.
         hosts: Vec<NodeId>,
     },
+    /// Lets the leader of a log propose a seal. Nothing takes that back.
+    #[doc(hidden)]
+    Seal {
+        /// The log.
+        log: LogId,
+        /// Its [`Log::placed`] when its voters were ready.
+        after: u32,
+        /// Its leader at that time.
+        leader: NodeId,
+    },
+    /// Completes the change that has sealed a log, and begins the next generation.
+    #[doc(hidden)]
+    Succeed(u32, Succession),
 }
 
 impl Order {
@@ -152,7 +165,9 @@ impl Order {
             | Self::SwitchVersion(..)
             | Self::SetPolicy(..)
             | Self::ReadCopies { .. }
-            | Self::Readers { .. } => 2,
+            | Self::Readers { .. }
+            | Self::Seal { .. }
+            | Self::Succeed(..) => 2,
             _ => 1,
         }
     }
@@ -272,6 +287,8 @@ impl Catalog {
                 is_first,
             } => self.want_read_copies(log, wanted, is_first)?,
             Order::Readers { log, after, hosts } => self.set_readers(log, after, hosts)?,
+            Order::Seal { log, after, leader } => self.seal(log, after, leader)?,
+            Order::Succeed(number, succession) => self.succeed(number, succession)?,
             Order::Drop(id) => self.drop_log(id)?,
             Order::CancelRestore(id) => self.cancel_restore(id)?,
             Order::Copies(id, copies) => {
@@ -310,7 +327,7 @@ impl Catalog {
                 log.heirs = sorted(log.heirs.iter().copied().chain([host]));
             }
             Order::Finish(number, at) => self.finish(number, at, time)?,
-            Order::Undo(number, why) => self.undo(number, why)?,
+            Order::Undo(number, why) => self.undo_unless_sealing(number, why)?,
             Order::Abandon(number, seen) => self.abandon(number, &seen)?,
             Order::Settle {
                 copy,
@@ -335,10 +352,16 @@ impl Catalog {
         Ok(log)
     }
 
-    fn open_change(&mut self, number: u32) -> Checked<&mut Change> {
+    pub(super) fn open_change(&mut self, number: u32) -> Checked<&mut Change> {
         let change = self.changes.get_mut(&number).filter(|it| it.is_open());
         let change = change.map(Arc::make_mut);
         change.ok_or_else(|| format!("change {number} is not open"))
+    }
+
+    /// Returns an open change whose progress and end a host reports.
+    fn reported_change(&mut self, number: u32) -> Checked<&mut Change> {
+        let change = Some(self.open_change(number)?).filter(|change| change.policy.is_none());
+        change.ok_or_else(|| format!("change {number} is one of the policy"))
     }
 
     fn check_copies(&self, copies: u64) -> Checked<u8> {
@@ -546,8 +569,9 @@ impl Catalog {
     }
 
     fn replace(&mut self, copy: CopyId) -> Checked {
+        let switch = self.logs.get(&copy.log).and_then(|log| self.switch_of(log));
         let log = self.log(copy.log)?;
-        if copy.birth != log.birth + 1 || log.history.is_none() || log.change.is_some() {
+        if copy.birth != log.birth + 1 || log.history.is_none() || log.change != switch {
             return Err(format!("log {} has changed meanwhile", copy.log));
         }
         log.is_restoring = true;
@@ -564,6 +588,8 @@ impl Catalog {
         (log.settled, log.settled_in) = (Position::ZERO, Epoch::default());
         (log.founders, log.heirs) = (founders, Vec::new());
         log.readers.clear();
+        log.generation = None;
+        log.founding_policy = None;
         log.note_arrival();
         Ok(())
     }
@@ -583,7 +609,7 @@ impl Catalog {
         Ok(self.add_change(change))
     }
 
-    fn add_change(&mut self, change: Change) -> u32 {
+    pub(super) fn add_change(&mut self, change: Change) -> u32 {
         let ended = self.changes.iter().rev().filter(|(_, it)| !it.is_open());
         let old: Vec<_> = ended
             .skip(list_limit(Self::ENDED_MAX, 1))
@@ -596,7 +622,7 @@ impl Catalog {
     }
 
     fn progress(&mut self, number: u32, host: NodeId, percent: u8) -> Checked {
-        let state = &mut self.open_change(number)?.state;
+        let state = &mut self.reported_change(number)?.state;
         let reports = match state {
             ChangeState::Running { reports, .. } => reports.wrapping_add(1),
             _ => 0,
@@ -610,7 +636,7 @@ impl Catalog {
     }
 
     fn finish(&mut self, number: u32, at: Position, time: Timestamp) -> Checked {
-        let change = self.open_change(number)?;
+        let change = self.reported_change(number)?;
         change.state = ChangeState::Done;
         let (id, hosts, leader) = (change.log, change.hosts.clone(), change.leader);
         let evened_at = change.evens.then_some(time);
@@ -626,6 +652,15 @@ impl Catalog {
         }
         log.note_arrival();
         Ok(())
+    }
+
+    fn undo_unless_sealing(&mut self, number: u32, why: String) -> Checked {
+        if self.open_change(number)?.is_sealing() {
+            return Err(format!(
+                "change {number} may have sealed its log: order the former policy instead"
+            ));
+        }
+        self.undo(number, why)
     }
 
     fn undo(&mut self, number: u32, why: String) -> Checked {
@@ -654,7 +689,7 @@ impl Catalog {
     }
 
     fn abandon(&mut self, number: u32, seen: &ChangeState) -> Checked {
-        if self.open_change(number)?.state != *seen {
+        if self.reported_change(number)?.state != *seen {
             return Err(format!("change {number} has gone on"));
         }
         let why = match seen {

@@ -81,10 +81,12 @@ impl Catalog {
         is_first: bool,
     ) -> Checked {
         let log = self.log(id)?;
-        wanted.check(log.policy)?;
-        if !is_first || log.read_copies.is_none() {
-            log.read_copies = Some(wanted);
+        if is_first && log.read_copies.is_some() {
+            return Ok(());
         }
+        wanted.check(log.policy)?;
+        wanted.check(log.wanted_policy.unwrap_or(log.policy))?;
+        log.read_copies = Some(wanted);
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_core::{NodeId, Policy};
+use quorate_core::{Generation, NodeId, Policy};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -34,7 +34,7 @@ struct Stored<'a, Inherited, Added> {
 enum Version {
     First,
     Inherited,
-    Second(Additions),
+    Second(Box<Additions>),
 }
 
 /// Fields that version 2 adds.
@@ -51,6 +51,12 @@ struct Additions {
     first_policies: Vec<(LogId, Policy)>,
     /// Logs with their [`Log::read_copies`] and [`Log::readers`].
     read_copies: Vec<(LogId, ReadCopies, Vec<NodeId>)>,
+    /// Logs with their [`Log::wanted_policy`].
+    wanted_policies: Vec<(LogId, Policy)>,
+    /// Logs with the policy of their first generation, and their latest generation.
+    generations: Vec<(LogId, Policy, Arc<Generation>)>,
+    /// Changes with their [`Change::policy`].
+    switches: Vec<(u32, Policy)>,
 }
 
 impl Additions {
@@ -66,6 +72,11 @@ impl Additions {
                 .extend(log.replaces.map(|former| (id, former)));
             this.first_policies
                 .extend(log.first_policy.map(|policy| (id, policy)));
+            this.wanted_policies
+                .extend(log.wanted_policy.map(|policy| (id, policy)));
+            if let Some((first, latest)) = log.founding_policy.zip(log.generation.clone()) {
+                this.generations.push((id, first, latest));
+            }
             if let Some(wanted) = &log.read_copies {
                 this.read_copies
                     .push((id, wanted.clone(), log.readers.clone()));
@@ -73,6 +84,8 @@ impl Additions {
         }
         for (number, change) in &catalog.changes {
             this.evening.extend(change.evens.then_some(number));
+            this.switches
+                .extend(change.policy.map(|policy| (*number, policy)));
         }
         this
     }
@@ -93,6 +106,17 @@ impl Additions {
             let log = Arc::make_mut(catalog.logs.get_mut(&id)?);
             log.read_copies = Some(wanted);
             log.readers = readers;
+        }
+        for (id, policy) in self.wanted_policies {
+            Arc::make_mut(catalog.logs.get_mut(&id)?).wanted_policy = Some(policy);
+        }
+        for (id, first, latest) in self.generations {
+            let log = Arc::make_mut(catalog.logs.get_mut(&id)?);
+            log.founding_policy = Some(first);
+            log.generation = Some(latest);
+        }
+        for (number, policy) in self.switches {
+            Arc::make_mut(catalog.changes.get_mut(&number)?).policy = Some(policy);
         }
         for number in self.evening {
             Arc::make_mut(catalog.changes.get_mut(&number)?).evens = true;
@@ -116,7 +140,7 @@ impl<'a, Inherited> Stored<'a, Inherited, Version> {
             version: if catalog.is_inherited {
                 Version::Inherited
             } else if catalog.is_upgraded {
-                Version::Second(Additions::of(catalog))
+                Version::Second(Box::new(Additions::of(catalog)))
             } else {
                 Version::First
             },

@@ -78,7 +78,12 @@ impl Kept {
                 LINGER
             }
             Task::Touch => Duration::ZERO,
-            Task::Open(_) | Task::Close | Task::Reconfigure(_) | Task::SetMode(_) => TICK.0,
+            Task::Open(_)
+            | Task::Close
+            | Task::Reconfigure(_)
+            | Task::SetMode(_)
+            | Task::Seal(_)
+            | Task::Succeed(_) => TICK.0,
         };
         let last = self.last_task.as_ref();
         last.is_some_and(|(at, last)| last == task && now.since(*at) < pause)
@@ -201,13 +206,15 @@ impl Keeper {
             self.give_birth(id, log, state);
         } else if self.catalog.is_inherited {
             // Older programs lead in another way, so all changes wait until those are gone.
+        } else if state.sealing.generation.number != log.generation_number() {
+            self.await_generation(id, log, state);
         } else if self.phase != Phase::Running {
             // It takes no lead, and leaves the duties to the next leader.
         } else if state.history.is_none() && kept.founds && log.is_in_memory() {
             // Only a founder that knew of no history may wait for other founders.
             self.give(id, Task::Remove);
         } else if kept.is_whole && state.leads() {
-            if !kept.progress.applies && state.applied < state.status.committed {
+            if !kept.progress.applies && state.applied < state.committed() {
                 self.yield_to_live_copy(id, state);
             }
             self.lead(id, log, state);
@@ -216,6 +223,8 @@ impl Keeper {
         } else {
             self.follow(id, log, state);
         }
+        // Clients wait for each report of a seal.
+        self.is_busy |= self.catalog.is_sealing(log);
         if log.lacks_mode(state.mode) {
             self.give(id, Task::SetMode(log.policy.strategy));
         }
@@ -438,7 +447,8 @@ fn opening_of(log: &Log) -> Opening {
     Opening {
         name: log.final_name().to_owned(),
         kind: log.kind.clone(),
-        policy: log.policy,
+        policy: log.opening_policy(),
+        generation: log.generation_number(),
         voters: log.founders.clone(),
         founds: false,
     }

@@ -23,16 +23,23 @@ impl Kept {
 }
 
 impl Keeper {
+    /// Notes whether a copy without duties knows a leader.
+    pub(super) fn note_leader(&mut self, id: CopyId, state: &LogState) {
+        let now = self.now();
+        let kept = self.copies.entry(id).or_default();
+        let is_orphan = state.status.leader.is_none();
+        kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
+        kept.duty = None;
+    }
+
     /// Looks after an open copy that does not lead.
     pub(super) fn follow(&mut self, id: CopyId, log: &Log, state: &LogState) {
         let (now, votes) = (self.now(), state.configuration.votes(self.id()));
         // A voter whose removal is not committed may be the only one with all entries.
         let is_outgoing = state.status.configured > state.status.committed
             && (log.hosts.contains(&self.id()) || log.leaving.contains(&self.id()));
-        let kept = self.copies.entry(id).or_default();
-        let is_orphan = state.status.leader.is_none();
-        kept.orphan_since = kept.orphan_since.or(Some(now)).filter(|_| is_orphan);
-        kept.duty = None;
+        self.note_leader(id, state);
+        let kept = &self.copies[&id];
         self.is_busy |= !kept.is_whole;
         if !kept.is_whole || !(votes || is_outgoing) {
             return;
@@ -59,6 +66,13 @@ impl Keeper {
             .configuration
             .quorum()
             .is_ok_and(|it| it.reached(is_orphan));
+        // It has restarted before it could begin as the first primary, so nothing was acknowledged.
+        let is_first = log.generation.as_ref().is_some_and(|generation| {
+            generation.leader == self.id() && generation.epoch == state.status.epoch
+        });
+        if has_quorum && is_first {
+            return self.give(id, Task::Promote);
+        }
         if !has_quorum || !self.catalog.is_managed || log.policy.write_ack != WriteAck::Quorum {
             return;
         }

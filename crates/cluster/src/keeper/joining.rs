@@ -87,6 +87,7 @@ impl Keeper {
             policy: Policy::default(),
             voters,
             founds,
+            generation: 0,
         };
         self.open(CopyId::CATALOG, own, opening);
     }

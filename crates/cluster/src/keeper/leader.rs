@@ -81,7 +81,10 @@ impl Keeper {
                     let step = unranked.filter(|_| state.is_steady()).map(Step::Do);
                     self.take_step(id, log, step.unwrap_or_else(|| members.step(&log.hosts)));
                 }
-                Some((_, change)) if change.source.is_some() || changes.0.is_none() => {}
+                Some((_, change)) if change.is_sealing() && state.sealing.seal.is_none() => {
+                    self.give(id, Task::Seal(log.generation_number()));
+                }
+                Some((_, change)) if !change.is_move() || changes.0.is_none() => {}
                 Some(change) => self.run_change(id, log, change, &members, &mut duty),
                 None => self.tidy(id, log, &members, &duty),
             }
@@ -96,7 +99,7 @@ impl Keeper {
         // To an older program, or during a replay, a state may only seem to need the switch.
         let can_tell = self.settings.versions.get(&log.kind) >= Some(&version)
             && self.copies[&id].progress.applies;
-        if state.version < version && can_tell {
+        if state.version < version && can_tell && !self.catalog.is_sealing(log) {
             self.give(id, Task::Switch(version));
         }
     }

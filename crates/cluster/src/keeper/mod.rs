@@ -8,6 +8,7 @@
 //! | `leader.rs`, `members.rs` | the steps by which a leader moves its log |
 //! | `follower.rs` | when a follower takes the lead |
 //! | `progress.rs` | whether an own copy is live, catching up or stalled |
+//! | `sealing.rs` | how a copy gets into the next generation of its log |
 //! | `stopping.rs` | the steps of a planned stop |
 //! | `reports.rs` | what this host tells the others |
 
@@ -19,6 +20,7 @@ mod members;
 mod progress;
 mod refusals;
 mod reports;
+mod sealing;
 mod stopping;
 #[cfg(test)]
 mod tests;

@@ -57,6 +57,8 @@ pub(crate) struct Tracker {
     receiving: Unchanged<(Position, u64)>,
     /// Commit index, while it leads and has entries to commit.
     committing: Unchanged<Position>,
+    /// Log index of the seal at which it waits.
+    sealed: Unchanged<Position>,
 }
 
 impl Tracker {
@@ -77,7 +79,7 @@ impl Tracker {
         let status = state.status;
         let inherited = *self.inherited.get_or_insert(status.last);
         let knows = self.up_to_date_at.is_some() || status.committed >= inherited.min(status.last);
-        knows.then_some(status.committed)
+        knows.then_some(state.committed())
     }
 
     fn follow(&mut self, now: Instant, state: &LogState, leader: Leader) {
@@ -100,7 +102,7 @@ impl Tracker {
         let status = state.status;
         // Loading shows no progress, and may take any time.
         let is_idle = !state.is_loading();
-        let has_commands = state.applied < status.committed;
+        let has_commands = state.applied < state.committed();
         let lack = match leader {
             Leader::Unheard(host) => Some(Stall::CutOff(host)),
             Leader::Committed(index) if status.committed < index => Some(Stall::GetsNoData),
@@ -175,6 +177,10 @@ impl Keeper {
             tracker.is_live = false;
         }
         tracker.follow(now, state, leader);
+        tracker.is_live &= !state.sealing.generation.is_retired;
+        let sealed_for = tracker
+            .sealed
+            .note(now, state.sealing.seal.map(|seal| seal.at));
         let stall = tracker.stall(now, state, leader);
         let works =
             copy.failure.is_none() && state.state_failure.is_none() && stall != Some(Stall::Hangs);
@@ -189,6 +195,7 @@ impl Keeper {
             applies: works && (tracker.up_to_date_at.is_some() || state.is_exhausted),
             lead,
             voters: self.voters_to_report(id, state),
+            sealing: self.describe_sealing(id, state, sealed_for),
         }
     }
 
@@ -227,7 +234,7 @@ impl Keeper {
 
     /// Returns what a copy that does not lead knows about its leader.
     fn leader_of(&self, id: CopyId, state: &LogState) -> Leader {
-        let known = state.status.committed;
+        let known = state.committed();
         let leading = state
             .status
             .leader

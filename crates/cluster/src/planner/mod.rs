@@ -10,6 +10,7 @@
 //! | `readers.rs` | the same for its read copies |
 //! | `balance.rs` | moves and leaders that even out the hosts |
 //! | `restores.rs` | when a restored log serves, or is given up |
+//! | `switches.rs` | when a log is sealed, and when its next generation begins |
 //! | `upgrade.rs` | when the catalog or a kind of machine gets its next version |
 //! | `forecast.rs` | the same choices, for an order that has to name them at once |
 //!
@@ -22,6 +23,7 @@ mod forecast;
 mod needs;
 mod readers;
 mod restores;
+mod switches;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -126,6 +128,8 @@ impl Planner {
         orders: &mut Vec<Order>,
     ) {
         let (catalog, now) = (view.catalog, view.now());
+        // Clients wait for this, so it does not wait for the next plan.
+        switches::succeed(view, orders);
         let is_recent = |(serial, at)| serial == catalog.serial && now.since(at) < PLAN_EVERY;
         if self.planned.is_some_and(is_recent) {
             return;
@@ -148,6 +152,7 @@ impl Planner {
         self.found_logs(view, &mut plan);
         let is_repairing = self.repair(view, &mut plan);
         readers::place(view, &mut plan);
+        switches::seal(view, &mut plan);
         let is_joining = catalog.active().any(|id| view.is_joining(id));
         let calm = if is_joining { CALM_WHILE_JOINING } else { CALM };
         let is_calm = now.since(self.usable.1) >= calm && !is_repairing;
@@ -185,7 +190,7 @@ impl Planner {
     fn watch(&mut self, view: &View<'_>, orders: &mut Vec<Order>) {
         let (catalog, now) = (view.catalog, view.now());
         let mut before = std::mem::take(&mut self.watched);
-        for (number, change) in catalog.due() {
+        for (number, change) in catalog.due().filter(|(_, change)| change.policy.is_none()) {
             let same = before.remove(&number).filter(|seen| seen.0 == change.state);
             let seen = same.unwrap_or_else(|| (change.state.clone(), now));
             if now.since(seen.1) >= timeout(view, change) {
@@ -365,11 +370,7 @@ impl<'a> Plan<'a> {
             sending: Loads::new(),
             getting: Loads::new(),
         };
-        for (_, change) in view
-            .catalog
-            .open_changes()
-            .filter(|it| it.1.source.is_none())
-        {
+        for (_, change) in view.catalog.open_changes().filter(|it| it.1.is_move()) {
             this.occupy(view, change.log, &change.hosts, true);
         }
         this

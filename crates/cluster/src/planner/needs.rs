@@ -27,7 +27,7 @@ pub enum Goal {
     Balance,
     /// It is switched to the version that is in force for its kind.
     Version,
-    /// It runs in the mode of its policy.
+    /// It runs with the policy that was last set.
     Policy,
     /// It has the wanted read copies, and they are live.
     ReadCopies,

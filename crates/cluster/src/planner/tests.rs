@@ -1,6 +1,7 @@
 //! Tests of the rules that need sizes, full hosts or long times, which simulated runs lack.
 
 mod restores;
+mod switches;
 
 use std::sync::Arc;
 

@@ -302,7 +302,7 @@ impl LogHealth {
             .collect();
         let outage = view.outage(plan, copy, log, &copies);
         let change = view.catalog.change_of(log).map(|(_, change)| change);
-        let change = change.filter(|change| change.source.is_none());
+        let change = change.filter(|change| change.is_move());
         let sizes = log.hosts.iter().filter_map(|it| view.heard.copy(*it, copy));
         let waits = |report: &&Report| match report.copies.get(&copy).map(|it| &it.condition) {
             Some(Condition::Whole) => !view.heard.is_live(report.id, copy),
@@ -354,12 +354,8 @@ impl LogHealth {
         {
             self.unmet.push(unmet);
         }
-        if let Some((_, Some(lead))) = view.lead(copy, log)
-            && log.lacks_mode(lead.mode)
-        {
-            let why = format!("its leader has yet to change to `{}`", log.policy.strategy);
-            self.unmet.push(Goal::Policy.unmet(why));
-        }
+        self.unmet
+            .extend(lacking_policy(view, copy, log).map(|why| Goal::Policy.unmet(why)));
         let preferred = log
             .leader
             .filter(|_| view.catalog.is_managed && self.unmet.is_empty());
@@ -369,6 +365,25 @@ impl LogHealth {
             self.unmet.push(Goal::Leader.unmet(why));
         }
     }
+}
+
+/// Returns the reason for which a log does not run with the policy that was last set.
+fn lacking_policy(view: &View<'_>, copy: CopyId, log: &Log) -> Option<String> {
+    if let Some(wanted) = log.wanted_policy {
+        return Some(match view.sealer(copy, log) {
+            Err(why) if !view.catalog.is_sealing(log) => {
+                format!("it has to get the policy {wanted}, but {why}")
+            }
+            _ => format!("it is changing to the policy {wanted}"),
+        });
+    }
+    let lead = view.lead(copy, log)?.1?;
+    let is_former = log
+        .generation
+        .as_ref()
+        .is_some_and(|latest| lead.epoch < latest.epoch);
+    (is_former || log.lacks_mode(lead.mode))
+        .then(|| format!("its leader has yet to change to {}", log.policy))
 }
 
 /// Returns the goal that the state machines of a log miss, as far as its leader knows.
@@ -425,7 +440,7 @@ fn placement(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Optio
         .catalog
         .changes
         .get(&log.change.unwrap_or(log.placed))
-        .filter(|it| it.source.is_none());
+        .filter(|it| it.is_move());
     match (unmet, last.map(|it| (&it.state, it))) {
         (unmet, Some((state, change))) if change.is_open() => {
             let percent = percent(state);

@@ -320,7 +320,8 @@ impl<'a> View<'a> {
             .filter(|it| self.heard.report(**it).is_some());
         let is_there = 2 * running.clone().count() > log.hosts.len()
             && running.all(|it| self.heard.copy(*it, next).is_some());
-        (is_there && log.history.is_some() && log.change.is_none()).then_some(next)
+        (is_there && log.history.is_some() && log.change == self.catalog.switch_of(log))
+            .then_some(next)
     }
 }
 

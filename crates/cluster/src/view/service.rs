@@ -36,7 +36,7 @@ pub(super) const fn needed(level: WriteAck, voters: usize) -> usize {
 impl View<'_> {
     /// Returns the host that leads a log, also if its copy has failed and does none of the duties
     /// of a leader. An older host tells nothing further about its lead.
-    pub(super) fn lead(&self, copy: CopyId, log: &Log) -> Option<(NodeId, Option<&Lead>)> {
+    pub(crate) fn lead(&self, copy: CopyId, log: &Log) -> Option<(NodeId, Option<&Lead>)> {
         let leading = self.hosts_of(log).filter_map(|host| {
             let report = self.heard.copy(host, copy)?;
             (report.leads || report.lead().is_some()).then(|| (host, report.lead()))
@@ -87,6 +87,7 @@ impl View<'_> {
         let mut outage = self
             .missing_quorum(copy, log)
             .or_else(|| self.missing_leader(copy, log))
+            .or_else(|| self.lasting_seal(copy, log))
             .or_else(|| {
                 let answers = copies.iter().any(|one| one.serves && one.applies);
                 (!answers).then(|| Outage::new(self.explain_refusal(copy, copies)))
@@ -96,6 +97,28 @@ impl View<'_> {
             outage.why = format!("{}. {}{rest}", outage.why, first.to_uppercase());
         }
         Some(outage)
+    }
+
+    /// Returns the reason for which a log stays sealed. A short seal only delays its requests.
+    fn lasting_seal(&self, copy: CopyId, log: &Log) -> Option<Outage> {
+        if !self.is_long_sealed(copy, log) {
+            return None;
+        }
+        let is_agreed = !self.catalog.is_sealing(log) || self.succession(copy, log).is_some();
+        let stored = self.stored_seals(copy, log);
+        let needs_rescue = !is_agreed && stored.iter().any(|(_, one)| one.seal != stored[0].1.seal);
+        let reason = if is_agreed {
+            "waits for a quorum of the catalog"
+        } else if needs_rescue {
+            "rival primaries have sealed it differently: start all its hosts, and if that \
+             does not help, rescue the log"
+        } else {
+            "waits until a majority of its hosts has stored that"
+        };
+        Some(Outage {
+            why: format!("it is sealed for another policy, and {reason}"),
+            needs_rescue,
+        })
     }
 
     /// Returns the reason for which no copy answers, although the log has a leader and a quorum.

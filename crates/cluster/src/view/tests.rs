@@ -28,6 +28,7 @@ fn ids(hosts: &[u64]) -> Vec<NodeId> {
 
 fn live(leads: bool) -> CopyReport {
     let progress = Progress {
+        sealing: None,
         pace: Pace::Live,
         stores: true,
         serves: true,

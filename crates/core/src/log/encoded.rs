@@ -2,12 +2,24 @@
 
 use core::fmt::Debug;
 
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::credit::CommitInfo;
 use super::memory::Appended;
-use crate::{Position, VisitBatches};
+use crate::{DecodeError, Position, ReplicaMessage, SenderInfo, VisitBatches};
+
+type Decode<T> = fn(Bytes) -> Result<T, DecodeError>;
+
+/// Functions that decode the messages and the records of a log.
+#[derive(Debug)]
+pub struct Decoders<M, R> {
+    /// Decodes a message, with the facts about its sender.
+    pub message: Decode<(ReplicaMessage<M>, SenderInfo)>,
+    /// Decodes a record.
+    pub record: Decode<R>,
+}
 
 /// A message between members.
 pub trait Message:

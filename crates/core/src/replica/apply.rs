@@ -4,8 +4,8 @@ use super::Replica;
 use super::event::{Effect, Effects};
 use super::write::origins::Admission;
 use crate::{
-    ApplyContext, Batch, BatchKind, CommandId, Committed, Halted, ReplicatedLog, StateMachine,
-    Ticket,
+    ApplyContext, Batch, BatchKind, CommandId, Committed, Generation, Halted, ReplicatedLog,
+    StateMachine, Ticket,
 };
 
 /// Number of commands that the state machine [sees](StateMachine::prefetch) before it applies them.
@@ -23,6 +23,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             let Some((run, weight)) = self.backlog.next(bytes_max) else {
                 break;
             };
+            // Entries that were queued while a snapshot was loaded may lie behind its seal.
+            if self.state.bookkeeping.is_sealed && Generation::begun_by(&run.batch).is_none() {
+                self.writes.on_applied(&run.batch);
+                continue;
+            }
             bytes += weight;
             self.apply_run(&run, out);
             self.writes.on_applied(&run.batch);
@@ -32,13 +37,23 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         if self.condition.is_halted() {
             return false;
         }
-        let (applied, machine) = (self.applied_for_reads(), &self.state.machine);
+        self.answer_reads(out);
+        self.store_generation_boundary();
+        self.take_snapshot(out);
+        self.condition.may_apply() && (!self.backlog.runs.is_empty() || self.is_rebuilding())
+    }
+
+    fn answer_reads(&mut self, out: &mut Effects<L, S>) {
+        // Behind a seal, the next generation may have committed what no old leader knows of.
+        let is_open = !self.state.bookkeeping.is_sealed;
+        let Some(applied) = self.applied_for_reads().filter(|_| is_open) else {
+            return;
+        };
+        let machine = &self.state.machine;
         self.reads.repeat_outdated(applied, || machine.wakeup());
         self.reads.ready(applied, |ticket, stamp| {
             out.push(Effect::Read { ticket, stamp });
         });
-        self.take_snapshot(out);
-        self.condition.may_apply() && (!self.backlog.runs.is_empty() || self.is_rebuilding())
     }
 
     /// Lets [`Self::apply`] split batches that exceed its limit, for drivers that must not wait long for slow commands.
@@ -91,11 +106,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 if let Some(version) = run.batch.recorded_version() {
                     book.version = Some((run.first, version));
                 }
+                book.is_sealed = run.batch.is_seal();
             }
             BatchKind::Configuration => {
                 let configuration = run.batch.configured();
                 let configuration = configuration.expect("a configuration was checked when read");
                 book.configured = Some((run.first, configuration));
+                if let Some(next) = Generation::begun_by(&run.batch) {
+                    book.generation = Some(next.into());
+                    book.is_sealed = false;
+                }
             }
             BatchKind::Commands | BatchKind::Session => {
                 self.comparison.on_change(run.last());

@@ -8,6 +8,7 @@
 //! those are written at another log time, so a reader compares the time of the entry that it has
 //! read last, as a follower compares the epoch.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -15,8 +16,8 @@ use bytes::Bytes;
 use super::{EntryPage, Replica};
 use crate::parts::list_limit;
 use crate::{
-    BatchKind, Committed, Position, Ranges, ReplicatedLog, SessionCall, SnapshotMeta, StateMachine,
-    Timestamp, fields,
+    Batch, BatchKind, Committed, Epoch, Position, Ranges, ReplicatedLog, SessionCall, SnapshotMeta,
+    StateMachine, Timestamp, fields,
 };
 
 /// Log indexes of commands that had no effect. All members skip the same ones, but remember them
@@ -99,6 +100,54 @@ impl Skipped {
     }
 }
 
+/// The last entries of former generations. The log of a new generation is empty, and a small state
+/// keeps no entries on disk, so a reader that is a moment behind would find a gap.
+#[derive(Debug, Default)]
+pub(crate) struct FormerEntries {
+    runs: VecDeque<Committed>,
+    bytes: u64,
+}
+
+impl FormerEntries {
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Drops the entries once the log no longer continues them.
+    pub(crate) fn follow_log(&mut self, compacted: Position) {
+        if self.runs.back().is_some_and(|run| run.last() < compacted) {
+            self.clear();
+        }
+    }
+
+    /// Returns the log index before the first entry, if there is one.
+    pub(crate) fn dropped(&self) -> Option<Position> {
+        self.runs.front().map(|run| run.first.prev())
+    }
+
+    fn push(&mut self, run: Committed, bytes_max: u64) {
+        self.follow_log(run.first.prev());
+        self.bytes += run.batch.weight();
+        self.runs.push_back(run);
+        while self.bytes > bytes_max
+            && let Some(oldest) = self.runs.pop_front()
+        {
+            self.bytes -= oldest.batch.weight();
+        }
+    }
+
+    fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
+        let run = self
+            .runs
+            .get(self.runs.partition_point(|run| run.last() < at))?;
+        let from = at.get().checked_sub(run.first.get())?;
+        Some((
+            run.epoch,
+            run.batch.slice(from, run.batch.fit(from, bytes_max)),
+        ))
+    }
+}
+
 /// Consecutive log entries, of which only the applied commands are shown. They share the memory of
 /// the log.
 #[derive(Debug)]
@@ -175,12 +224,42 @@ impl StoredCommands {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Keeps the entries of the retired log up to its seal, and the entry that follows that.
+    pub(super) fn keep_entries_for_feeds(&mut self, behind_seal: Committed) {
+        let bytes_max = self.config.budget.log / 2;
+        let mut first = self.leading.status.compacted.next();
+        while first < behind_seal.first
+            && let Some((epoch, batch)) = self.log.held(first, u64::MAX)
+        {
+            let run = Committed {
+                first,
+                epoch,
+                batch,
+            };
+            first = run.last().next();
+            self.former_entries.push(run, bytes_max);
+        }
+        self.former_entries.push(behind_seal, bytes_max);
+    }
+
+    /// Returns the memory of the entries that are kept for feeds beside the log, in bytes.
+    #[doc(hidden)]
+    pub const fn feed_bytes(&self) -> u64 {
+        self.former_entries.bytes
+    }
+
+    fn held_for_feeds(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)> {
+        self.log
+            .held(at, bytes_max)
+            .or_else(|| self.former_entries.held(at, bytes_max))
+    }
+
     /// Returns where to read on after [`Self::applied_commands`] has returned `None`.
     #[doc(hidden)]
     pub fn stored_commands(&self, from: Position) -> Option<StoredCommands> {
         let (skipped, first) = (&self.state.bookkeeping.skipped, from.max(Position(1)));
         let upto = self.snapshots.newest()?;
-        let is_known = first > skipped.after && upto.position <= self.applied_for_reads();
+        let is_known = first > skipped.after && upto.position <= self.applied_for_reads()?;
         (is_known && self.snapshots.shares_entries()).then(|| StoredCommands {
             first,
             upto,
@@ -195,7 +274,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub fn applied_commands(&self, from: Position, bytes_max: u64) -> Option<AppliedCommands> {
         let skipped = &self.state.bookkeeping.skipped;
         // A state on disk can be ahead of what the log knows to be committed.
-        let last = self.applied_for_reads().min(self.leading.status.committed);
+        let last = self
+            .applied_for_reads()
+            .unwrap_or_default()
+            .min(self.leading.status.committed);
         let next = from.max(Position(1));
         let time_before = (next <= last.next()).then(|| self.time_before(next));
         let mut found = AppliedCommands {
@@ -210,7 +292,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let mut room = bytes_max.max(1);
         while found.next <= last && room > 0 {
             let first = found.next;
-            let Some((epoch, batch)) = self.log.held(first, room) else {
+            let Some((epoch, batch)) = self.held_for_feeds(first, room) else {
                 return Some(found).filter(|found| !found.runs.is_empty());
             };
             let batch = batch.slice(0, batch.len().min(last.next().get() - first.get()));
@@ -234,7 +316,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// dropped it. Only the entries with which a new leader begins have none, so they are few.
     fn time_before(&self, next: Position) -> Timestamp {
         let earlier = (1..next.get()).rev();
-        let held = earlier.map_while(|at| self.log.held(Position(at), 1));
+        let held = earlier.map_while(|at| self.held_for_feeds(Position(at), 1));
         let mut times = held.map(|(_, batch)| batch.label().time);
         times
             .find(|time| *time != Timestamp::ZERO)

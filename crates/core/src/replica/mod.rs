@@ -14,6 +14,7 @@
 //! | `health/` | slow disks and links, and the automatic leadership transfer away from them |
 //! | `log_time/` | the clock that decides when keys and sessions expire |
 //! | `comparison/` | digests that members compare, and the repair of a state that differs |
+//! | `seal.rs` | the change of a running log to another protocol |
 //!
 //! A driver calls [`Replica::step`] for each event and [`Replica::flush`] once for each iteration of its loop. `flush` gives every
 //! concern its turn. The log stands in between: each of its outputs goes to the concern that it belongs to. Committed entries
@@ -39,6 +40,7 @@ mod read;
 mod receive;
 mod rest;
 mod saves;
+mod seal;
 mod session;
 mod snapshot;
 mod space;
@@ -123,6 +125,8 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     disks: space::Disks,
     rest: rest::Rest<L::Message>,
     crowd: crowd::Crowd,
+    sealing: seal::Sealing<L::Message>,
+    former_entries: feed::FormerEntries,
     outbox: Outbox<L>,
 }
 
@@ -196,6 +200,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             disks: space::Disks::default(),
             rest: rest::Rest::default(),
             crowd: crowd::Crowd::default(),
+            sealing: seal::Sealing::default(),
+            former_entries: feed::FormerEntries::default(),
             outbox: Outbox::new(),
         }
     }
@@ -209,6 +215,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// To be called once for each iteration of the driver's loop, after all requests and events.
     pub fn flush(&mut self, clock: Clock, out: &mut Effects<L, S>) {
+        self.follow_snapshot(clock, out);
         self.follow_rest(clock.now, out);
         self.measure(clock.now);
         self.writes.gather_if_due(clock.now);
@@ -405,8 +412,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 if origin != self.config.id && self.early_commits.told(origin) < run.last() {
                     self.notices.on_committed(origin);
                 }
-                if !self.condition.may_queue() {
-                    // The log keeps it for the next start. A leader still measures how fast commands complete.
+                if !self.precedes_seal(&run) || !self.condition.may_queue() {
+                    // It is void, or the log keeps it for the next start. A leader still measures how
+                    // fast commands complete.
                     self.writes.on_applied(&run.batch);
                     return;
                 }
@@ -447,7 +455,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.leading.advance = None;
             self.comparison.on_leadership();
             // An appointed leader goes on from its own log. A later snapshot on its disk would keep it from storing its own.
-            if !L::ELECTS && self.leads() {
+            if !self.log.elects() && self.leads() {
                 (self.snapshots.fetch, self.snapshots.seeking) = (None, None);
             }
             // The next leader may complete the change that this one has started.
@@ -458,7 +466,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // A configuration that is not committed yet, or is lost because less than a quorum has acknowledged it, may be replaced
         // by another one at the same index within one step.
         let open = before.configured > before.committed.min(status.committed);
-        let moved = before.configured != status.configured || open;
+        // The same holds for one behind a seal.
+        let moved = before.configured != status.configured || open || before.epoch != status.epoch;
         if moved && self.leading.told != *self.log.configuration() {
             self.leading.told = self.log.configuration().clone();
             self.versions.on_members();

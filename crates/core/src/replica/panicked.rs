@@ -109,7 +109,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Queues the next entries for a state that is rebuilt: up to the command that has panicked, or all that are committed.
     pub(crate) fn requeue(&mut self, bytes_max: u64) {
-        let Some(end) = self.condition.rebuild_end(self.leading.status.committed) else {
+        let Some(end) = self.condition.rebuild_end(self.last_valid_commit()) else {
             return;
         };
         if self.condition.is_loading() || !self.backlog.runs.is_empty() {
@@ -173,7 +173,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// This happens once. If all members fail at the same command, the last of them leads on.
     pub(super) fn leave_leadership(&mut self, now: Instant, out: &mut Effects<L, S>) {
-        if !self.leads() || !L::ELECTS {
+        if !self.leads() || !self.log.elects() {
             return;
         }
         let configuration = self.log.configuration();

@@ -2,6 +2,7 @@
 
 use super::event::{Clock, Effects};
 use super::read::question::Question;
+use super::seal::OFFER;
 use super::snapshot::send_queue::Asked;
 use super::{Replica, ReplicaMessage};
 use crate::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine};
@@ -18,6 +19,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         out: &mut Effects<L, S>,
     ) {
         let now = clock.now;
+        if info.generation != self.generation() && !parcel.is_bulk() {
+            return self.on_other_generation(clock, from, parcel, &info, out);
+        }
         self.rest_on_parcel(now, (from, &info), &parcel, out);
         if !self.on_sender(now, from, &info, out) {
             return;
@@ -89,6 +93,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 self.on_chunk_request(now, asked, out);
             }
             ReplicaMessage::Chunk {
+                snapshot: OFFER,
+                data: Some(data),
+                ..
+            } => self.on_generation_offer(from, &data, out),
+            ReplicaMessage::Chunk {
                 snapshot,
                 offset,
                 data,
@@ -137,6 +146,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 .follows()
                 .filter(|_| matches!(parcel, ReplicaMessage::ReadAt { .. })),
             rests: self.rests(clock.now, parcel),
+            generation: self.generation(),
             ..SenderInfo::default()
         };
         self.describe_return(&mut info);

@@ -71,6 +71,14 @@ impl<M> Default for Rest<M> {
     }
 }
 
+impl<M> Rest<M> {
+    /// Ends the rest, and repeats no heartbeat that has arrived so far.
+    pub(super) fn forget_peers(&mut self) {
+        self.until = None;
+        self.heard.clear();
+    }
+}
+
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// Lets the log rest after a `quiet` time without a request, if all its members allow that. The leader then sends a heartbeat
     /// every 700 ms, and its failure is noticed up to 850 ms later. Call this before the first event.

@@ -12,7 +12,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub fn deadline(&self) -> Option<Instant> {
         let led = self.leading.status.leader.is_some();
         let deadlines = [
-            earlier(self.writes.deadline(led), self.reads.deadline(led)),
+            earlier(
+                self.writes.deadline(self.leader_for_writes().is_some()),
+                self.reads.deadline(led),
+            ),
             self.returning.deadline(),
             self.log_deadline(),
             self.notices.deadline(),
@@ -25,6 +28,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.comparison.deadline(),
             self.promotions.deadline(),
             self.version_deadline(),
+            self.is_generation_due().then_some(Instant::ZERO),
             self.takeover_deadline(),
             self.health.deadline(),
             self.disks.deadline(self.throttle.deadline()),

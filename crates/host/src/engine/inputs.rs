@@ -1,10 +1,12 @@
 //! Inputs of an iteration, and their way to the replica.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_core::{
-    Change, Clock, EntryPage, Event, Mark, MissingEntries, NodeId, Position, ReadOptions,
-    ReplicaMessage, ReplicatedLog, ReplicationMode, Restored, SenderInfo, SessionCall, SessionId,
-    SnapshotMeta, StateMachine, Ticket,
+    Change, Clock, EntryPage, Event, Generation, Mark, MissingEntries, NodeId, Position,
+    ReadOptions, ReplicaMessage, ReplicatedLog, ReplicationMode, Restored, SenderInfo, SessionCall,
+    SessionId, SnapshotMeta, StateMachine, Ticket,
 };
 
 use super::{Driver, Engine, SnapshotTask, Update};
@@ -151,6 +153,12 @@ pub enum Request {
     Transfer(Ticket, Option<NodeId>),
     /// Sets the replication mode of the link to this peer, or of all links. It has no answer.
     SetReplicationMode(Option<NodeId>, ReplicationMode),
+    /// Seals the generation with this number. It has no answer.
+    #[doc(hidden)]
+    Seal(u32),
+    /// Tells the member of the generation that follows a seal. It has no answer.
+    #[doc(hidden)]
+    Succeed(Arc<Generation>),
 }
 
 /// Way in which a command is passed to the replica.
@@ -293,6 +301,8 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                     self.perform_and_flush(clock, driver);
                 }
             }
+            Request::Seal(generation) => replica.seal(clock, generation, out),
+            Request::Succeed(next) => _ = replica.succeed(&next, out),
             Request::Switch(ticket) => replica.switch_version(clock, ticket, out),
             Request::Promote {
                 ticket,

@@ -5,7 +5,9 @@
 //! quarter is for deletes, after which a smaller snapshot can replace the files. Then the member
 //! stops taking entries, which leaves the rest to records in its queue and to votes.
 
-use quorate_core::{Clock, Event, NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine};
+use quorate_core::{
+    Clock, Event, NodeId, Position, ReplicatedLog, SealStatus, SnapshotMeta, StateMachine,
+};
 
 use super::{Driver, Engine, SnapshotTask};
 
@@ -42,6 +44,8 @@ pub struct Troubles {
     pub slows_writes_for: Option<NodeId>,
     /// Log index since which the states differ, while no majority agrees on one.
     pub undecided_since: Option<Position>,
+    /// Its way to the next generation of its log.
+    pub sealing: SealStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +123,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             lacks_room_to_fetch: lasts(space.unfetched),
             slows_writes_for: self.replica.slows_writes_for(),
             undecided_since: self.replica.undecided_since(),
+            sealing: self.replica.seal_status(),
         }
     }
 

@@ -40,7 +40,7 @@ impl Pressure {
 
     /// Returns the bytes that a replica holds, apart from its state and its queues.
     pub fn held_by<L: ReplicatedLog, S: StateMachine>(replica: &Replica<L, S>) -> u64 {
-        replica.status().bytes + replica.open().1
+        replica.status().bytes + replica.open().1 + replica.feed_bytes()
     }
 
     /// Returns `true` if the replica may take further entries.
@@ -48,7 +48,9 @@ impl Pressure {
     /// One that has applied all that is committed may, because only entries let it commit those that it
     /// holds. Their origins refuse further commands.
     pub fn takes_entries<L: ReplicatedLog, S: StateMachine>(self, replica: &Replica<L, S>) -> bool {
-        !self.refuses || replica.applied() >= replica.status().committed
+        !self.refuses
+            || replica.applied() >= replica.status().committed
+            || replica.is_between_generations()
     }
 }
 

@@ -91,6 +91,8 @@ pub enum ClusterOrder {
     },
     /// Does the same as [`Self::Copies`], with the default in place of a chosen number.
     DefaultCopies(u16),
+    /// Does the same as [`Self::Policy`], but copies only the first log, and for `memory`.
+    PolicyInPlace(u16, Policy, Vec<NodeId>),
 }
 
 impl ClusterOrder {
@@ -251,7 +253,10 @@ impl ClusterCatalog {
             ClusterOrder::Drop(number) => self.drop_data_set(number)?,
             ClusterOrder::Copies(number, copies) => self.set_copies(number, Some(copies))?,
             ClusterOrder::Policy(number, policy, first) => {
-                self.set_policy(number, policy, &first)?
+                self.copy_for_policy(number, policy, &first)?
+            }
+            ClusterOrder::PolicyInPlace(number, policy, first) => {
+                self.switch_policy(number, policy, &first)?
             }
             ClusterOrder::Copy(id, goal) => {
                 let shard = self.shard(id)?;
@@ -353,7 +358,7 @@ impl ClusterCatalog {
     }
 
     /// Returns the shards of a data set that have slots.
-    fn shards_of(&self, number: u16) -> Result<Vec<ShardId>, String> {
+    pub(super) fn shards_of(&self, number: u16) -> Result<Vec<ShardId>, String> {
         if !self.catalog.data_sets.contains_key(&number) {
             return Err(format!("there is no database {number}"));
         }
@@ -377,15 +382,7 @@ impl ClusterCatalog {
         if self.shards_of(number)?.contains(&ShardId::FIRST) {
             return Err("the first log is on all hosts: first order QUORATE SHARD 0 HOSTS".into());
         }
-        let own = self
-            .catalog
-            .shards
-            .iter()
-            .filter(|it| it.1.data_set == number);
-        let logs: Vec<_> = own
-            .filter_map(|(id, _)| self.log(*id).map(|_| *id))
-            .collect();
-        for id in logs {
+        for id in self.logs_of(number) {
             Arc::make_mut(&mut self.named).remove(&id);
             if let Some(copies) = copies {
                 self.order(Placing::Copies(id.into(), copies))?;
@@ -400,19 +397,18 @@ impl ClusterCatalog {
         Ok(0)
     }
 
-    fn set_policy(&mut self, number: u16, policy: Policy, first: &[NodeId]) -> Outcome {
-        for id in self.shards_of(number)? {
-            let (goal, mut next) = (self.catalog.shards[&id].as_goal(first), self.clone());
-            // A shard that cannot be copied now is copied later.
-            if goal.policy != policy && next.copy(id, Goal { policy, ..goal }).is_ok() {
-                *self = next;
-            }
-        }
-        self.policies.insert(number, policy);
-        Ok(self.parts().0.last_change)
+    /// Returns the shards of a data set that have a log here, also those that are being filled.
+    pub(super) fn logs_of(&self, number: u16) -> Vec<ShardId> {
+        let own = self
+            .catalog
+            .shards
+            .iter()
+            .filter(|(_, shard)| shard.data_set == number);
+        own.filter_map(|(id, _)| self.log(*id).map(|_| *id))
+            .collect()
     }
 
-    fn copy(&mut self, id: ShardId, goal: Goal) -> Outcome {
+    pub(super) fn copy(&mut self, id: ShardId, goal: Goal) -> Outcome {
         let (hosts, catalog) = (goal.hosts.clone(), self.parts().0);
         catalog.forget_changes();
         catalog.open_one(id, goal)?;
@@ -424,10 +420,15 @@ impl ClusterCatalog {
         };
         self.add_log(target, hosts, copies, self.named.contains(&id))?;
         let has_default_copies = self.has_default_copies(id) && copies <= Placement::DEFAULT_COPIES;
+        let wanted_policy = self.wanted_policy(id);
         let log = self.log_mut(target);
         log.wanted_hosts = wanted;
         log.has_default_copies = has_default_copies;
-        self.parts().1.fill(target.into(), id.into())
+        let number = self.parts().1.fill(target.into(), id.into())?;
+        if let Some(policy) = wanted_policy {
+            self.order(Placing::SetPolicy(target.into(), policy))?;
+        }
+        Ok(number)
     }
 
     /// Returns `true` if nobody has chosen the number of copies of a shard.
@@ -486,7 +487,7 @@ impl ClusterCatalog {
         let change = change.expect("it was open");
         let shard = &self.catalog.shards[&change.shard];
         if change.goal.policy != shard.policy {
-            self.policies.remove(&shard.data_set);
+            self.forget_policy(shard.data_set)?;
         } else if change.target.is_none() {
             self.log_mut(change.shard).wanted_hosts.clear();
         }
@@ -546,6 +547,18 @@ impl ClusterCatalog {
             let id = ShardId::from(*id);
             let shard = catalog.shards.get_mut(&id).expect("the others are removed");
             shard.hosts.clone_from(&log.hosts);
+            shard.policy = log.policy;
+            // Another policy may have been ordered since the change was opened.
+            if let Some(change) = log
+                .change
+                .and_then(|number| catalog.changes.get_mut(&number))
+                && change.target.is_none_or(|target| target == id)
+            {
+                let switch = log
+                    .change
+                    .and_then(|number| placement.changes[&number].policy);
+                change.goal.policy = switch.unwrap_or(log.policy);
+            }
             shard.leaving.clone_from(&log.leaving);
             (shard.placed, shard.settled) = (log.placed, log.settled);
             shard.leader = shard.leader.filter(|_| log.history.is_some());
@@ -620,7 +633,7 @@ impl Catalog {
             hosts.sort_by_key(|it| Some(*it) != change.leader.or(shard.leader));
             let change = Change {
                 shard: id,
-                goal: Goal::new(shard.slots, shard.policy, hosts),
+                goal: Goal::new(shard.slots, change.policy.unwrap_or(shard.policy), hosts),
                 target: None,
                 state: State::Waiting,
             };

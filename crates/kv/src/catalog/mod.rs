@@ -10,6 +10,7 @@ mod cluster;
 mod inherit;
 mod order;
 mod plan;
+mod policy;
 #[cfg(test)]
 #[allow(deprecated, reason = "programs may still plan as version 0.1.2 did")]
 mod tests;

@@ -138,7 +138,7 @@ impl Goals {
             let policy = known
                 .policies
                 .get(&shard.data_set)
-                .filter(|it| **it != shard.policy);
+                .filter(|it| **it != known.wanted_policy(id).unwrap_or(shard.policy));
             needs.extend(policy.map(|it| (id, Need::Policy(*it))));
         }
         let has_first = known.shard(ShardId::FIRST).is_ok();

@@ -72,6 +72,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::MemberReport;
+use quorate_cluster::Opening;
 use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
 use quorate_node::{Host, LogConfig, Node};
@@ -122,11 +123,16 @@ pub struct Server {
 }
 
 /// Host for the logs of shards, and the source of their configs.
-struct Shards(Host, Arc<cluster::MakeLog>);
+struct Shards {
+    host: Host,
+    make_log: Arc<cluster::MakeLog>,
+    /// `true` if those logs can change their protocol in place.
+    can_switch: bool,
+}
 
 impl std::fmt::Debug for Shards {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(f)
+        self.host.fmt(f)
     }
 }
 
@@ -190,7 +196,27 @@ impl Server {
         host: Host,
         log: impl Fn(Policy, &[NodeId]) -> LogConfig<KvStore> + Send + Sync + 'static,
     ) -> Self {
-        let shards = Some(Shards(host, Arc::new(log)));
+        let make_log = Arc::new(move |opening: &Opening| log(opening.policy, &opening.voters));
+        let shards = Some(Shards {
+            host,
+            make_log,
+            can_switch: false,
+        });
+        Self { shards, ..self }
+    }
+
+    /// Does the same with logs of `quorate-switch`, so that a new policy needs no copy.
+    #[doc(hidden)]
+    pub fn with_switchable_host(
+        self,
+        host: Host,
+        log: impl Fn(&Opening) -> LogConfig<KvStore> + Send + Sync + 'static,
+    ) -> Self {
+        let shards = Some(Shards {
+            host,
+            make_log: Arc::new(log),
+            can_switch: true,
+        });
         Self { shards, ..self }
     }
 
@@ -288,8 +314,9 @@ impl Server {
         let (arrivals, arrived) = mpsc::channel(1);
         // A task of its own, so that a connection that is accepted does not poll all of it.
         let mut shards = JoinSet::new();
-        if let Some((Shards(host, log), address)) = self.shards.take().zip(address) {
-            let host = ShardHost::new(host, log, Arc::clone(&router), address);
+        if let Some((logs, address)) = self.shards.take().zip(address) {
+            router.keeping.can_switch.get_or_init(|| logs.can_switch);
+            let host = ShardHost::new(logs.host, logs.make_log, Arc::clone(&router), address);
             shards.spawn(host.run(std::mem::take(&mut self.cluster), arrivals));
         }
         tokio::select! {

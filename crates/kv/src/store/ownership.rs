@@ -159,7 +159,9 @@ impl ClusterOrder {
     /// Returns the first version of the stored format that has this order as a `ClusterOrder`.
     pub fn version(&self) -> u16 {
         match self {
-            Self::CreateWithDefault { .. } | Self::DefaultCopies(_) => Self::UPGRADED,
+            Self::CreateWithDefault { .. } | Self::DefaultCopies(_) | Self::PolicyInPlace(..) => {
+                Self::UPGRADED
+            }
             Self::Place(orders) if orders.iter().any(|order| order.version() > 1) => Self::UPGRADED,
             _ => Self::VERSION,
         }

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_kv::KvStore;
-use quorate_kv::catalog::{ClusterCatalog, Shard, ShardId};
+use quorate_kv::catalog::{ClusterCatalog, ShardId};
 use quorate_kv::config::with_flags;
 use quorate_kv::store::Slots;
 use quorate_node::{StartError, StoppedLogs};
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 
-use super::arguments::with_log;
 use super::recover::{Member, is_short_of_quorum, missing, sort};
 use super::slots::Gathered;
-use super::stopped_host::{copy_of, log, name};
+use super::stopped_host::{copy_of, name};
 use crate::End;
 
 /// Takes each slot of a data set from the most complete copy of its shard in `dirs`, and prints what
@@ -49,7 +49,11 @@ pub(super) fn gather(
     // Slots only go to shards with higher numbers. So the catalog may even be outdated.
     let shards = catalog.shards.iter().rev();
     for (id, shard) in shards.filter(|(_, shard)| shard.data_set == database) {
-        let mut found = copies(&hosts, *id, &name_of(id), shard);
+        let policy = known
+            .log(*id)
+            .map_or(shard.policy, quorate_cluster::Log::opening_policy);
+        let config = SwitchableConfig::for_reading(policy, &shard.hosts);
+        let mut found = copies(&hosts, *id, &name_of(id), &config);
         sort(&mut found).map_err(|end| End::new(end.code, format!("shard {id}: {}", end.why)))?;
         let first = Some(first).filter(|_| *id == ShardId::FIRST);
         let Some(best) = first.or(found.first()) else {
@@ -72,7 +76,12 @@ pub(super) fn gather(
 }
 
 /// Returns the copies of a shard, also in files that a repair has set aside.
-fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, name: &str, shard: &Shard) -> Vec<Member> {
+fn copies(
+    hosts: &[(&Path, StoppedLogs)],
+    id: ShardId,
+    name: &str,
+    config: &SwitchableConfig,
+) -> Vec<Member> {
     let (mut found, empty) = (Vec::new(), KvStore::without_slots);
     for (dir, logs) in hosts {
         let what = format!("shard {id} in {}", dir.display());
@@ -85,12 +94,10 @@ fn copies(hosts: &[(&Path, StoppedLogs)], id: ShardId, name: &str, shard: &Shard
             found.push(member);
             Some(is_whole)
         };
-        with_log!(log(shard), Log, config => {
-            // Once the log is readmitted, it has everything that counts, and the rest may be wrong.
-            if take(logs.read::<Log, _>(name, config.clone(), empty)) == Some(false) {
-                take(logs.read_set_aside::<Log, _>(name, config, empty));
-            }
-        });
+        // Once the log is readmitted, it has everything that counts, and the rest may be wrong.
+        if take(logs.read::<SwitchableLog, _>(name, config.clone(), empty)) == Some(false) {
+            take(logs.read_set_aside::<SwitchableLog, _>(name, config.clone(), empty));
+        }
     }
     found
 }

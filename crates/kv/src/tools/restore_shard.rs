@@ -69,7 +69,10 @@ fn find(first: &Member, id: ShardId) -> Result<(&Shard, [CopyId; 2]), &'static s
         Err("this is none of its hosts: see QUORATE SHARDS")
     } else if shard.policy.durability == Durability::Memory {
         Err("it has no files: use `quorate-kv load`")
-    } else if catalog.change_of(id).is_some() {
+    } else if known
+        .log(id)
+        .is_some_and(|log| log.change != known.placement.switch_of(log))
+    {
         Err("it has an open change: start the host, and order QUORATE CANCEL")
     } else {
         let (present, log) = (copy_of(known, id), known.log(id));

@@ -100,6 +100,6 @@ pub(super) fn name(id: CopyId) -> String {
 }
 
 /// Returns the config of a shard's log. Its times do not matter, because it does not run.
-pub(super) fn log(shard: &Shard) -> LogConfig {
+fn log(shard: &Shard) -> LogConfig {
     LogConfig::Raft(RaftConfig::for_voters(&[])).for_shard(shard.policy, &shard.hosts)
 }

@@ -183,6 +183,7 @@ fn orders_and_snapshots_with_default_copies_have_the_bytes_of_version_6() {
             shards: vec![goal],
         },
         ClusterOrder::DefaultCopies(1),
+        ClusterOrder::PolicyInPlace(1, "paxos".parse().expect("a policy"), vec![NodeId(1)]),
     ] {
         let bytes = order.encode();
         assert_eq!(ClusterOrder::decode(&bytes), Some(order.clone()));

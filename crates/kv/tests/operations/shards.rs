@@ -249,7 +249,8 @@ fn a_fence_is_that_of_the_last_write_although_an_earlier_one_had_to_follow_its_k
         .arg("INDEX");
     std::thread::scope(|scope| {
         let orders = scope.spawn(|| {
-            for policy in ["paxos", "raft"] {
+            // Only with `memory` do the keys go to another shard.
+            for policy in ["paxos/push/quorum/linearizable/memory", "raft", "paxos"] {
                 change(&member, &format!("DATABASE 1 POLICY {policy}"));
             }
         });
@@ -418,6 +419,33 @@ fn an_older_copy_of_a_former_sole_host_never_serves() {
     assert_eq!(std::fs::read_dir(data("3/set-aside")).unwrap().count(), 1);
 }
 
+/// Order of a policy that no shard on disk can get in place.
+const COPY_OF_DATABASE_1: &str = "DATABASE 1 POLICY paxos/push/quorum/linearizable/memory";
+
+#[test]
+fn a_shard_changes_its_policy_in_place_and_keeps_its_sessions() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = alone(dir.path(), &["--request-timeout-ms", "20000"]);
+    member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
+    member.until("SELECT 1\nSET a 0\n", "+OK\r\n+OK\r\n");
+    let client = &mut connect(&format!("{}/1", member.client));
+    let session: String = ask(client, "QUORATE SESSION OPEN");
+    let policies = [
+        "paxos/push/quorum/linearizable/fsync",
+        "paxos/pull/quorum/local/buffered",
+        "primary-backup/pull/all/linearizable/fsync",
+    ];
+    for (number, policy) in (1..).zip(policies) {
+        let once = format!("QUORATE SESSION {session} {number} INCR a");
+        assert_eq!(ask::<u64>(client, &once), number);
+        let change = outcome(&member, &format!("DATABASE 1 POLICY {policy}"));
+        let shown = ["kind", "state", "policy"].map(|field| change[field].as_str());
+        assert_eq!(shown, ["policy", "done", policy]);
+        assert_eq!(ask::<u64>(client, &once), number);
+        assert!(member.ask("QUORATE SHARD 1 STATUS\n").contains(policy));
+    }
+}
+
 /// Gives an order, and returns its only change once that has ended.
 fn outcome(member: &Member, order: &str) -> Row {
     let [number]: [usize; 1] = ask(&mut connect(&member.client), &format!("QUORATE {order}"));
@@ -439,7 +467,7 @@ fn a_copy_does_not_spread_the_wrong_state_of_its_host() {
         "+OK\r\n"
     );
     // It is undone, unless another host has got the lead. One that is repaired can copy.
-    until(|| outcome(&hosts[0], "DATABASE 1 POLICY paxos")["state"] == "done");
+    until(|| outcome(&hosts[0], COPY_OF_DATABASE_1)["state"] == "done");
     for host in &hosts {
         host.until("SELECT 1\nKEYS *\n", "+OK\r\n*1\r\n$3\r\nkey\r\n");
     }
@@ -521,7 +549,7 @@ fn a_copy_that_would_not_fit_into_memory_is_undone_before_it_fills_it() {
         let request = format!("SELECT 1\nSETRANGE {key} 262143 v\n");
         member.until(&request, "+OK\r\n:262144\r\n");
     }
-    let change = outcome(&member, "DATABASE 1 POLICY paxos");
+    let change = outcome(&member, COPY_OF_DATABASE_1);
     assert!(
         change["reason"].contains("more bytes of memory"),
         "{change:?}"

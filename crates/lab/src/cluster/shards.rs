@@ -23,7 +23,8 @@ pub(crate) struct Shard {
 pub(crate) struct Change {
     pub(crate) number: u64,
     pub(crate) shard: String,
-    /// The shard into which the slots are copied. `None` for a move.
+    pub(crate) kind: String,
+    /// The shard into which the slots are copied, if they are.
     pub(crate) new_shard: Option<u64>,
     pub(crate) slots: String,
     /// The hosts afterwards. The first is to lead.
@@ -33,6 +34,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    pub(crate) fn is_move(&self) -> bool {
+        self.kind == "move"
+    }
+
     pub(crate) fn is_undone(&self) -> bool {
         self.state == "undone"
     }
@@ -60,6 +65,7 @@ pub(crate) async fn changes(address: &str) -> Result<Vec<Change>> {
     let change = |row: &Status| Change {
         number: row.number("change").unwrap_or_default(),
         shard: row.get("shard").to_owned(),
+        kind: row.get("kind").to_owned(),
         new_shard: row.number("new_shard"),
         slots: row.get("slots").to_owned(),
         hosts: row.ids("hosts"),

@@ -6,11 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog, CopyId};
-use quorate_core::{MalformedSnapshot, Position, Protocol, ReadLevel, StateMachine};
+use quorate_core::{MalformedSnapshot, Position, ReadLevel, StateMachine};
 use quorate_host::Restore;
-use quorate_paxos::{Paxos, PaxosConfig};
-use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-use quorate_raft::{Raft, RaftConfig};
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
@@ -166,21 +164,10 @@ impl Cluster {
         let (id, log) = catalog
             .find(name)
             .ok_or_else(|| ClusterError::NotFound(name.to_owned()))?;
-        let (copy, voters) = (&Typed::name(CopyId::new(id, log.birth)), &log.founders);
-        let read = |logs: StoppedLogs| match log.policy.protocol {
-            Protocol::Raft => {
-                logs.read_with::<Raft, S>(copy, RaftConfig::for_voters(voters), empty, load)
-            }
-            Protocol::Paxos => {
-                logs.read_with::<Paxos, S>(copy, PaxosConfig::for_voters(voters), empty, load)
-            }
-            Protocol::PrimaryBackup => logs.read_with::<PrimaryBackup, S>(
-                copy,
-                PrimaryBackupConfig::for_voters(voters),
-                empty,
-                load,
-            ),
-        };
+        let copy = Typed::name(CopyId::new(id, log.birth));
+        let config = SwitchableConfig::for_reading(log.opening_policy(), &log.founders);
+        let read =
+            |logs: StoppedLogs| logs.read_with::<SwitchableLog, S>(&copy, config, empty, load);
         let logs = StoppedLogs::open(dir)?.filter(|_| log.history.is_some());
         let member = logs.map_or(Ok(None), read)?;
         let is_of_log = |it: &StoppedMember<S>| it.history.id().map(HistoryId::get) == log.history;

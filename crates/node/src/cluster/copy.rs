@@ -8,6 +8,7 @@ use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
 use quorate_host::HistoryId;
 
 use super::folders;
+use crate::log::request::Request;
 use crate::log::retries::lock;
 use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
@@ -52,6 +53,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.slows_writes_for = troubles.slows_writes_for;
         state.undecided_since = troubles.undecided_since;
+        state.sealing = troubles.sealing;
         state.is_full = space.is_full || space.is_memory_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         state
@@ -89,6 +91,8 @@ impl<S: StateMachine> AnyNode for Node<S> {
                     let run = self.handle.run();
                     *lock(&run.mode) = self.set_replication_mode(None, mode).ok().map(|()| mode);
                 }
+                Task::Seal(generation) => drop(self.push(Request::Seal(generation))),
+                Task::Succeed(next) => drop(self.push(Request::Succeed(next))),
                 task => unreachable!("{task:?} is no order to a log"),
             }
             // The status follows the answer, at the end of that iteration of the event loop.

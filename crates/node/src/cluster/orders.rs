@@ -124,15 +124,20 @@ impl Cluster {
         self.order(vec![order]).await.map(drop)
     }
 
-    /// Changes the replication mode or the read level of a running log, without a pause.
+    /// Changes the policy of a running log. Its clients, sessions, feeds, watches and fences go on.
+    ///
+    /// The mode and the read level change at once. Another protocol or acknowledgement is a goal:
+    /// as soon as all voters are live, the log changes in place, and requests wait for a moment.
+    /// [`Self::until_settled`] waits for that.
     ///
     /// [`Client::query`](crate::Client::query) uses the new level on all hosts that follow the catalog.
     /// A client in another process learns it in the background, at most 2 s after its next call.
     /// [`Self::create`] still finds the log by its first policy.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if another part of the policy differs, or while a host may run
-    /// Quorate 0.1.2. Otherwise as [`Self::drop`].
+    /// [`ClusterError::Refused`] if more than the mode and the read level would change with `memory`
+    /// on either side, if a log with read copies could lose writes, or while a host may run Quorate
+    /// 0.1.2. Otherwise as [`Self::drop`].
     pub async fn set_policy(&self, name: &str, policy: Policy) -> Result<(), ClusterError> {
         // No host could decode an order with parts that contradict each other.
         let policy = policy

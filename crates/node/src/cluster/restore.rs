@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
-use quorate_core::{NodeId, Position, Protocol, Restored};
-use quorate_paxos::{Paxos, PaxosConfig};
-use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-use quorate_raft::{Raft, RaftConfig};
+use quorate_core::{Life, Position, Restored};
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 use tokio::task::spawn_blocking;
 
 use super::files::{BackupFile, invalid};
@@ -181,7 +179,8 @@ impl Cluster {
                 path, spec, former, ..
             } = restore;
             let state = state.map_err(|source| ClusterError::Backup { path, source })?;
-            make_founder(&to, own, spec.policy().protocol, state)?;
+            let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(0));
+            create_from_state::<SwitchableLog, _>(&to, (CLUSTER, own), &config, state)?;
             Ok::<_, ClusterError>((kind, spec, former))
         });
         let (kind, spec, former) = made
@@ -252,25 +251,4 @@ fn read(
             Some(_) => Err(undecodable("the file does not end where the state does")),
         }
     })
-}
-
-fn make_founder(
-    dir: &Path,
-    id: NodeId,
-    protocol: Protocol,
-    state: (Position, Restored<AnyMachine>),
-) -> Result<(), StartError> {
-    let (member, voters) = ((CLUSTER, id), &[id]);
-    match protocol {
-        Protocol::Raft => {
-            create_from_state::<Raft, _>(dir, member, &RaftConfig::for_voters(voters), state)
-        }
-        Protocol::Paxos => {
-            create_from_state::<Paxos, _>(dir, member, &PaxosConfig::for_voters(voters), state)
-        }
-        Protocol::PrimaryBackup => {
-            let config = PrimaryBackupConfig::for_voters(voters);
-            create_from_state::<PrimaryBackup, _>(dir, member, &config, state)
-        }
-    }
 }

@@ -109,7 +109,13 @@ impl Program for Typed {
             let root = folders::of_copy(&host.dir(), &Self::name(id));
             let factory = Arc::new(constructors.factory(opening.name.clone(), root));
             let folders = factory.folders();
-            let mut log = LogConfig::with_timing(opening.policy, &opening.voters, timing, factory);
+            let mut log = LogConfig::with_timing(
+                opening.policy,
+                opening.generation,
+                &opening.voters,
+                timing,
+                factory,
+            );
             log.label = Some(opening.name);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             let receiver = match kind {

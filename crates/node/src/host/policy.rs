@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::Timing;
-use quorate_core::{NodeId, Policy, Protocol, ReplicatedLog, StateMachine};
-use quorate_paxos::{Lease as PaxosLease, Paxos, PaxosConfig};
-use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-use quorate_raft::{Lease as RaftLease, Raft, RaftConfig};
-use quorate_replication::{Linked, LinkedConfig};
+use quorate_core::{NodeId, Policy, StateMachine};
+use quorate_paxos::Lease as PaxosLease;
+use quorate_raft::{Lease as RaftLease, RaftConfig};
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 
 use crate::host::LogConfig;
 use crate::log::machines::Machines;
@@ -31,7 +30,7 @@ pub(crate) fn raft_config(voters: &[NodeId], timing: Timing) -> RaftConfig {
 
 impl<S: StateMachine> LogConfig<S> {
     /// Chooses the protocol, the replication mode and the durability by a policy, such as
-    /// `"paxos/pull".parse()?`. The log is then that of `quorate-kv`: the protocol within `Linked`.
+    /// `"paxos/pull".parse()?`. Its records and messages are those of the protocol within `Linked`.
     ///
     /// Timeouts are the defaults, and there are no leases. Each read names its own level. With
     /// primary-backup, the first of the `voters` is the first primary.
@@ -40,48 +39,32 @@ impl<S: StateMachine> LogConfig<S> {
         voters: &[NodeId],
         empty: impl Fn() -> S + Send + Sync + 'static,
     ) -> Self {
-        Self::with_timing(policy, voters, DEFAULT_TIMING, Arc::new(empty))
+        Self::with_timing(policy, 0, voters, DEFAULT_TIMING, Arc::new(empty))
     }
 
+    /// Describes a log that was founded with this `policy`, and has reached this `generation`.
     pub(crate) fn with_timing(
         policy: Policy,
+        generation: u32,
         voters: &[NodeId],
         timing: Timing,
         empty: Arc<dyn Machines<S>>,
     ) -> Self {
-        let raft = raft_config(voters, timing);
-        let log = match policy.protocol {
-            Protocol::Raft => Self::linked::<Raft>(policy, voters, raft, empty),
-            Protocol::Paxos => {
-                let config = PaxosConfig {
-                    election_timeout: raft.election_timeout,
-                    heartbeat_interval: raft.heartbeat_interval,
-                    lease: timing
-                        .lease_drift_ppm
-                        .map(|drift_ppm| PaxosLease { drift_ppm }),
-                    ..PaxosConfig::for_voters(voters)
-                };
-                Self::linked::<Paxos>(policy, voters, config, empty)
-            }
-            Protocol::PrimaryBackup => {
-                let mut config = PrimaryBackupConfig::for_voters(voters);
-                config.write_ack = policy.write_ack;
-                config.patience = config.patience.max(timing.election_timeout);
-                Self::linked::<PrimaryBackup>(policy, voters, config, empty)
-            }
-        };
-        log.durability(policy.durability)
-    }
-
-    fn linked<L: ReplicatedLog<Config: Clone + Send + Sync> + Send + 'static>(
-        policy: Policy,
-        voters: &[NodeId],
-        config: L::Config,
-        empty: Arc<dyn Machines<S>>,
-    ) -> Self {
         let voters = voters.to_vec();
-        let linked =
-            move |id, life| LinkedConfig::new(config.clone(), id, life, &voters, policy.strategy);
-        Self::of::<Linked<L>>(Box::new(linked), empty)
+        let config = move |id, life| {
+            let mut config = SwitchableConfig::new(policy, &voters, id, life);
+            config.latest = generation;
+            config.raft.log = raft_config(&voters, timing);
+            let paxos = &mut config.paxos.log;
+            paxos.election_timeout = timing.election_timeout;
+            paxos.heartbeat_interval = config.raft.log.heartbeat_interval;
+            paxos.lease = timing
+                .lease_drift_ppm
+                .map(|drift_ppm| PaxosLease { drift_ppm });
+            let patience = &mut config.primary_backup.log.patience;
+            *patience = timing.election_timeout.max(*patience);
+            config
+        };
+        Self::of::<SwitchableLog>(Box::new(config), empty).durability(policy.durability)
     }
 }

@@ -119,13 +119,18 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
 ) -> Recovery<S> {
     let (config, budget) = (&parts.config, parts.config.replica.budget);
     let log = L::within(log(config.id, store.life()), &lane_limits::log(config));
+    let decode = L::decoders(&log).message;
     let member = store.recover::<L, S>(log, config.replica.clone(), state, parts.clocks.now())?;
     let mut replica = member.replica;
     replica.store_entries(ENTRIES_PERCENT);
     let mut engine = EngineConfig::new(budget);
     (engine.limits, engine.shares) = (config.pace, parts.shares);
     engine.durability = config.journal.durability;
-    let (inbox, peers) = peer_inbox(&lane_limits::control(&budget), &lane_limits::bulk(&budget));
+    let (inbox, peers) = peer_inbox(
+        &lane_limits::control(&budget),
+        &lane_limits::bulk(&budget),
+        decode,
+    );
     Ok(Recovered {
         inbox,
         admission: member.admission,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use quorate_core::{Message, NodeId, decode_with_info};
+use quorate_core::{DecodeError, Message, NodeId, ReplicaMessage, SenderInfo};
 use quorate_handoff::{BatchReceiver, BatchSender, PushError, batch_queue};
 use quorate_host::engine::Arrival;
 use quorate_transport::{Lane, LaneLimits, Received, Sink};
@@ -15,11 +15,14 @@ use quorate_transport::{Lane, LaneLimits, Received, Sink};
 /// Memory counted for each message besides its bytes.
 const OVERHEAD: usize = 128;
 
+type Decode<M> = fn(Bytes) -> Result<(ReplicaMessage<M>, SenderInfo), DecodeError>;
+
 /// Sending side, used by the transport.
 ///
 /// Each lane has a bounded queue. If it is full, the readers of that lane wait.
 pub(crate) struct PeerInbox<M> {
     lanes: [LaneInbox<M>; 2],
+    decode: Decode<M>,
     pub(crate) malformed: AtomicU64,
     span: tracing::Span,
 }
@@ -49,6 +52,7 @@ struct WaitingReaders {
 pub(crate) fn peer_inbox<M: Message>(
     control: &LaneLimits,
     bulk: &LaneLimits,
+    decode: Decode<M>,
 ) -> (Arc<PeerInbox<M>>, PeerInboxReceiver<M>) {
     let open = |limits: &LaneLimits| {
         let weight_max = limits.inbox_bytes_max;
@@ -66,6 +70,7 @@ pub(crate) fn peer_inbox<M: Message>(
     let ((control, control_receiver), (bulk, bulk_receiver)) = (open(control), open(bulk));
     let inbox = Arc::new(PeerInbox {
         lanes: [control, bulk],
+        decode,
         malformed: AtomicU64::new(0),
         span: tracing::Span::current(),
     });
@@ -95,7 +100,7 @@ pub(crate) trait Inbox: Sink {
 impl<M: Message> Inbox for PeerInbox<M> {
     fn offer(&self, from: NodeId, lane: Lane, payload: Bytes) -> bool {
         let (inbox, weight) = (&self.lanes[lane_index(lane)], payload.len() + OVERHEAD);
-        match decode_with_info(payload) {
+        match (self.decode)(payload) {
             Ok(arrived) => inbox
                 .queue
                 .push((from, arrived), weight.min(inbox.weight_max))
@@ -120,7 +125,7 @@ impl<M: Message> Sink for PeerInbox<M> {
         let Some(received) = slot.as_ref() else {
             return Poll::Ready(ControlFlow::Continue(()));
         };
-        let arrived = match decode_with_info(received.payload.clone()) {
+        let arrived = match (self.decode)(received.payload.clone()) {
             Ok(arrived) => arrived,
             Err(error) => {
                 self.on_malformed(received, &error);
@@ -276,7 +281,7 @@ mod tests {
             inbox_bytes_max: 400,
             ..LaneLimits::CONTROL
         };
-        peer_inbox(&limits, &limits)
+        peer_inbox(&limits, &limits, quorate_core::decode_with_info)
     }
 
     #[test]

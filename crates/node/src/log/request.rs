@@ -1,12 +1,13 @@
 //! Requests on their way from a [`Node`](crate::Node) handle to the event loop.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp, ReplicationMode,
-    RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
+    Generation, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp,
+    ReplicationMode, RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
 };
 pub(crate) use quorate_host::engine::WriteKind;
 use quorate_journal::JournalError;
@@ -136,6 +137,8 @@ pub(crate) enum Request<S: StateMachine> {
         outcome: Outcome<SnapshotMeta>,
     },
     Order(Order),
+    Seal(u32),
+    Succeed(Arc<Generation>),
 }
 
 impl<S: StateMachine> Request<S> {
@@ -162,6 +165,8 @@ impl<S: StateMachine> Request<S> {
                 | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Snapshot { .. }
+                | Self::Seal(_)
+                | Self::Succeed(_)
                 | Self::Order(_) => 0,
             }
     }
@@ -185,6 +190,8 @@ impl<S: StateMachine> Request<S> {
             | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Snapshot { .. }
+            | Self::Seal(_)
+            | Self::Succeed(_)
             | Self::Order(_) => {}
         }
     }

@@ -120,7 +120,7 @@ impl StoppedLogs {
                 }
             }
             // The log may not need the missing records any more, so each run of records is tried.
-            let begin = newest.0.map_or(Position::ZERO, |meta| meta.position);
+            let begin = newest.snapshot.map_or(Position::ZERO, |meta| meta.position);
             let logs = runs().filter_map(|run| open(run).ok());
             let logs = logs.filter(|log| log.status().compacted <= begin);
             let best = logs.max_by_key(|log| reach(&**log, begin));

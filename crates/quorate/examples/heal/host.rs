@@ -1,8 +1,8 @@
-//! One host process, and the handle with which the demo starts it, asks it and cuts its links.
+//! One host process, and the handle with which a demo starts it, asks it and cuts its links.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitCode, Stdio};
 
 use quorate::cluster::Catalog;
 use quorate::core::{decode_command, encode_command};
@@ -32,10 +32,26 @@ pub(crate) struct Sight {
     pub(crate) serving: usize,
     /// Number of logs with three live copies in three zones.
     pub(crate) whole: usize,
+    /// Leaders of the logs that have one.
+    pub(crate) leaders: Vec<NodeId>,
+}
+
+/// Runs a `demo`, or one of its hosts if the program has arguments.
+pub(crate) fn main(demo: fn() -> Result<()>) -> ExitCode {
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
+    let outcome = if arguments.is_empty() {
+        demo()
+    } else {
+        run(&arguments)
+    };
+    if let Err(error) = &outcome {
+        eprintln!("error: {error}");
+    }
+    u8::from(outcome.is_err()).into()
 }
 
 /// Runs a host until its input ends. It answers each line with what it sees.
-pub(crate) fn run(arguments: &[String]) -> Result<()> {
+fn run(arguments: &[String]) -> Result<()> {
     let [
         id,
         zone,
@@ -83,6 +99,18 @@ async fn obey(cluster: &Cluster, line: &str) -> Result<Sight> {
                 });
             }
         }
+        Some("policy") => {
+            let (name, policy) = words.next().zip(words.next()).ok_or("policy LOG POLICY")?;
+            let name = name.to_owned();
+            let policy = policy.parse()?;
+            let cluster = cluster.clone();
+            // The demo has to see the seal, which may be over when this call returns.
+            tokio::spawn(async move {
+                if let Err(error) = cluster.set_policy(&name, policy).await {
+                    eprintln!("{name}: {error}");
+                }
+            });
+        }
         Some("cut") => {
             for host in words {
                 for direction in [TrafficDirection::In, TrafficDirection::Out] {
@@ -100,6 +128,7 @@ async fn obey(cluster: &Cluster, line: &str) -> Result<Sight> {
         is_settled: health.is_settled(),
         health: health.to_string(),
         silent: hosts.filter(|it| !it.is_heard).map(|it| it.id).collect(),
+        leaders: logs.clone().filter_map(|log| log.leader).collect(),
         serving: logs.clone().filter(|it| it.serves).count(),
         whole: logs
             .filter(|it| (it.live_copies, it.zones) == (3, 3))

@@ -47,16 +47,7 @@ struct Demo {
 }
 
 fn main() -> ExitCode {
-    let arguments: Vec<_> = std::env::args().skip(1).collect();
-    let outcome = if arguments.is_empty() {
-        run()
-    } else {
-        host::run(&arguments)
-    };
-    if let Err(error) = &outcome {
-        eprintln!("error: {error}");
-    }
-    u8::from(outcome.is_err()).into()
+    host::main(run)
 }
 
 fn run() -> Result<()> {

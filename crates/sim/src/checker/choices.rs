@@ -78,6 +78,12 @@ impl Choices {
         }
     }
 
+    /// Takes all positions up to `base` for committed, before anything is proposed.
+    pub(super) const fn begin_behind(&mut self, base: Position) {
+        self.whole = base;
+        self.committed = base;
+    }
+
     /// Returns the highest position that a member has reported as committed.
     pub(super) const fn committed(&self) -> Position {
         self.committed

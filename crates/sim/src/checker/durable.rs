@@ -129,6 +129,17 @@ impl DiskView {
         }
     }
 
+    /// Continues the journal of an earlier generation, with this `first` record.
+    pub(super) fn continue_from(&mut self, earlier: &Self, first: Mark) {
+        self.upto = first.prev();
+        self.snapshot = earlier.snapshot;
+        self.excluded = earlier.excluded;
+    }
+
+    pub(super) const fn snapshot(&self) -> Position {
+        self.snapshot
+    }
+
     /// Checks a record that was passed to the journal.
     pub(super) fn on_persist(&mut self, mark: Mark, payload: u64, said: Vec<Said>) -> Verdict {
         let last = self.flying.back().map_or(self.upto, |(mark, ..)| *mark);

@@ -29,7 +29,7 @@ impl Checkers {
 
     /// Records that an operator forces the promotion of a member. Then even a learner may lead.
     pub(crate) fn on_force_ordered(&mut self, host: usize) {
-        self.members.allow_to_lead(host);
+        self.views[host].members.allow_to_lead(host);
     }
 
     /// Records that an operator has made a member the leader of `epoch`.
@@ -51,8 +51,8 @@ impl Checkers {
         let Some(losses) = &mut self.losses else {
             return Ok(());
         };
-        let camp = self.members.in_force(host);
-        let votes = having(&self.disks, |disk| disk.voted(epoch, host));
+        let camp = self.views[host].members.in_force(host);
+        let votes = having(&self.views[host].disks, |disk| disk.voted(epoch, host));
         let is_settled_voter = camp.is_settled_voter(host);
         let needs_votes = match losses.guarantee {
             Guarantee::LostByForce => true,
@@ -66,7 +66,7 @@ impl Checkers {
             );
             return Err(Violation::new("a quorum elects (R1, B6, P4)", what));
         }
-        let disk = &self.disks[host];
+        let disk = &self.views[host].disks[host];
         losses.on_leader(host, epoch, is_settled_voter, |at, value| {
             disk.will_have(at, value)
         })
@@ -84,8 +84,8 @@ impl Checkers {
         let Some((at, value)) = new.filter(|_| !is_at_risk) else {
             return Ok(());
         };
-        let camp = self.members.in_force(host);
-        let disks = having(&self.disks, |disk| disk.has(at, value));
+        let camp = self.views[host].members.in_force(host);
+        let disks = having(&self.views[host].disks, |disk| disk.has(at, value));
         let own = disks >> host & 1 == 1;
         let is_enough = match losses.guarantee {
             Guarantee::LostByPromotion => own,
@@ -117,7 +117,7 @@ impl Checkers {
             return Ok(());
         };
         // A leader reports any successor that it hears, also one that follows another leader.
-        let disk = &self.disks[target];
+        let disk = &self.views[target].disks[target];
         let has_followed = disk.last_vote_before(epoch) == Some(value.epoch);
         if !has_followed || !self.states.leads(former, value.epoch) || disk.will_have(at, value) {
             return Ok(());

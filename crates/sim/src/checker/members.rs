@@ -53,7 +53,7 @@ pub(super) struct Members {
     pub(super) marks: BTreeSet<&'static str>,
 }
 
-fn bits(ids: &[NodeId]) -> u64 {
+pub(super) fn bits(ids: &[NodeId]) -> u64 {
     ids.iter().fold(0, |bits, id| bits | 1 << (id.0 - 1))
 }
 
@@ -353,6 +353,13 @@ impl Members {
 
     pub(super) fn on_snapshot(&mut self, host: usize, upto: Position) {
         self.base[host] = self.base[host].max(upto);
+    }
+
+    /// Handles a host that joins this generation with an empty log behind a snapshot.
+    pub(super) fn on_entered(&mut self, host: usize, snapshot: Position) {
+        self.on_recovered(host, snapshot, std::iter::empty());
+        let last = self.chosen.range(..=snapshot).next_back();
+        self.acting[host] = last.map_or(Position::ZERO, |(at, _)| *at);
     }
 
     /// Records a chosen configuration.

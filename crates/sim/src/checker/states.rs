@@ -73,6 +73,16 @@ impl States {
         };
     }
 
+    /// Handles the new log of a later generation, which lacks the void entries of the former one.
+    pub(super) fn on_entered(&mut self, host: usize) {
+        self.members[host].committed = Position::ZERO;
+    }
+
+    /// Returns the latest epoch that has had a leader.
+    pub(super) fn last_led(&self) -> Option<Epoch> {
+        self.leaders.keys().next_back().copied()
+    }
+
     /// Handles a state that is rebuilt, so that entries are applied again.
     pub(super) fn on_rebuild(&mut self, host: usize) {
         let seen = &mut self.members[host];
@@ -179,7 +189,7 @@ impl States {
         Err(Violation::new("reads of one member never go back", what))
     }
 
-    fn on_digest(&mut self, host: usize, shown: &Shown) -> Verdict {
+    pub(super) fn on_digest(&mut self, host: usize, shown: &Shown) -> Verdict {
         let Some(own) = shown.digest else {
             return Ok(());
         };

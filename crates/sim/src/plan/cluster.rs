@@ -34,6 +34,8 @@ pub enum ClusterFault {
     HangingApply(usize),
     /// A host restores the log that this seed draws, often in place of another. It may die meanwhile.
     Restore(u64),
+    /// An operator gives a log the policy that this seed draws. Only for `protocols::SWITCHES`.
+    Switch(u64),
 }
 
 /// Event in a cluster that has met its goals. It has to meet them again afterwards.
@@ -148,6 +150,51 @@ impl ExtendedPlan {
         this.plan.faults.sort_by_key(|planned| planned.at);
         this.extra.sort_by_key(|fault| fault.at);
         this
+    }
+
+    /// Draws the plan of a seed for a cluster whose logs change their protocols.
+    #[allow(dead_code, reason = "unused without the protocols")]
+    pub(crate) fn draw_for_switches(seed: u64, options: &Options) -> Self {
+        let mut rng = Rng::new(seed ^ 0x7377_6974_6368);
+        let options = Options {
+            members: options
+                .members
+                .or(Some(*pick(&mut rng, &[1, 3, 3, 3, 3, 4, 5]))),
+            lasts: options
+                .lasts
+                .or(Some(Duration::from_secs(12 + rng.below(10)))),
+            ..Options::default()
+        };
+        let mut this = Self::from(settings(&mut rng, seed, &options));
+        this.plan.spares = rng.below(2) as usize + 4usize.saturating_sub(this.plan.members);
+        // Scenes take most of the time of a run, and no log is sealed in them.
+        match rng.below(8) {
+            0 => this.add(Moment::START, ClusterFault::Scene(*pick(&mut rng, &SCENES))),
+            1 => this.add(Moment::START, ClusterFault::Scene(Scene::OlderCopy)),
+            _ => {}
+        }
+        for _ in 0..=rng.below(2) {
+            let at = this.draw_time(&mut rng, 16);
+            this.add(at, ClusterFault::Create(rng.next()));
+        }
+        for _ in 0..4 + rng.below(16) {
+            let at = this.draw_time(&mut rng, 1);
+            this.add(at, ClusterFault::Switch(rng.next()));
+        }
+        // A seal begins only while all voters are live, so some runs have only the aimed faults.
+        if !rng.one_in(3) {
+            this.add_storm(&mut rng);
+        }
+        this.plan.faults.sort_by_key(|planned| planned.at);
+        this.extra.sort_by_key(|fault| fault.at);
+        this
+    }
+
+    /// Returns `true` if logs change their protocols in this run.
+    pub(crate) fn has_switches(&self) -> bool {
+        self.extra
+            .iter()
+            .any(|fault| matches!(fault.kind, ExtraFaultKind::Cluster(ClusterFault::Switch(_))))
     }
 
     /// Returns the plan in which three hosts with this many `logs` grow to this many `hosts` at

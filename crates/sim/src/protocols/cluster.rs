@@ -2,6 +2,7 @@
 
 use quorate_core::{Policy, Protocol, ReplicationMode};
 
+use super::switchable::SwitchableProtocol;
 use super::{
     AnyProtocol, PAXOS_LINKED, PRIMARY_BACKUP, PRIMARY_BACKUP_LINKED, PaxosProtocol, RAFT_LINKED,
     RaftProtocol,
@@ -11,14 +12,30 @@ use crate::world::{Family, LogType, Managed, World};
 use crate::{Campaign, ExtendedPlan, Ledger, Options, Report, Summary};
 
 /// Cluster with logs of Raft, Multi-Paxos and primary-backup.
-pub const CLUSTER: ManagedHosts = ManagedHosts { protocol_of };
+pub const CLUSTER: ManagedHosts = ManagedHosts {
+    name: "cluster",
+    protocol_of,
+    draw: ExtendedPlan::draw_for_cluster,
+    rare: RARE,
+};
+
+/// Cluster whose logs often change their protocols, with further faults that aim at those changes.
+pub const SWITCHES: ManagedHosts = ManagedHosts {
+    name: "switches",
+    protocol_of: switchable,
+    draw: ExtendedPlan::draw_for_switches,
+    rare: RARE_IN_SWITCHES,
+};
 
 /// Simulation of the catalog, the planner and the keepers of `quorate-cluster`, over real logs.
 ///
 /// [`Options::members`] is the number of hosts at the start.
 #[derive(Clone, Copy)]
 pub struct ManagedHosts {
+    name: &'static str,
     protocol_of: fn(Policy) -> &'static dyn LogType,
+    draw: fn(u64, &Options) -> ExtendedPlan,
+    rare: &'static [&'static str],
 }
 
 // Otherwise this crate would compile all protocols, for all its users.
@@ -34,7 +51,33 @@ fn protocol_of(policy: Policy) -> &'static dyn LogType {
     }
 }
 
-/// Rare states that a campaign has to reach.
+#[inline]
+fn switchable(policy: Policy) -> &'static dyn LogType {
+    match policy.protocol {
+        Protocol::Raft => &SwitchableProtocol(Protocol::Raft),
+        Protocol::Paxos => &SwitchableProtocol(Protocol::Paxos),
+        Protocol::PrimaryBackup => &SwitchableProtocol(Protocol::PrimaryBackup),
+    }
+}
+
+/// Rare states that a campaign of [`SWITCHES`] has to reach.
+const RARE_IN_SWITCHES: &[&str] = &[
+    "a copy fetched a later generation",
+    "a copy started between two generations",
+    "a disk was lost during a switch",
+    "a former directory was put back",
+    "a log kept its protocol behind a seal",
+    "a log was moved",
+    "a log went from Multi-Paxos to Raft",
+    "a log went from Multi-Paxos to primary-backup",
+    "a log went from Raft to Multi-Paxos",
+    "a log went from Raft to primary-backup",
+    "a log went from primary-backup to Multi-Paxos",
+    "a log went from primary-backup to Raft",
+    "entries were committed behind a seal",
+];
+
+/// Rare states that a campaign of [`CLUSTER`] has to reach.
 const RARE: &[&str] = &[
     "a cluster met all its goals",
     "a cluster needed an operator",
@@ -78,15 +121,15 @@ const RARE: &[&str] = &[
 
 impl AnyProtocol for ManagedHosts {
     fn name(&self) -> &'static str {
-        "cluster"
+        self.name
     }
 
     fn draw(&self, seed: u64, options: &Options) -> ExtendedPlan {
-        ExtendedPlan::draw_for_cluster(seed, options)
+        (self.draw)(seed, options)
     }
 
     fn run_ledger(&self, plan: &ExtendedPlan, ledger: &Ledger, readable: bool) -> Report {
-        let (managed, catalog) = Managed::new(&plan.plan, self.protocol_of, ledger);
+        let (managed, catalog) = Managed::new(plan, self.protocol_of, ledger);
         let world = World::new(plan, Family::Hosts, vec![catalog], readable);
         world.managed_by(managed).run_to_end()
     }
@@ -101,7 +144,7 @@ impl AnyProtocol for ManagedHosts {
     }
 
     fn missed(&self, summary: &Summary) -> Vec<&'static str> {
-        let all = RARE.iter().copied();
+        let all = self.rare.iter().copied();
         all.filter(|mark| !summary.marks.contains_key(mark))
             .collect()
     }

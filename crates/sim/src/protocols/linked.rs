@@ -27,6 +27,33 @@ impl<P> LinkedProtocol<P> {
     }
 }
 
+impl<P: Protocol> LinkedProtocol<P> {
+    fn mode(&self, member: &Member) -> ReplicationMode {
+        let mut rng = Rng::new(member.seed ^ member.life.0);
+        self.direction
+            .unwrap_or(ReplicationMode::ALL[rng.below(4) as usize])
+    }
+
+    /// Returns the config of a member in a log whose learners can become voters.
+    pub(super) fn linked_config(
+        &self,
+        member: &Member,
+    ) -> LinkedConfig<<P::Log as quorate_core::ReplicatedLog>::Config> {
+        let cluster = &member.cluster;
+        let all = [&cluster.members[..], &cluster.learners[..]].concat();
+        LinkedConfig {
+            budget: budget(cluster),
+            ..LinkedConfig::new(
+                self.log.config(member),
+                member.id,
+                member.life,
+                &all,
+                self.mode(member),
+            )
+        }
+    }
+}
+
 type Message<P> = <<P as Protocol>::Log as quorate_core::ReplicatedLog>::Message;
 
 impl<P: Protocol> Protocol for LinkedProtocol<P> {
@@ -55,15 +82,8 @@ impl<P: Protocol> Protocol for LinkedProtocol<P> {
                 ..LearnerConfig::new(*id, *life, members, learners)
             }));
         }
-        let mut rng = Rng::new(member.seed ^ life.0);
-        let drawn = ReplicationMode::ALL[rng.below(4) as usize];
-        let direction = self.direction.unwrap_or(drawn);
         if !pulls {
-            let all = [&members[..], &learners[..]].concat();
-            return MemberConfig::Voter(Box::new(LinkedConfig {
-                budget: budget(cluster),
-                ..LinkedConfig::new(self.log.config(member), *id, *life, &all, direction)
-            }));
+            return MemberConfig::Voter(Box::new(self.linked_config(member)));
         }
         // The protocol itself does not know learners that only pull.
         let mut voter = member.clone();
@@ -72,7 +92,7 @@ impl<P: Protocol> Protocol for LinkedProtocol<P> {
         MemberConfig::Voter(Box::new(LinkedConfig {
             learners: learners.clone(),
             budget: budget(cluster),
-            ..LinkedConfig::new(log, *id, *life, members, direction)
+            ..LinkedConfig::new(log, *id, *life, members, self.mode(member))
         }))
     }
 

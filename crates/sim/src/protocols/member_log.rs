@@ -1,10 +1,11 @@
 //! One log type for voters and for learners that only pull.
 
+use std::convert::identity;
 use std::time::Duration;
 
 use quorate_core::{
     Appended, Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant,
-    LinkStatus, Mark, NodeId, Outbox, Output, Participation, PeerStatus, PersistedState, Position,
+    LinkStatus, Mark, NodeId, Outbox, Participation, PeerStatus, PersistedState, Position,
     ReplicatedLog, RestoreError, SenderInfo, SnapshotMeta, Status, SurvivingLog, VisitBatches,
     WriteAck,
 };
@@ -152,7 +153,7 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         };
         let follows = log.take_back(now, lost, outbox);
         let outputs = outbox.drain();
-        outputs.for_each(|output| out.push(recorded(output, MemberRecord::Log)));
+        outputs.for_each(|output| out.push(output.map(identity, MemberRecord::Log)));
         follows
     }
 
@@ -162,13 +163,13 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
                 log.step(now, input, outbox);
                 outbox
                     .drain()
-                    .for_each(|output| out.push(recorded(output, MemberRecord::Log)));
+                    .for_each(|output| out.push(output.map(identity, MemberRecord::Log)));
             }
             Self::Learner(log, outbox) => {
                 log.step(now, input, outbox);
                 outbox
                     .drain()
-                    .for_each(|output| out.push(recorded(output, MemberRecord::Learned)));
+                    .for_each(|output| out.push(output.map(identity, MemberRecord::Learned)));
             }
         }
     }
@@ -255,25 +256,5 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
 
     fn disproved_by(&self) -> Option<NodeId> {
         either!(self, log => log.disproved_by())
-    }
-}
-
-/// Converts the record type of an output.
-fn recorded<M, R, S>(output: Output<M, R>, of: impl FnOnce(R) -> S) -> Output<M, S> {
-    match output {
-        Output::Persist { mark, record } => Output::Persist {
-            mark,
-            record: of(record),
-        },
-        Output::Send { to, message } => Output::Send { to, message },
-        Output::Commit(run) => Output::Commit(run),
-        Output::ReadReady { ticket, at } => Output::ReadReady { ticket, at },
-        Output::Reject { ticket, why } => Output::Reject { ticket, why },
-        Output::Fetch { from, snapshot } => Output::Fetch { from, snapshot },
-        Output::Install { snapshot } => Output::Install { snapshot },
-        Output::Reclaim { below } => Output::Reclaim { below },
-        Output::Link(event) => Output::Link(event),
-        Output::Snapshot { from } => Output::Snapshot { from },
-        Output::Report(report) => Output::Report(report),
     }
 }

@@ -65,7 +65,12 @@ impl World<'_> {
         } else {
             own.voters()
         };
+        let sealing = running.state.sealing;
+        if sealing.is_stored {
+            self.trace.mark("a copy started between two generations");
+        }
         let checkers = &mut self.histories[history].checkers;
+        checkers.on_generation(at.host, sealing.generation.number, unchecked.snapshot)?;
         if joins {
             checkers.on_founded(at.host, &voters);
         }
@@ -107,13 +112,38 @@ impl World<'_> {
         if self.running(at).state.slows_writes {
             self.trace.mark("a leader slowed the writes for a member");
         }
+        self.check_feed_at_seal(at)?;
         self.read_feed(at, history)
+    }
+
+    /// Checks that a feed which has just read the seal can go on in the empty log behind it.
+    fn check_feed_at_seal(&mut self, at: At) -> Verdict {
+        let running = self.running_mut(at);
+        let compacted = running.state.status.compacted;
+        let Some(seal) = running.own_seal.take_if(|seal| *seal < compacted) else {
+            return Ok(());
+        };
+        let holds = running.engine.applied_commands(seal.next(), 1).is_some();
+        self.ensure(holds, at, "a feed goes on behind a seal (V9)", || {
+            format!("it ends at {seal}")
+        })
     }
 
     fn check_state(&mut self, at: At, history: usize) -> Verdict {
         let running = self.hosts[at.host].slots[at.log].running.as_mut();
         let running = running.expect("the log is open");
         let (state, checkers) = (&running.state, &mut self.histories[history].checkers);
+        let shown = Shown {
+            status: state.status,
+            applied: state.applied,
+            snapshot: state.snapshot,
+            digest: Some(state.digest).filter(|_| !running.engine.machine().is_damaged()),
+            differs: state.differs,
+            keeps_log: state.is_disputed && state.status.bytes <= self.plan.limits.log_bytes / 2,
+        };
+        if state.sealing.generation.is_retired {
+            return checkers.on_retired(at.host, &shown);
+        }
         if state.status.role != RoleKind::Leader {
             checkers.on_ahead(at.host, state.ahead)?;
         }
@@ -125,14 +155,7 @@ impl World<'_> {
         if state.differs {
             checkers.on_rebuild(at.host);
         }
-        let shown = Shown {
-            status: state.status,
-            applied: state.applied,
-            snapshot: state.snapshot,
-            digest: Some(state.digest).filter(|_| !running.engine.machine().is_damaged()),
-            differs: state.differs,
-            keeps_log: state.is_disputed && state.status.bytes <= self.plan.limits.log_bytes / 2,
-        };
+
         checkers.on_state(at.host, &shown, std::mem::take(&mut running.has_committed))
     }
 
@@ -246,7 +269,7 @@ impl World<'_> {
     /// [`ReplicatedLog`](quorate_core::ReplicatedLog)).
     fn check_budgets(&self, at: At) -> Verdict {
         let (state, around) = (&self.running(at).state, &self.plan.around);
-        let log_bytes = self.log_bytes_max(at.log);
+        let log_bytes = self.log_bytes_max(at);
         let holds = state.open_commands <= around.pending_max
             && state.open_bytes <= around.pending_bytes
             && state.open_reads <= around.pending_max
@@ -263,16 +286,12 @@ impl World<'_> {
     /// membership change are outside all limits. If positions are decided one by one, a new leader
     /// takes over the entries of all others in addition to those that its own snapshots do not cover
     /// yet.
-    fn log_bytes_max(&self, log: usize) -> u64 {
+    fn log_bytes_max(&self, at: At) -> u64 {
         let limits = &self.plan.limits;
         // Headers of entries, and members that are in both halves of a configuration.
         let own = 3 * 68 + 2 * 12 * self.places.len() as u64;
         let most = limits.log_bytes + limits.message_bytes + own;
-        if self.logs[log].rules.chained {
-            most
-        } else {
-            2 * most
-        }
+        if self.is_chained(at) { most } else { 2 * most }
     }
 
     /// Checks that a leader has no more data under way than a full disk would take.
@@ -280,7 +299,7 @@ impl World<'_> {
         let is_small = self.process(at.host).reserve == Reserve::Small;
         let (running, status) = (self.running(at), self.running(at).state.status);
         // In a sparse log, the entries that a leader has taken over look like its own.
-        if !is_small || status.role != RoleKind::Leader || !self.logs[at.log].rules.chained {
+        if !is_small || status.role != RoleKind::Leader || !self.is_chained(at) {
             return Ok(());
         }
         let (batches, machine) = (running.engine.own_batches(), running.engine.machine());
@@ -375,7 +394,11 @@ impl World<'_> {
         };
         // A former leader has asked itself, without a message.
         let state = &running.state;
-        let holds = running.has_asked || state.has_read_index || state.has_caught_up;
+        // Behind a seal, only the next leader's answer counts.
+        let holds = state.sealing.seal.is_some()
+            || running.has_asked
+            || state.has_read_index
+            || state.has_caught_up;
         let what = || format!("it follows {leader}, and has not asked");
         self.ensure(holds, at, "a member catches up by itself (L8)", what)?;
         let slot = &self[self.place(index(leader), at.log)];

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_cluster::{LogState, Peer};
 use quorate_core::{
-    AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Effect, Epoch, Instant,
-    Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage, ReplicatedLog,
-    Retention, RoleKind, StateMachine, StateNote, Status, StoredCommands, Ticket, decode,
-    decode_with_info, encode,
+    AppliedCommands, Batch, BatchKind, Clock, Configuration, DecodeError, Decoders, Effect, Epoch,
+    Instant, Mark, NodeId, Participation, Position, Replica, ReplicaConfig, ReplicaMessage,
+    ReplicatedLog, Retention, RoleKind, SealStatus, StateMachine, StateNote, Status,
+    StoredCommands, Ticket, encode,
 };
 use quorate_host::engine::{
     Answer, Driver, End, Engine, EngineConfig, Inputs, Io, Notice, Request, SnapshotTask,
@@ -38,8 +38,7 @@ pub(crate) trait LogKind<'a> {
     fn rules(&self, cluster: &Cluster) -> Rules;
     fn guarantee(&self, cluster: &Cluster) -> Guarantee;
     fn appointment(&self, epoch: Epoch) -> u64;
-    /// Decodes a record with the production codec, and returns its meaning.
-    fn remembered(&self, payload: Bytes) -> Result<Vec<Remembered>, DecodeError>;
+
     fn recover(&self, start: Start) -> Result<Recovered<'a>, RecoveryError>;
 }
 
@@ -50,6 +49,7 @@ pub(crate) struct Start {
     pub(super) member: Member,
     /// `true` once the operator has lowered the level: see [`Protocol::weaken`].
     pub(super) is_weak: bool,
+    pub(super) latest_generation: u32,
     pub(super) replica: ReplicaConfig,
     pub(super) engine: EngineConfig,
     /// Data that the disk has kept, if the directory itself cannot know that it has lost some.
@@ -109,11 +109,25 @@ pub(super) struct State {
     /// `true` if messages with entries wait for the engine to accept them.
     pub(super) has_waiting_entries: bool,
     pub(super) has_waiting_requests: bool,
+    pub(super) sealing: SealStatus,
+}
+
+impl State {
+    /// Returns the last committed position that is not void.
+    pub(super) const fn committed(&self) -> Position {
+        match self.sealing.seal {
+            Some(seal) => seal.at,
+            None if self.sealing.generation.is_retired => self.applied,
+            None => self.status.committed,
+        }
+    }
 }
 
 /// An [`Engine`] with its inputs.
 pub(super) trait AnyEngine {
     fn push(&mut self, input: Input);
+    /// Decodes a record with the production codec, and returns its meaning for the present generation.
+    fn remembered(&self, payload: Bytes) -> Result<Vec<Remembered>, DecodeError>;
     fn receive(&mut self, from: NodeId, bytes: Bytes) -> Result<(), DecodeError>;
     /// Does one iteration. Returns `true` if another one has to follow without a new input.
     fn turn(&mut self, io: &mut TurnIo<'_>) -> Result<bool, End>;
@@ -177,15 +191,14 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
         self.protocol.appointment(epoch)
     }
 
-    fn remembered(&self, payload: Bytes) -> Result<Vec<Remembered>, DecodeError> {
-        Ok(self.protocol.remembered(&decode(payload)?))
-    }
-
     fn recover(&self, start: Start) -> Result<Recovered<'a>, RecoveryError> {
         let mut config = self.protocol.config(&start.member);
         if start.is_weak {
             self.protocol.weaken(&mut config);
         }
+        self.protocol
+            .set_latest_generation(&mut config, start.latest_generation);
+        let decoders = P::Log::decoders(&config);
         let has_founders = P::Log::founders(&mut config, None).is_some();
         let found = (start.store).recover::<TappedLog<P::Log>, _>(
             config,
@@ -202,7 +215,9 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
         if let Some(percent) = start.entries_percent {
             replica.store_entries(percent);
         }
+        let generation = replica.seal_status().generation.number;
         let engine = Driven {
+            decoders,
             engine: Engine::new(replica, found.durable, start.engine),
             inputs: Inputs::default(),
             observer: Observer {
@@ -210,6 +225,7 @@ impl<'a, P: Protocol> LogKind<'a> for Noted<'a, P> {
                 notes: Rc::clone(&self.notes),
                 id: start.member.id,
                 written: 0,
+                generation,
             },
         };
         Ok(Recovered {
@@ -228,6 +244,7 @@ type Message<P> = <<P as Protocol>::Log as ReplicatedLog>::Message;
 struct Driven<'a, P: Protocol> {
     engine: Engine<Log<P>, AnyMachine>,
     inputs: Inputs<Message<P>, AnyMachine>,
+    decoders: Decoders<Message<P>, <P::Log as ReplicatedLog>::Record>,
     observer: Observer<'a, P>,
 }
 
@@ -238,6 +255,8 @@ struct Observer<'a, P: Protocol> {
     id: NodeId,
     /// Number of records that the log has written, as far as the checks have seen them.
     written: u64,
+    /// Generation of the last of those, or else that of the start.
+    generation: u32,
 }
 
 impl<P: Protocol> AnyEngine for Driven<'_, P> {
@@ -250,8 +269,17 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         }
     }
 
+    fn remembered(&self, payload: Bytes) -> Result<Vec<Remembered>, DecodeError> {
+        let record = (self.decoders.record)(payload)?;
+        let protocol = self.observer.protocol;
+        if protocol.generation_of(&record) != self.observer.generation {
+            return Ok(Vec::new());
+        }
+        Ok(protocol.remembered(&record))
+    }
+
     fn receive(&mut self, from: NodeId, bytes: Bytes) -> Result<(), DecodeError> {
-        let (message, info) = decode_with_info::<ReplicaMessage<Message<P>>>(bytes)?;
+        let (message, info) = (self.decoders.message)(bytes)?;
         let lane = if message.is_bulk() {
             &mut self.inputs.entries
         } else {
@@ -301,6 +329,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
             slows_writes: replica.slows_writes_for().is_some(),
             has_waiting_entries: !self.inputs.entries.is_empty(),
             has_waiting_requests: !self.inputs.requests.is_empty(),
+            sealing: replica.seal_status(),
         }
     }
 
@@ -367,6 +396,7 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.slows_writes_for = troubles.slows_writes_for;
         state.undecided_since = troubles.undecided_since;
+        state.sealing = troubles.sealing;
         let space = replica.disk_space(Instant::ZERO);
         state.is_exhausted = space.is_full && space.is_exhausted;
         if let Some(now) = now {
@@ -488,6 +518,10 @@ impl<P: Protocol> Driver<Log<P>, AnyMachine> for Tap<'_, '_, '_, P> {
         match effect {
             Effect::Persist { mark, record } => {
                 let (payload, protocol) = (encode(record).to_bytes(), observer.protocol);
+                let generation = protocol.generation_of(record);
+                if std::mem::replace(&mut observer.generation, generation) != generation {
+                    io.outputs.push(Output::Entered(generation, *mark));
+                }
                 io.outputs.push(Output::Persist {
                     record: (
                         *mark,

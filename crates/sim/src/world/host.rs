@@ -158,6 +158,8 @@ pub(super) struct Running<'a> {
     pub(super) ordered: Position,
     /// Position at which the reader of the feed continues.
     pub(super) feed: Position,
+    /// Seal that it has committed itself, unless it has fetched a state or had to free memory since.
+    pub(super) own_seal: Option<Position>,
 }
 
 /// Parts that a log has of the journal and the connections of its host.

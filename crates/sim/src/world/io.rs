@@ -35,6 +35,8 @@ pub(super) enum Output {
         is_leader: bool,
     },
     Applied(Vec<AppliedCommand>),
+    /// The log is about to write its first record of this generation, with this mark.
+    Entered(u32, Mark),
     /// The log has written a record of this size.
     Persist {
         record: CheckedRecord,

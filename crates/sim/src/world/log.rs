@@ -9,7 +9,7 @@ use quorate_host::{HistoryId, LogName};
 use super::directory::Task;
 use super::engine::{LogKind, LogType};
 use super::operator::Operator;
-use super::{Event, Family, World, index};
+use super::{At, Event, Family, World, index};
 use crate::checker::{Checkers, Freshness, LogTimes};
 use crate::client::{AnyWorkload, Crowd, Read, Typed};
 use crate::{
@@ -180,14 +180,7 @@ impl World<'_> {
         for host in &self.hosts[self.places.len()..] {
             checkers.add_host(host.member);
         }
-        let seed = one.cluster.seed ^ history as u64;
-        // A keeper that promotes wrongly must get the chance.
-        let patience = one.patience * if self.managed.is_some() { 8 } else { 1 };
-        let operator = || Operator::new(seed, patience, guarantee);
-        let operator = (one.kind.is_appointed() && self.needs_promotions(log)).then(operator);
-        if operator.is_some() {
-            self.after(Duration::ZERO, Event::Operate(history));
-        }
+
         self.histories.push(History {
             log,
             id,
@@ -195,13 +188,37 @@ impl World<'_> {
             freshness: Freshness::default(),
             log_times: LogTimes::new(self.plan, self.knows_clocks()),
             reads: Vec::new(),
-            operator,
+            operator: None,
             voters: BTreeMap::new(),
             rested_in: None,
             leader_gives_way: false,
             configured: Position::ZERO,
         });
+        self.add_operator(history);
         history
+    }
+
+    /// Gives a history an operator, if it needs one for its promotions.
+    pub(super) fn add_operator(&mut self, history: usize) {
+        let History { log, operator, .. } = &self.histories[history];
+        let one = &self.logs[*log];
+        if operator.is_some() || !one.kind.is_appointed() || !self.needs_promotions(*log) {
+            return;
+        }
+        let seed = one.cluster.seed ^ history as u64;
+        // A keeper that promotes wrongly must get the chance.
+        let patience = one.patience * if self.managed.is_some() { 8 } else { 1 };
+        let guarantee = one.kind.guarantee(&one.cluster);
+        self.histories[history].operator = Some(Operator::new(seed, patience, guarantee));
+        self.after(Duration::ZERO, Event::Operate(history));
+    }
+
+    /// Returns `true` if the protocol that a member runs has a chained log.
+    pub(super) fn is_chained(&self, at: At) -> bool {
+        let own = self
+            .history(at)
+            .map(|history| history.checkers.rules_of(at.host));
+        own.unwrap_or(self.logs[at.log].rules).chained
     }
 
     /// Returns `true` if the jumps in the plan tell whether most voters have right clocks.

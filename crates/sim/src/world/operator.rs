@@ -176,7 +176,8 @@ impl World<'_> {
     /// Checks if a history has a leader.
     pub(super) fn on_operate(&mut self, history: usize) {
         let shown = self.in_sight(history);
-        let (led, voting) = (is_led(&shown), voting(&shown));
+        let led = is_led(&shown) || !self.needs_promotions(self.histories[history].log);
+        let voting = voting(&shown);
         let (sight, places): (Vec<usize>, Vec<At>) =
             shown.iter().map(|one| (one.member, one.at)).unzip();
         let (in_need, one) = (self.phase != Phase::Faults, &mut self.histories[history]);

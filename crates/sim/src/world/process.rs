@@ -17,7 +17,7 @@ use quorate_host::{
 use quorate_journal::{JournalConfig, JournalError, Keep, SnapshotError};
 
 use super::directory::Task;
-use super::engine::{Recovered, Start};
+use super::engine::{AnyEngine, Recovered, Start};
 use super::host::{CheckedRecord, Running, Shared, Unchecked};
 use super::journal::{AnyJournal, JournalStep};
 use super::snapshots::Loader;
@@ -278,9 +278,9 @@ impl<'a> World<'a> {
             self.check_opening(at, &store)?;
         }
         let (life, stream) = (store.life(), store.stream());
-        let records = self.decode(at, records)?;
         let start = self.prepare(at, store, cluster)?;
         let mut found = self.logs[at.log].kind.recover(start)?;
+        let records = Self::decode(&*found.engine, records)?;
         self.survive(at.host)?;
         if let Some(mut journal) = found.journal.take() {
             // As in the node.
@@ -306,10 +306,13 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    fn decode(&self, at: At, records: Vec<(Mark, Bytes)>) -> Result<Vec<CheckedRecord>, Exit> {
+    fn decode(
+        engine: &dyn AnyEngine,
+        records: Vec<(Mark, Bytes)>,
+    ) -> Result<Vec<CheckedRecord>, Exit> {
         let decoded = records.into_iter().map(|(mark, payload)| {
             let print = fingerprint(mark.0, &payload);
-            let said = self.logs[at.log].kind.remembered(payload);
+            let said = engine.remembered(payload);
             Ok((
                 mark,
                 print,
@@ -389,6 +392,7 @@ impl<'a> World<'a> {
         };
         let operator = self.history(at).and_then(|it| it.operator.as_ref());
         Ok(Start {
+            latest_generation: self[at].copy.latest_generation(),
             member: Member {
                 id,
                 life: store.life(),
@@ -448,6 +452,7 @@ impl<'a> World<'a> {
             was_excluded: false,
             has_asked: false,
             has_committed: false,
+            own_seal: None,
             ordered: Position::ZERO,
             feed: Position(1),
         }

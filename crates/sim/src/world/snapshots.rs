@@ -134,6 +134,10 @@ impl World<'_> {
     /// Checks that a member can load the snapshot that it has fetched.
     fn check_fetched(&mut self, at: At, snapshot: &SnapshotMeta) -> Verdict {
         self.trace.mark("a snapshot was fetched");
+        self.running_mut(at).own_seal = None;
+        if self.running(at).state.sealing.generation.is_retired {
+            self.trace.mark("a copy fetched a later generation");
+        }
         if let Some(history) = self.history_mut(at) {
             history.checkers.on_fetched(at.host, snapshot.position);
         }

@@ -118,7 +118,8 @@ impl World<'_> {
             applies: slot.copy.machine.applies(self.now),
         });
         (slot.ran, running.state) = (self.now, running.engine.state());
-        let has_commands = running.state.applied < running.state.status.committed;
+        let has_commands = running.state.applied < running.state.committed()
+            || running.state.backlog_bytes > 0 && running.state.sealing.generation.is_retired;
         slot.copy.machine.on_turn(self.now, has_commands);
         if !running.state.has_waiting_entries {
             running.queued_bytes = 0;
@@ -160,6 +161,7 @@ impl World<'_> {
                 self.on_persist(at, record, bytes)?;
             }
             Output::Applied(commands) => self.check_applied(at, commands)?,
+            Output::Entered(generation, first) => self.on_entered(at, generation, first)?,
             Output::Placed(place) => self[at].facts.records.on_placed(place),
             Output::Synced(upto) => {
                 self.trace.mark("a write was synced inline");
@@ -201,9 +203,23 @@ impl World<'_> {
             Output::Snapshot(task) => self.queue_snapshot_task(at, *task),
             Output::Update(update) => self.on_update(at, &update)?,
             Output::Panicked(what) => return Err(Violation::new("no assertion fails", what).into()),
-            Output::Shrinks => self.trace.mark("a log shrank under pressure"),
+            Output::Shrinks => {
+                self.trace.mark("a log shrank under pressure");
+                self.running_mut(at).own_seal = None;
+            }
         }
         Ok(())
+    }
+
+    fn on_entered(&mut self, at: At, generation: u32, first: Mark) -> Verdict {
+        self.line(at, |_| format!("enters generation {generation}"));
+        let running = self.running_mut(at);
+        running.configured = None;
+        running.last_committed = None;
+        running.has_committed = false;
+        self.history_mut(at).map_or(Ok(()), |history| {
+            history.checkers.on_entered(at.host, generation, first)
+        })
     }
 
     fn on_commit(&mut self, at: At, run: &Committed, epoch: Epoch, is_leader: bool) -> Verdict {
@@ -215,7 +231,15 @@ impl World<'_> {
         if self[at].facts.is_unchecked {
             return Ok(());
         }
-        self.note_commit(at, run);
+        if self
+            .history(at)
+            .is_some_and(|history| history.checkers.is_void(at.host, run.first))
+        {
+            self.trace.mark("entries were committed behind a seal");
+        } else {
+            self.note_commit(at, run);
+            self.running_mut(at).own_seal = run.batch.is_seal().then_some(run.first);
+        }
         let Some(history) = self.history_mut(at) else {
             let what = format!("it commits {} outside of any history", run.first);
             return Err(self.violation(at, "no acknowledged write is contradicted (H4)", &what));
@@ -233,10 +257,7 @@ impl World<'_> {
     fn on_persist(&mut self, at: At, record: CheckedRecord, bytes: u64) -> Verdict {
         let (mark, print, said) = record;
         self.line(at, |this| {
-            format!(
-                "persist {mark}: {}",
-                written(&said, this.logs[at.log].rules.chained)
-            )
+            format!("persist {mark}: {}", written(&said, this.is_chained(at)))
         });
         let is_noop = |one: &Remembered| match one {
             Remembered::Accepted { runs, .. } => runs.iter().any(|run| run.batch.is_noop()),
@@ -312,7 +333,7 @@ impl World<'_> {
         // In a sparse log, no record shows which configuration is in force. The checkers need it
         // now: after an inline sync, its only voter leads before this turn ends.
         let committed = self.running_mut(at).last_committed.take();
-        let is_sparse = !self.logs[at.log].rules.chained;
+        let is_sparse = !self.is_chained(at);
         let committed = committed.filter(|(_, last)| is_sparse && last == configuration);
         let Some(((position, _), history)) = committed.zip(self.history_mut(at)) else {
             return Ok(());

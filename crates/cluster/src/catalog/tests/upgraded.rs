@@ -209,7 +209,7 @@ fn version_2_has_these_bytes() {
     });
     let golden = [
         &older[..older.len() - 1],
-        b"\x02\x01\x02\x01\x02\x01\x01\x01\x01\x01k\x03\x02\0\0",
+        b"\x02\x01\x02\x01\x02\x01\x01\x01\x01\x01k\x03\x02\0\0\0\0\0",
     ]
     .concat();
     assert_eq!(encode_command(&catalog), golden);
@@ -281,7 +281,8 @@ fn policies_and_read_copies_have_these_bytes() {
     assert_eq!(encode_command(&orders), golden);
     catalog.accept(orders);
     let bytes = encode_command(&catalog);
-    let end = b"\x01\x01\x23raft/push/quorum/linearizable/fsync\x01\x01\x02\0\x01\x01z\x01\x04";
+    let end =
+        b"\x01\x01\x23raft/push/quorum/linearizable/fsync\x01\x01\x02\0\x01\x01z\x01\x04\0\0\0";
     assert!(bytes.ends_with(end), "{bytes:?}");
     assert_eq!(decode_command(&bytes), Some(catalog));
 }
@@ -319,4 +320,105 @@ fn a_policy_that_loses_writes_has_no_read_copies() {
     };
     assert!(allows("paxos") && allows("primary-backup/push/all"));
     assert!(!allows("primary-backup/push/one/local") && !allows("raft/push/quorum/local/memory"));
+}
+
+fn policy(text: &str) -> Order {
+    Order::SetPolicy(LOG, text.parse().expect("a policy"))
+}
+
+const SEAL: Order = Order::Seal {
+    log: LOG,
+    after: 0,
+    leader: host(2),
+};
+
+fn succeed(at: u64) -> Order {
+    let seal = quorate_core::Seal {
+        at: Position(at),
+        epoch: Epoch::default(),
+    };
+    Order::Succeed(
+        1,
+        Succession {
+            seal,
+            round: 5,
+            leader: host(2),
+            leader_life: quorate_core::Life(6),
+        },
+    )
+}
+
+/// All later versions must read these.
+#[test]
+fn seals_and_generations_have_these_bytes() {
+    let mut catalog = with_default_log(2, true);
+    assert_eq!(
+        encode_command(&[SEAL, succeed(9)]),
+        "\x1f\x01\0\x02\x20\x01\x09\0\0\x05\x02\x06"
+    );
+    catalog.accept([policy("paxos"), SEAL, succeed(9), policy("raft")]);
+    let raft = b"\x23raft/push/quorum/linearizable/fsync";
+    let paxos = b"\x24paxos/push/quorum/linearizable/fsync";
+    let members = encode_command(&quorate_core::Configuration::founding(
+        &[host(1), host(2)],
+        &[],
+    ));
+    let wanted = [&b"\x01\x01"[..], raft].concat();
+    let generation = [
+        &b"\x01\x01"[..],
+        raft,
+        b"\x01\x09\0\0",
+        paxos,
+        b"\x80\x94\xeb\xdc\x03\x02",
+        &members,
+        b"\x02\x06",
+    ]
+    .concat();
+    let changes = [&b"\x02\x01"[..], paxos, b"\x02", raft].concat();
+    let bytes = encode_command(&catalog);
+    assert!(
+        bytes.ends_with(&[wanted, generation, changes].concat()),
+        "{bytes:?}"
+    );
+    assert_eq!(decode_command(&bytes), Some(catalog));
+}
+
+#[test]
+fn a_change_of_the_protocol_can_be_taken_back_only_until_its_seal() {
+    assert!(with_default_log(3, false).order(policy("paxos")).is_err());
+    let mut catalog = with_default_log(3, true);
+    catalog.accept([policy("paxos")]);
+    assert!(catalog.order(succeed(9)).is_err());
+    let mut taken_back = catalog.clone();
+    taken_back.accept([policy("raft")]);
+    assert!(taken_back.order(SEAL).is_err());
+
+    catalog.accept([SEAL, policy("raft/pull")]);
+    let state = catalog.changes[&1].state.clone();
+    for refused in [
+        Order::Undo(1, String::new()),
+        Order::Abandon(1, state),
+        Order::Finish(1, Position(1)),
+        evening(0),
+    ] {
+        assert!(catalog.order(refused).is_err());
+    }
+    catalog.accept([succeed(9)]);
+    assert!(catalog.order(succeed(10)).is_err());
+    let log = &catalog.logs[&LOG];
+    assert_eq!(Order::SetPolicy(LOG, log.policy), policy("raft/pull"));
+    assert_eq!(log.generation_number(), 1);
+}
+
+#[test]
+fn read_copies_and_a_policy_that_loses_writes_exclude_each_other_in_any_order() {
+    let orders = [
+        policy("primary-backup/push/one/local"),
+        want(ReadCopies::default().anywhere(1)),
+    ];
+    for first in 0..2 {
+        let mut catalog = with_default_log(3, true);
+        catalog.accept([orders[first].clone()]);
+        assert!(catalog.order(orders[1 - first].clone()).is_err());
+    }
 }

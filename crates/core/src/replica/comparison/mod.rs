@@ -139,7 +139,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         // Without elections, entries can be lost and replaced by others at the same index.
-        let history = (!L::ELECTS).then_some(self.state.epoch);
+        let history = (!self.log.elects()).then_some(self.state.epoch);
         let own = StateDigest {
             at,
             version: StateDigest::version_of(history, version),

@@ -28,11 +28,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         }
         self.tell_health(now, &voters, out);
-        let preferring = self.leads() && L::ELECTS && self.may_prefer(&voters);
+        let preferring = self.leads() && self.log.elects() && self.may_prefer(&voters);
         if self.health.disk.is_waiting() || self.health.watch.amiss.is_some() || preferring {
             self.health.next = Some(now + self.health.config.every);
         }
-        if self.leads() && L::ELECTS {
+        if self.leads() && self.log.elects() {
             self.watch_itself(now, out);
         }
     }

@@ -90,7 +90,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // A leader sends its own offers.
         let status = self.leading.status;
         let is_needed = status.leader.is_none() && status.compacted.get() >= asked.offset;
-        if !is_needed || !self.condition.may_read() {
+        if !is_needed || !self.condition.may_read() || self.is_retired() {
             return None;
         }
         let held = self.snapshots.held(asked.reads_joined);

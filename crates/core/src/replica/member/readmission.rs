@@ -87,7 +87,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Retention::NothingUnlessFounder => {
                 // Nobody could readmit a first primary that starts after the others.
                 let role = self.log.status().role;
-                let is_starting = !L::ELECTS && role == RoleKind::Candidate;
+                let is_starting = !self.log.elects() && role == RoleKind::Candidate;
                 if is_starting {
                     self.take_part(now, Participation::Unproven);
                 }
@@ -111,6 +111,23 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.returning.again = Some(now);
         self.returning.patience = self.config.retry_interval;
         self.take_part(now, Participation::Excluded);
+    }
+
+    /// Lets an excluded member seek a proof of the generation that has just begun.
+    pub(crate) fn restart_readmission(&mut self, now: Instant) {
+        self.returning.taking_back = None;
+        self.returning.taken_back = None;
+        self.returning.salvage = Salvage::default();
+        if self.returning.participation == Participation::Excluded {
+            self.exclude(now);
+        }
+    }
+
+    /// Returns `true` if a proof may lie behind a seal. It then proves nothing: the lost disk may
+    /// have made promises in the next generation.
+    fn may_be_sealed(&self) -> bool {
+        self.is_between_generations()
+            || (self.condition.is_loading() && self.log.generation().is_some())
     }
 
     pub(super) fn take_part(&mut self, now: Instant, participation: Participation) {
@@ -156,6 +173,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return self.take_part(clock.now, Participation::Full);
         }
         self.ask_for_entries(clock.now, out);
+        if self.returning.proof.is_some() && self.may_be_sealed() {
+            return;
+        }
         if let Some((proof, written)) = self.returning.proof {
             // With Multi-Paxos, the durable value at a log index may still be one that has lost.
             if proof <= status.durable && written <= self.returning.durable {

@@ -78,14 +78,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// It cannot while a snapshot replaces it, if it differs from that of the other members, or if it may contain lost entries and the level excludes those.
     fn readable(&self, level: ReadLevel) -> Option<Position> {
-        let sound = level == ReadLevel::Local || self.log.is_sound();
+        let sound = level == ReadLevel::Local || (self.log.is_sound() && !self.is_retired());
         (sound && self.condition.may_read()).then_some(self.state.applied)
     }
 
-    /// Returns the log index up to which waiting reads can be answered. Zero while the state cannot be read.
-    pub(crate) fn applied_for_reads(&self) -> Position {
+    /// Returns the log index up to which waiting reads can be answered. `None` while the state cannot be read.
+    pub(crate) fn applied_for_reads(&self) -> Option<Position> {
         self.readable(ReadLevel::Linearizable)
-            .unwrap_or(Position::ZERO)
     }
 
     /// Asks the leader for the read index of waiting rounds.
@@ -182,7 +181,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return None;
         }
         // An elected leader has heard the clocks of its voters. An appointed one may have to serve without any other member.
-        let waits = !L::ELECTS && self.time.lacks_clocks();
+        let waits = !self.log.elects() && self.time.lacks_clocks();
         Some(if waits {
             takeover.since + self.config.retry_interval
         } else {

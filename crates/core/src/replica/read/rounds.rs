@@ -339,6 +339,14 @@ impl Reads {
         }
     }
 
+    /// Forgets all answers, and lets no late one count.
+    pub(crate) fn ask_again(&mut self) {
+        for round in &mut self.rounds {
+            round.number = self.number.advance();
+            round.state = State::New;
+        }
+    }
+
     /// Passes every read that can be answered once `applied` is applied to `run`.
     pub(crate) fn ready(&mut self, applied: Position, mut run: impl FnMut(Ticket, ReadStamp)) {
         while let Some(index) = self.rounds.iter().position(|round| round.is_ready(applied)) {

@@ -1,5 +1,6 @@
 //! The replica's own part of the replicated state, and its form in a snapshot.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use crate::replica::digest::mix;
 use crate::replica::feed::Skipped;
 use crate::replica::session::table::Sessions;
 use crate::replica::write::origins::Origins;
-use crate::{Configuration, NodeId, Position, StateMachine, Timestamp, fields};
+use crate::{Configuration, Generation, NodeId, Position, StateMachine, Timestamp, fields};
 
 /// Replicated state of the replica itself, in addition to the state machine.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -30,6 +31,12 @@ pub(crate) struct Bookkeeping {
     /// Version of the last switch. Stored as a field that older programs refuse.
     #[serde(skip)]
     pub(crate) switched: Option<u16>,
+    /// Present generation, unless that is the first. Stored as fields that older programs refuse.
+    #[serde(skip)]
+    pub(crate) generation: Option<Box<Generation>>,
+    /// `true` if the last entry is a seal. Stored likewise.
+    #[serde(skip)]
+    pub(crate) is_sealed: bool,
     /// Commands that the feed leaves out. Stored as fields.
     #[serde(skip)]
     pub(crate) skipped: Skipped,
@@ -42,6 +49,8 @@ const VERSION: u8 = 1;
 const VERSION_AT: u8 = 2;
 const AUTHOR: u8 = 3;
 const SWITCHED: u8 = fields::REQUIRED + 1;
+const SEALED: u8 = fields::REQUIRED + 2;
+const GENERATION: u8 = fields::REQUIRED + 3;
 
 impl Bookkeeping {
     /// Returns a fingerprint of this and the state machine.
@@ -68,6 +77,12 @@ impl Bookkeeping {
         if let Some(version) = self.switched {
             fields::push(&mut bytes, SWITCHED, version.into());
         }
+        if self.is_sealed {
+            fields::push(&mut bytes, SEALED, 1);
+        }
+        if let Some(generation) = &self.generation {
+            generation.append_to(&mut bytes, GENERATION);
+        }
         self.skipped.append_to(&mut bytes);
         bytes.into()
     }
@@ -81,6 +96,10 @@ impl Bookkeeping {
                 VERSION_AT => at = Position(fields::number(value)?),
                 AUTHOR => this.author = Some(NodeId(fields::number(value)?)),
                 SWITCHED => this.switched = Some(fields::number(value)?.try_into().ok()?),
+                SEALED => this.is_sealed = true,
+                GENERATION => {
+                    this.generation = Some(postcard::from_bytes(&fields::joined(rest, tag)?).ok()?);
+                }
                 _ => return Some(false),
             }
             Some(true)
@@ -116,5 +135,23 @@ mod tests {
         assert_eq!(book.encode(), [&later(3)[..], &[129, 1, 2]].concat());
         let switched = Bookkeeping::decode(&book.encode()).map(|read| read.switched);
         assert_eq!(switched, Some(book.switched));
+    }
+
+    /// All later versions must read these.
+    #[test]
+    fn a_seal_and_a_generation_have_these_bytes() {
+        let generation = b"\x01\x09\0\0\x23raft/push/quorum/linearizable/fsync\x07\0\0\0\x02\x06";
+        let fields = [&[130, 1, 1, 131, 46][..], generation].concat();
+        let bytes = [&Bookkeeping::default().encode()[..], &fields].concat();
+        let book = Bookkeeping::decode(&bytes).expect("valid fields");
+        assert_eq!(book.encode(), bytes);
+        assert!(book.is_sealed);
+        let entry = book.generation.expect("it has one").first_entry();
+        assert_eq!((entry.first, entry.epoch.round), (Position(10), 7));
+        assert_eq!(
+            entry.batch.body(),
+            [&[0, 0, 1, 46][..], generation].concat()
+        );
+        assert_eq!(crate::Batch::seal().label().sequence, 1 << 60);
     }
 }

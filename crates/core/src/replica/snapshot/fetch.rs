@@ -41,6 +41,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         snapshot: SnapshotMeta,
         out: &mut Effects<L, S>,
     ) {
+        // The catalog may count on this seal, also if a rival primary has gone on without it.
+        if self.state.bookkeeping.is_sealed {
+            return;
+        }
         let hold = Effect::Send {
             to: from,
             parcel: ReplicaMessage::Hold { snapshot },
@@ -61,7 +65,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         }
         // An appointed leader may have replaced the entries that its predecessor has offered.
         let epoch = self.leading.status.epoch;
-        let is_valid = |(_, offered_in)| L::ELECTS || offered_in == epoch;
+        let is_valid = |(_, offered_in)| self.log.elects() || offered_in == epoch;
         if let Some(fetch) = &mut self.snapshots.fetch
             && fetch.kept.is_none_or(is_valid)
             && (fetch.outlasts_offer(from) || fetch.serves(snapshot))
@@ -90,6 +94,19 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let is_kept = self.snapshots.shares_entries() && self.log.keep_offer(fetch.wanted);
         fetch.kept = is_kept.then_some((offerer, self.leading.status.epoch));
         fetch
+    }
+
+    /// Begins to fetch a snapshot of a later generation, which the retired log cannot ask for.
+    pub(crate) fn fetch_without_log(
+        &mut self,
+        from: NodeId,
+        snapshot: SnapshotMeta,
+        out: &mut Effects<L, S>,
+    ) {
+        // As a substitute, it is fetched from this member without a search among the others.
+        let mut fetch = Fetch::new(snapshot, from).instead_of(snapshot);
+        fetch.kept = Some((from, snapshot.epoch));
+        self.begin_fetch(self.preferring_entries(fetch), out);
     }
 
     /// Begins to fetch the whole snapshot that `from` has offered.
@@ -150,7 +167,11 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.snapshots.fetch = None;
         self.snapshots.rounds.is_complete = true;
         self.snapshots.rounds.has_failed = false;
-        self.step_log(now, Input::Fetched { snapshot }, out);
+        if !self.is_retired() {
+            self.step_log(now, Input::Fetched { snapshot }, out);
+        } else if snapshot.position > self.state.applied {
+            self.on_install(snapshot, out);
+        }
     }
 
     /// Handles a snapshot that could not be stored.

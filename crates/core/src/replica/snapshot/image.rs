@@ -26,8 +26,8 @@ use super::recent::SnapshotSizes;
 use crate::replica::session::table::{Session, SessionLimits, Sessions};
 use crate::replica::write::switch::latest_version;
 use crate::{
-    Configuration, EncodingError, Epoch, MalformedSnapshot, Position, SnapshotMeta, SnapshotSource,
-    StateMachine, Timestamp,
+    Configuration, EncodingError, Epoch, Generation, MalformedSnapshot, Position, SnapshotMeta,
+    SnapshotSource, StateMachine, Timestamp,
 };
 
 /// Content of a snapshot being taken.
@@ -250,6 +250,18 @@ impl<S: StateMachine> Restored<S> {
     /// Returns the state machine.
     pub const fn machine(&self) -> &S {
         &self.machine
+    }
+
+    /// Returns the generation of the state, unless that is the first.
+    #[doc(hidden)]
+    pub fn generation(&self) -> Option<&Generation> {
+        self.bookkeeping.generation.as_deref()
+    }
+
+    /// Returns `true` if its last entry is a seal.
+    #[doc(hidden)]
+    pub const fn is_sealed(&self) -> bool {
+        self.bookkeeping.is_sealed
     }
 
     /// Returns the log time of the state.

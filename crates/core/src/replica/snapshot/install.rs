@@ -44,6 +44,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             && self.condition.may_extend()
             && self.state.applied > Position::ZERO;
         self.backlog.clear();
+        self.sealing.committed = None;
+        self.former_entries.clear();
         self.panics.initial = None;
         self.comparison.on_install();
         self.returning.on_install(self.config.retry_interval);
@@ -109,7 +111,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             return;
         };
         // Without consensus, the state may contain entries that the snapshot has replaced.
-        let is_checked = L::ELECTS || replay.weight > 0;
+        let is_checked = self.log.elects() || replay.weight > 0;
         let Some(page) = page.filter(|page| is_checked || page.before.epoch == self.state.epoch)
         else {
             return self.load(upto, out);

@@ -193,7 +193,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let fits = |found: &MissingEntries| {
             // With consensus, committed entries are the same everywhere, but with Multi-Paxos not
             // their epochs. Without it, only equal epochs show that both logs have one history.
-            let continues = L::ELECTS || found.epoch_before == base.epoch;
+            let continues = self.log.elects() || found.epoch_before == base.epoch;
             let is_shorter = (1..wanted.bytes).contains(&found.stream.bytes);
             continues && is_shorter && found.stream.ends_like(&wanted)
         };

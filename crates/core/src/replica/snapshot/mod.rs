@@ -52,7 +52,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             SnapshotContent::State(None) | SnapshotContent::InPlace
         ) {
             // No entries before this snapshot stay on disk, so a feed reaches only as far as the log.
-            book.skipped.forget_upto(self.leading.status.compacted);
+            let dropped = self.former_entries.dropped();
+            book.skipped
+                .forget_upto(dropped.unwrap_or(self.leading.status.compacted));
         }
         let image = match content {
             SnapshotContent::State(replaced) => {
@@ -168,6 +170,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     ///
     /// The snapshot before it can then no longer replace it, and members that are behind need a snapshot earlier.
     pub fn shrink_log(&mut self, now: Instant, bytes: u64, out: &mut Effects<L, S>) {
+        self.former_entries.clear();
         if self.condition.is_loading() {
             return;
         }
@@ -202,5 +205,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             upto
         };
         self.step_log(now, Input::Compact { upto, snapshot }, out);
+        self.former_entries
+            .follow_log(self.leading.status.compacted);
     }
 }

@@ -11,10 +11,10 @@ use super::image::{Frames, Restored};
 use crate::replica::write::origins::Admission;
 use crate::replica::{Effects, Replica, ReplicaConfig};
 use crate::{
-    ApplyContext, Batch, BatchKind, ByteBudget, Committed, Configuration, Epoch, Halted, Input,
-    Instant, Life, MalformedSnapshot, Message, NodeId, Outbox, PersistedState, Position, Record,
-    ReplicatedLog, RestoreError, RoleKind, SnapshotMeta, StateMachine, Status, VisitBatches,
-    decode,
+    ApplyContext, Batch, BatchKind, ByteBudget, Committed, Configuration, Epoch, Generation,
+    Halted, Input, Instant, Life, MalformedSnapshot, Message, NodeId, Outbox, PersistedState,
+    Position, Record, ReplicatedLog, RestoreError, RoleKind, SnapshotMeta, StateMachine, Status,
+    VisitBatches, decode,
 };
 
 impl<S: StateMachine> Restored<S> {
@@ -78,6 +78,9 @@ impl<S: StateMachine> Restored<S> {
                 return Err(halted);
             }
             let Some(run) = entries.next() else { break };
+            if replica.state.bookkeeping.is_sealed && Generation::begun_by(&run.batch).is_none() {
+                break;
+            }
             if run.first != replica.applied().next() {
                 return Err(Halted {
                     position: replica.applied().next(),
@@ -105,7 +108,7 @@ impl<S: StateMachine> Replica<NoLog, S> {
         entries: &mut Peekable<impl Iterator<Item = Committed>>,
         effects: &mut Effects<NoLog, S>,
     ) {
-        while !self.condition.is_halted() {
+        while !self.condition.is_halted() && !self.state.bookkeeping.is_sealed {
             let mut batches = PlainBatches {
                 bookkeeping: &mut self.state.bookkeeping,
                 end: (self.state.applied, self.state.epoch),

@@ -151,8 +151,8 @@ impl Snapshots {
         self.wanted = Some(applied).filter(|applied| *applied > newest);
     }
 
-    /// Does the same before a stop, which should not wait for a complete snapshot.
-    pub(super) fn request_last(&mut self, applied: Position) {
+    /// Does the same for a stop or a seal, which should not wait for a complete snapshot.
+    pub(crate) fn request_last(&mut self, applied: Position) {
         self.hasten(applied);
         self.recent.is_complete_due = false;
     }
@@ -165,6 +165,11 @@ impl Snapshots {
     /// Returns the bytes that were applied since the last snapshot was begun.
     pub(crate) const fn applied_since(&self) -> u64 {
         self.since
+    }
+
+    /// Returns `true` while a snapshot of the whole state is written.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.taking == Some(true)
     }
 
     /// Returns `true` if the log waits for a snapshot to be compacted.

@@ -102,6 +102,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn has_read_log(&self) -> bool {
         let status = self.leading.status;
         let own = self.state.epoch == status.epoch;
-        own || (!L::ELECTS && self.state.applied == status.last)
+        own || (!self.log.elects() && self.state.applied == status.last)
     }
 }

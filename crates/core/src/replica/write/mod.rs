@@ -133,10 +133,18 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.writes.submit(clock.now, ticket, call, command)
     }
 
+    /// Returns the leader, unless commands have to wait for the next generation.
+    pub(super) fn leader_for_writes(&self) -> Option<NodeId> {
+        self.leading
+            .status
+            .leader
+            .filter(|_| !self.is_between_generations())
+    }
+
     /// Sends waiting batches to the leader.
     pub(crate) fn hand_over(&mut self, clock: Clock, out: &mut Effects<L, S>) {
         self.release_forwards(clock, out);
-        while let Some(leader) = self.leading.status.leader {
+        while let Some(leader) = self.leader_for_writes() {
             let epoch = self.leading.status.epoch;
             let here = leader == self.config.id;
             let Some(attempt) = self.writes.attempt(clock.now, epoch, !here) else {
@@ -192,7 +200,10 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn decide(&mut self, clock: Clock, proposal: &Proposal, out: &mut Effects<L, S>) {
         let Status { leader, epoch, .. } = self.leading.status;
         let (is_own, batch) = (proposal.from == self.config.id, &proposal.batch);
-        let refused = if proposal.epoch != epoch || !(is_own || self.leads()) {
+        let refused = if proposal.epoch != epoch
+            || !(is_own || self.leads())
+            || self.is_between_generations()
+        {
             Some(Rejection::NotLeader { leader, epoch })
         } else if self.disk_space(clock.now).stops_all() && self.adds_data(batch) {
             Some(Rejection::NoRoom)
@@ -238,6 +249,13 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         batch: Batch,
         out: &mut Effects<L, S>,
     ) -> Option<Rejection> {
+        if self.is_between_generations() {
+            let epoch = self.leading.status.epoch;
+            return Some(Rejection::NotLeader {
+                leader: None,
+                epoch,
+            });
+        }
         if self.backlog.bytes > self.config.budget.backlog_of_a_leader() {
             return Some(Rejection::Overloaded {
                 retry_after: self.config.retry_after,
@@ -277,7 +295,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     /// Updates the rate at which commands complete.
     pub(crate) fn measure(&mut self, now: Instant) {
-        let led = self.leading.status.leader.is_some();
+        let led = self.leader_for_writes().is_some();
         let (health, configuration) = (&self.health, self.log.configuration());
         // The leader can be further away than the nearest quorum. `answer` is three round trips to it.
         let trip = self.writes.answer / 3;

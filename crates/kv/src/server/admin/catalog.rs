@@ -112,7 +112,7 @@ async fn list<M: Member>(router: &Router<M>, verb: &[u8]) -> Answer {
                 .is_some_and(|it| it.placement.is_managed);
             return Answer::text(if is_on { "on" } else { "off" });
         }
-        _ => listing::changes(&map.catalog),
+        _ => listing::changes(&map.catalog, router.keeping.catalog().as_ref()),
     };
     Answer::Array(rows.into_iter().map(super::map).collect())
 }
@@ -211,33 +211,45 @@ impl Basis {
         Ok(Answer::OK)
     }
 
-    /// Proposes an order. While a member may not know the default number of copies, a new data set
-    /// gets the number that the default has now.
+    /// Proposes an order. While a member may not know version 6, a new data set gets the number of
+    /// copies that the default has now, and a new policy needs a copy.
     async fn propose<M: Member>(
         &self,
         orders: &Orders<'_, M>,
         order: &ClusterOrder,
     ) -> Result<u32, Answer> {
-        let ClusterOrder::CreateWithDefault {
-            number,
-            data_set,
-            shards,
-        } = order.clone()
-        else {
-            return orders.propose(order).await;
+        let (newer, fallback) = match order.clone() {
+            ClusterOrder::CreateWithDefault {
+                number,
+                data_set,
+                shards,
+            } => {
+                let copies = Some(self.known.placement.default_copies());
+                (
+                    order.clone(),
+                    ClusterOrder::Create {
+                        number,
+                        data_set,
+                        shards,
+                        copies,
+                    },
+                )
+            }
+            ClusterOrder::Policy(number, policy, first)
+                if orders.router.keeping.can_switch.get() == Some(&true) =>
+            {
+                (
+                    ClusterOrder::PolicyInPlace(number, policy, first),
+                    order.clone(),
+                )
+            }
+            _ => return orders.propose(order).await,
         };
-        if let Some(number) = orders.propose_if_known(order).await? {
-            tracing::info!(?order, "ordered by a client");
+        if let Some(number) = orders.propose_if_known(&newer).await? {
+            tracing::info!(order = ?newer, "ordered by a client");
             return Ok(number);
         }
-        let copies = Some(self.known.placement.default_copies());
-        let fixed = ClusterOrder::Create {
-            number,
-            data_set,
-            shards,
-            copies,
-        };
-        orders.propose(&fixed).await
+        orders.propose(&fallback).await
     }
 
     /// Makes the catalog or takes it over, if that is due. Returns the order in a version that all

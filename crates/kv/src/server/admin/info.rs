@@ -9,12 +9,13 @@ use quorate_core::{Policy, RoleKind, WriteAck};
 use super::member::Member;
 use super::redis_cluster::Viewpoint;
 use super::status::{Status, StoreStatus};
-use crate::catalog::ShardId;
+use crate::catalog::{ClusterCatalog, ShardId};
 use crate::server::commands::answer::Answer;
 use crate::server::memory::resident;
 use crate::server::shard::address::ClientAddress;
 use crate::server::shard::router::{Map, Router};
 use crate::server::shard::topology::{Role, Topology};
+use crate::server::support::Deadline;
 
 /// Version of Redis whose commands this server follows. Clients decide by it which commands to use.
 const REDIS_VERSION: &str = "7.4.0";
@@ -233,6 +234,9 @@ pub(crate) async fn role<M: Member>(router: &Router<M>, client: Viewpoint) -> An
     })
 }
 
+/// Time for which `WAIT` waits for the catalog, while a data set changes its policy.
+const CATALOG_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// Answers `WAIT` with the number of voters besides the leader that have each acknowledged write,
 /// in every shard of a data set. No write is acknowledged earlier.
 pub(crate) async fn acknowledged<M: Member>(router: &Router<M>, database: u16) -> Answer {
@@ -241,6 +245,21 @@ pub(crate) async fn acknowledged<M: Member>(router: &Router<M>, database: u16) -
         WriteAck::All => voters.saturating_sub(1),
         _ => 0,
     };
+    let is_switching = |known: ClusterCatalog| {
+        router
+            .map()
+            .shards(database)
+            .any(|(id, _)| known.wanted_policy(id).is_some())
+    };
+    // A log may have a weaker policy already, of which this host has not heard.
+    if router.keeping.catalog().is_some_and(is_switching)
+        && router
+            .update_map(Deadline::after(CATALOG_WAIT))
+            .await
+            .is_err()
+    {
+        return Answer::count(0);
+    }
     let (status, map) = (router.first.member.status().await, router.map());
     let first = count(status.policy, status.node.configuration.voters().len());
     let counts = map.shards(database).map(|(id, shard)| match id {

@@ -50,8 +50,14 @@ pub(super) fn shards(catalog: &Catalog, all: &[NodeId]) -> Vec<Fields> {
     fields.collect()
 }
 
-pub(super) fn changes(catalog: &Catalog) -> Vec<Fields> {
+pub(super) fn changes(catalog: &Catalog, known: Option<&ClusterCatalog>) -> Vec<Fields> {
     let fields = |(number, change): (&u32, &Change)| {
+        let placed = known.and_then(|known| known.placement.changes.get(number));
+        let kind = match change.target {
+            Some(_) => "copy",
+            None if placed.is_some_and(|placed| placed.policy.is_some()) => "policy",
+            None => "move",
+        };
         let (state, percent, reason) = match &change.state {
             State::Waiting => ("waiting", 0, "none"),
             State::Running { percent, .. } => ("running", *percent, "none"),
@@ -60,15 +66,7 @@ pub(super) fn changes(catalog: &Catalog) -> Vec<Fields> {
         };
         vec![
             ("change", number.to_string()),
-            (
-                "kind",
-                if change.target.is_some() {
-                    "copy"
-                } else {
-                    "move"
-                }
-                .to_owned(),
-            ),
+            ("kind", kind.to_owned()),
             ("shard", change.shard.to_string()),
             ("new_shard", or(change.target, "none")),
             ("slots", change.goal.slots.to_string()),

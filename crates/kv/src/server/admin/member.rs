@@ -15,6 +15,7 @@ use super::status::{Status, StoreStatus};
 use crate::server::shard::Shard;
 use crate::server::shard::address::ClientAddress;
 use crate::server::shard::node::Backing;
+use crate::server::support::lock;
 use crate::store::KvSnapshot;
 
 /// Member that executes the requests of clients and operators.
@@ -96,7 +97,8 @@ impl Admin for Backing {
     }
 
     async fn status(&self) -> Status {
-        Status::of(&self.node, self.policy).await
+        let policy = *lock(&self.policy);
+        Status::of(&self.node, policy).await
     }
 
     async fn store(&self) -> Option<StoreStatus> {

@@ -56,7 +56,7 @@ fn describe(router: &Router<Backing>, peers: Vec<Peer>) -> FirstLog {
     let connected = lanes.filter(|lane| lane.incoming.connected_for.is_some());
     FirstLog {
         own: router.map().own,
-        policy: *policy,
+        policy: *lock(policy),
         state,
         has_failed: node.halted().is_some() || node.state_comparison().differs_since.is_some(),
         is_stopping: router.is_stopping.load(Ordering::Relaxed),

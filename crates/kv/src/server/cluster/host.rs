@@ -339,6 +339,12 @@ impl ShardHost {
         {
             return;
         }
+        for route in others {
+            if let Some(shard) = catalog.shards.get(&route.id) {
+                *lock(&route.member.policy) = shard.policy;
+                *lock(&route.evaluator.read_level) = shard.policy.read_level;
+            }
+        }
         let map = Map::new(self.id, Some(catalog), hosts, service, first, others);
         // First, because a new subscriber checks the map after it has subscribed.
         let map = self.router.publish(map);
@@ -384,7 +390,7 @@ impl Program for Shards {
         opening: Opening,
     ) -> Pin<Box<dyn Future<Output = Result<OpenCopy<Self::Copy>, HostError>> + Send>> {
         let (this, map) = (Arc::clone(&self.host), self.host.router.map());
-        let log = (this.make_log)(opening.policy, &opening.voters);
+        let log = (this.make_log)(&opening);
         Box::pin(async move {
             // The map is that of the catalog which has given this order.
             let shard = &map.catalog.shards[&id.log.into()];

@@ -7,11 +7,10 @@ mod options;
 pub(crate) mod ports;
 mod split_point;
 
-use quorate_core::{NodeId, Policy};
 use quorate_node::LogConfig;
 
 pub use self::options::ClusterOptions;
 use crate::KvStore;
 
-/// Source of the config of a shard, for its policy and its voters.
-pub(crate) type MakeLog = dyn Fn(Policy, &[NodeId]) -> LogConfig<KvStore> + Send + Sync;
+/// Source of the config of a shard.
+pub(crate) type MakeLog = dyn Fn(&quorate_cluster::Opening) -> LogConfig<KvStore> + Send + Sync;

@@ -51,6 +51,8 @@ pub(crate) struct Evaluator {
     state: Arc<ShardState>,
     pub(crate) scripts: Arc<Scripts>,
     config: ServerConfig,
+    /// Level of the shard's present policy.
+    pub(crate) read_level: Mutex<ReadLevel>,
     /// At most one job for each connection, and those that were given up before they were taken.
     waiting: Mutex<VecDeque<Job>>,
     arrived: Notify,
@@ -148,6 +150,7 @@ impl Evaluator {
         Self {
             state,
             scripts,
+            read_level: Mutex::new(config.policy.read_level),
             config,
             waiting: Mutex::default(),
             arrived: Notify::new(),
@@ -396,7 +399,7 @@ impl<S: Shard> Lane<S> {
             Arc::clone(&evaluator.slow).acquire_owned().await.ok()
         };
         // The state must be up to date, because the answers may come without a write.
-        let level = match evaluator.config.policy.read_level {
+        let level = match *lock(&evaluator.read_level) {
             ReadLevel::Lease => ReadLevel::Lease,
             _ => ReadLevel::Linearizable,
         };

@@ -39,6 +39,8 @@ impl fmt::Debug for dyn Stopper {
 pub(crate) struct Keeping<M> {
     /// Settings of this host. Not set if it can run no further logs.
     pub(crate) goals: OnceLock<Goals>,
+    /// `true` if those logs can change their protocol in place.
+    pub(crate) can_switch: OnceLock<bool>,
     /// Memory that a split may take, in bytes.
     pub(crate) split_room: AtomicU64,
     /// Set once the keeper runs.
@@ -77,6 +79,7 @@ impl<M> Keeping<M> {
     pub(crate) fn new() -> Self {
         Self {
             goals: OnceLock::new(),
+            can_switch: OnceLock::new(),
             split_room: AtomicU64::new(u64::MAX),
             questions: OnceLock::new(),
             stopper: OnceLock::new(),

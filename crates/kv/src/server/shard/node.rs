@@ -1,7 +1,7 @@
 //! [`Node`] as the member of the server.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,12 +16,14 @@ use crate::store::{KvStore, Observer, Reply};
 #[derive(Clone, Debug)]
 pub(crate) struct Backing {
     pub(crate) node: Node<KvStore>,
-    pub(crate) policy: Policy,
+    /// That of a shard follows the catalog.
+    pub(crate) policy: Arc<Mutex<Policy>>,
     pub(crate) disk: SyncDelay,
 }
 
 impl Backing {
     pub(crate) fn new(node: Node<KvStore>, policy: Policy, disk: SyncDelay) -> Self {
+        let policy = Arc::new(Mutex::new(policy));
         Self { node, policy, disk }
     }
 }

@@ -123,7 +123,13 @@ impl<M: super::Shard> Map<M> {
         let catalog = stored.unwrap_or_else(|| Arc::new(Catalog::of_first_log(first.policy)));
         let routes = others.iter().copied().chain([first]).map(|route| {
             let availability = service.availability(route.id.into());
+            // Each host has its own settings for the first log.
+            let shard = catalog
+                .shards
+                .get(&route.id)
+                .filter(|_| route.id != ShardId::FIRST);
             let route = Route {
+                policy: shard.map_or(route.policy, |shard| shard.policy),
                 was_leaderless: service.leaderless.contains(&route.id.into()),
                 has_substitute: matches!(availability, Availability::At(_)),
                 index_base: catalog.shards.get(&route.id).map_or(0, |it| it.index_base),

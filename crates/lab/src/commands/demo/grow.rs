@@ -137,7 +137,7 @@ impl<'a, 'b> Grower<'a, 'b> {
                 .unwrap_or_else(|error| vec![error.to_string()]);
             for change in shards::changes(&self.witness()).await.unwrap_or_default() {
                 let mut known = self.growth.changes.iter();
-                let is_move = change.new_shard.is_none();
+                let is_move = change.is_move();
                 // A small move ends soon after it has told the catalog that it runs.
                 let has_begun = change.state == "running" || (is_move && !change.has_ended());
                 if change.has_ended() && !known.any(|it| it.change.number == change.number) {
@@ -205,19 +205,20 @@ impl<'a, 'b> Grower<'a, 'b> {
         self.growth.changes.push(ended);
     }
 
-    /// Injects the fault that is due into the host on which a change depends most: that which copies, or is to lead after a move.
+    /// Injects the fault that is due into the host on which a change depends most: that which copies or seals, or is to lead after a move.
     async fn inject(&mut self, change: &Change) -> Result<()> {
         let (from, member) = (self.run.now(), change.hosts[0]);
-        let due = match change.new_shard {
-            Some(_) => self.due.take_if(|it| it.1 <= from).map(|it| it.0),
-            None => self.for_move.take(),
+        let due = if change.is_move() {
+            self.for_move.take()
+        } else {
+            self.due.take_if(|it| it.1 <= from).map(|it| it.0)
         };
         let Some(kind) = due else {
             return Ok(());
         };
         let who = format!("host {member} in change {}", change.number);
         let mut event = self.run.inject(kind, member, &who).await?;
-        event.leader = change.new_shard.map(|_| member);
+        event.leader = (!change.is_move()).then_some(member);
         self.present = Some(event);
         Ok(())
     }

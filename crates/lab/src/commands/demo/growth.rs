@@ -97,7 +97,8 @@ impl fmt::Display for Ended {
                 "slots {} copied from shard {shard} to shard {new} on hosts {hosts}",
                 change.slots
             ),
-            None => write!(f, "shard {shard} moved to hosts {hosts}"),
+            None if change.is_move() => write!(f, "shard {shard} moved to hosts {hosts}"),
+            None => write!(f, "shard {shard} changed its policy in place"),
         }
     }
 }

@@ -72,6 +72,10 @@ pub(crate) struct Args {
     /// all, and cut a zone off, without any order. Takes no other option.
     #[arg(long, exclusive = true)]
     heal: bool,
+    /// Take one busy log of a `Cluster` through all six changes between the protocols and through
+    /// the modes, and kill hosts meanwhile. Takes no other option.
+    #[arg(long, exclusive = true)]
+    switch: bool,
     /// Number of kills in a row for `kill` [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: Option<u32>,
@@ -150,8 +154,9 @@ impl Args {
 
 /// Runs a demo. Returns `true` if every check holds.
 pub(crate) async fn run(args: &Args, console: Console) -> Result<bool> {
-    if args.heal {
-        bail!("this demo is a program of its own: run `cargo xtask demo --heal`");
+    if args.heal || args.switch {
+        let flag = if args.heal { "--heal" } else { "--switch" };
+        bail!("this demo is a program of its own: run `cargo xtask demo {flag}`");
     }
     let args = &args.clone().completed();
     if let Some(member) = args.member

@@ -1,5 +1,6 @@
-//! Logs that change their mode and read level, and get read copies.
+//! Logs that change their policy, and get read copies.
 
+use quorate_cluster::ChangeState;
 use quorate_node::{ClusterClient, ReadCopies};
 use quorate_transport::{LinkFault, TrafficDirection};
 
@@ -31,7 +32,11 @@ async fn a_running_log_changes_its_mode_and_the_read_level_of_its_clients() {
             .await
             .is_err()
     );
-    let said = refusal(hosts[1].set_policy("a", "paxos".parse().unwrap()).await);
+    let said = refusal(
+        hosts[1]
+            .set_policy("a", "raft/push/quorum/local/memory".parse().unwrap())
+            .await,
+    );
     assert!(said.contains("only the mode and the read level"), "{said}");
 
     // Only a local read works without a quorum.
@@ -104,4 +109,140 @@ async fn a_read_copy_serves_its_host_delays_no_commit_and_is_replaced_in_its_zon
     assert!(readers(&hosts.until(1, Health::is_settled).await).is_empty());
     eventually(async || !hosts.has_files(next, 1)).await;
     hosts.stop().await;
+}
+
+/// Waits until the log runs with this policy, and all its copies are live.
+async fn until_it_has(hosts: &Hosts, policy: &str) {
+    let policy = policy.parse().unwrap();
+    for id in hosts.running.keys() {
+        hosts
+            .until(*id, |health| {
+                health.is_settled() && health.log("a").is_some_and(|log| log.policy == policy)
+            })
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_changes_its_protocol_and_its_clients_feeds_and_files_go_on() {
+    let mut hosts = Hosts::start(3).await;
+    let log = hosts[1].create::<Sum>("a", spec("paxos")).await.unwrap();
+    let mut watch = log.watch(&());
+    assert_eq!(soon(watch.next()).await.unwrap().reply, 0);
+    let mut feed = log.feed(quorate_core::Position(1));
+    let policies = [
+        "primary-backup/push/all",
+        "primary-backup/pull/one/local",
+        "paxos/auto",
+        "raft/mixed",
+    ];
+    for (round, policy) in (1..).zip(policies) {
+        hosts[2]
+            .set_policy("a", policy.parse().unwrap())
+            .await
+            .unwrap();
+        let written = log.execute(&1).await.unwrap();
+        assert_eq!(written.reply, round);
+        until_it_has(&hosts, policy).await;
+        assert_eq!(soon(feed.next()).await.unwrap().position, written.position);
+        assert_eq!(soon(watch.next()).await.unwrap().reply, round);
+    }
+    assert_eq!(add(&log, 1).await, 5);
+    assert_eq!(sum(&hosts[3], "a").await, 5);
+
+    hosts.stop_host(3).await;
+    let file = hosts.dir.path().join("backup");
+    let stopped = Cluster::backup_stopped(&hosts.dir(3), "a", Sum::default, file).unwrap();
+    assert_eq!((stopped.state.machine().0, stopped.damage), (5, None));
+
+    // It waits for the missing voter, and serves meanwhile.
+    hosts[1]
+        .set_policy("a", "paxos".parse().unwrap())
+        .await
+        .unwrap();
+    hosts
+        .until(1, |health| {
+            health.to_string().contains("fsync, but host 3 is silent")
+        })
+        .await;
+    assert_eq!(add(&log, 1).await, 6);
+    hosts.start_host(3).await;
+    until_it_has(&hosts, "paxos").await;
+    assert_eq!(sum(&hosts[3], "a").await, 6);
+    hosts.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_that_is_cut_off_with_its_seal_follows_the_seal_of_its_rival() {
+    let hosts = Hosts::start(3).await;
+    let rival = hosts
+        .until(1, Health::is_settled)
+        .await
+        .catalog
+        .leader
+        .unwrap()
+        .get();
+    let order = [0, 1, 2].map(|step| NodeId((rival + step) % 3 + 1));
+    let primary = &hosts[order[0].get()];
+    let weak = "primary-backup/push/one/local";
+    let log = hosts[rival]
+        .create::<Sum>("a", spec(weak).hosts(order))
+        .await
+        .unwrap();
+    add(&log, 5).await;
+    until_it_has(&hosts, weak).await;
+    for host in hosts.running.values() {
+        eventually(async || sum_on(host).await == 5).await;
+    }
+
+    // The catalog's leader learns first that the seal may begin. Its word still reaches the primary.
+    let cut_off = async {
+        while hosts[rival]
+            .catalog()
+            .changes
+            .values()
+            .all(|change| change.state == ChangeState::Waiting)
+        {
+            tokio::task::yield_now().await;
+        }
+        for other in order {
+            primary
+                .faults()
+                .set(other, TrafficDirection::Out, LinkFault::cut());
+        }
+    };
+    let (ordered, ()) = tokio::join!(
+        hosts[rival].set_policy("a", "raft".parse().unwrap()),
+        soon(cut_off)
+    );
+    ordered.unwrap();
+    eventually(async || {
+        let is_done = hosts[rival]
+            .catalog()
+            .find("a")
+            .unwrap()
+            .1
+            .wanted_policy
+            .is_none();
+        is_done
+            || hosts[rival].promote("a", false).await.is_ok()
+            || hosts[order[1].get()].promote("a", false).await.is_ok()
+    })
+    .await;
+    hosts
+        .until(rival, |health| {
+            health.log("a").unwrap().policy.protocol.is_consensus()
+        })
+        .await;
+    assert_eq!(add(&log, 1).await, 6);
+
+    primary.faults().clear_all();
+    until_it_has(&hosts, "raft").await;
+    eventually(async || sum_on(primary).await == 6).await;
+    hosts.stop().await;
+}
+
+async fn sum_on(host: &Cluster) -> u64 {
+    let log = host.log::<Sum>("a").await.unwrap();
+    log.read(ReadLevel::Local, &()).await.unwrap().reply
 }

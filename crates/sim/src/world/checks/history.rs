@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Life, NodeId, Participation, Position, SessionId};
+use quorate_core::{Life, NodeId, Participation, Position, SessionId, Status};
 use quorate_host::{HistoryId, HistoryStatus, Standing};
 
 use super::Facts;
@@ -215,7 +215,7 @@ impl World<'_> {
         )?;
         let (id, committed, log) = (
             self.id_of(at),
-            running.state.status.committed,
+            running.state.committed(),
             &self.logs[at.log],
         );
         let most = if log.may_have_changed {
@@ -246,7 +246,11 @@ impl World<'_> {
     /// Notes if a directory votes, and checks that it has caught up if it is a new one.
     pub(super) fn check_voting(&mut self, at: At, history: usize) -> Verdict {
         let (running, host) = (self.running(at), &self.hosts[at.host]);
-        let (status, has_taken_back) = (running.state.status, running.state.has_taken_back);
+        let status = Status {
+            committed: running.state.committed(),
+            ..running.state.status
+        };
+        let has_taken_back = running.state.has_taken_back;
         let is_excluded = running.state.participation == Participation::Excluded;
         // Such a log can lose what a repair has set aside while its readmission is not durable.
         let is_unsure = running.shared.is_some()

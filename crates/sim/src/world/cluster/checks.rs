@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{Catalog, ChangeState, CopyId, HostState, Log, LogId, Order, Task};
-use quorate_core::{Change, Committed, NodeId, Position, RoleKind, WriteAck};
+use quorate_core::{Change, Committed, NodeId, Position, RoleKind};
 use quorate_host::HistoryId;
 
+use super::switches::Switches;
 use crate::checker::{Verdict, Violation};
 use crate::world::checks::Facts;
 use crate::world::{At, World, index};
@@ -151,10 +152,8 @@ impl World<'_> {
                 cluster.versions.on_switch(at.log, *version, &cluster.truth)
             }
             Task::Promote => {
-                let (holds, invariant) = (
-                    facts.policy.write_ack == WriteAck::Quorum,
-                    "a promotion loses nothing (G6)",
-                );
+                let holds = Switches::may_promote(self, at);
+                let invariant = "a promotion loses nothing (G6)";
                 self.trace.mark("a keeper promoted a backup");
                 self.ensure(holds, at, invariant, String::new)
             }
@@ -314,6 +313,7 @@ impl World<'_> {
             if let Some(before) = former.logs.get(&id).filter(|it| ***it != *log) {
                 self.check_founding_again(id, before, log)?;
                 self.check_change(&truth, id, before, log)?;
+                Switches::check_log(self, &truth, id, [before, log])?;
                 if log.evened_at != before.evened_at {
                     self.check_evening(&truth, before, log)?;
                 }
@@ -409,7 +409,7 @@ impl World<'_> {
         let ended = truth
             .changes
             .get(&log.placed)
-            .filter(|_| log.placed != before.placed);
+            .filter(|change| log.placed != before.placed && change.policy.is_none());
         if let Some(change) = ended {
             let is_done = change.state == ChangeState::Done;
             self.trace.mark(if is_done {
@@ -445,7 +445,8 @@ impl World<'_> {
             what,
         )?;
         self.check_ended_move(truth, id, before, log)?;
-        let Some((_, change)) = truth.change_of(log).filter(|_| log.change != before.change) else {
+        let opened = truth.change_of(log).filter(|_| log.change != before.change);
+        let Some((_, change)) = opened.filter(|(_, change)| change.policy.is_none()) else {
             return Ok(());
         };
         let cluster = self.cluster();

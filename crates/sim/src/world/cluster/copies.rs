@@ -11,6 +11,7 @@ use quorate_host::{HistoryId, LogDirectory, Settings, Store};
 
 use super::driver::Awaited;
 use super::machines::Machine;
+use super::switches::Switches;
 use crate::checker::Verdict;
 use crate::disk::SimDisk;
 use crate::world::checks::Facts;
@@ -33,6 +34,15 @@ pub(in crate::world) struct Copy {
     pub(super) live_since: Option<Moment>,
     pub(super) live_at: Option<Moment>,
     pub(in crate::world) machine: Machine,
+}
+
+impl Copy {
+    /// Returns the latest generation of its log at its last opening.
+    pub(in crate::world) fn latest_generation(&self) -> u32 {
+        self.opening
+            .as_ref()
+            .map_or(0, |opening| opening.generation)
+    }
 }
 
 impl World<'_> {
@@ -140,6 +150,7 @@ impl World<'_> {
                 return self.ask(at, awaited, promote);
             }
             Task::SetMode(mode) => return self.set_mode(at, copy, mode),
+            Task::Seal(_) | Task::Succeed(_) => return Switches::perform(self, at, copy, task),
             Task::Touch | Task::Switch(_) => return self.touch(at, awaited),
             task => unreachable!("no keeper asks for {task:?}"),
         }

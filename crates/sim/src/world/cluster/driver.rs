@@ -10,6 +10,7 @@ use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_com
 use quorate_host::engine::{Request, WriteKind};
 
 use super::reuse;
+use super::switches::Switches;
 use crate::Moment;
 use crate::checker::{Verdict, fingerprint};
 use crate::world::engine::Input;
@@ -59,6 +60,8 @@ pub(in crate::world) enum KeeperEvent {
     Message(NodeId, Bytes),
     Saved(u64, Arc<Catalog>),
     GiveUp(Ticket),
+    /// A fault aims at this log, which is changing its protocol.
+    Strike(CopyId),
 }
 
 impl World<'_> {
@@ -177,6 +180,7 @@ impl World<'_> {
                 }
                 self.driver(host).keeper.on_saved(is_stored);
             }
+            KeeperEvent::Strike(copy) => return Switches::strike(self, host, copy),
             KeeperEvent::GiveUp(ticket) => {
                 self.on_keeper_answer(host, ticket, Err(RequestError::Unknown));
             }

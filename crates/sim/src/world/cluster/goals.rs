@@ -304,6 +304,16 @@ impl World<'_> {
         let leader = self.check_members(index, &log.hosts, &members)?;
         let truth = &self.cluster().truth;
         readers::check_goal(truth, log, &self.usable())?;
+        let has_generation = |host: &NodeId| {
+            let running = self[self.place(crate::world::index(*host), index)]
+                .running
+                .as_ref();
+            running
+                .is_some_and(|copy| copy.state.sealing.generation.number == log.generation_number())
+        };
+        if log.wanted_policy.is_some() || !members.iter().all(has_generation) {
+            return Err("does not have its policy".to_owned());
+        }
         let mode = self.leader_of(index).and_then(|at| self[at].copy.mode);
         if log.first_policy.is_some() && mode != Some(log.policy.strategy) {
             return Err(format!("has the mode {mode:?}"));

@@ -6,6 +6,7 @@
 //! | `driver.rs`, `copies.rs` | what `quorate-node` does for a keeper, and for its copies |
 //! | `operator.rs` | orders, and faults that only a cluster has |
 //! | `readers.rs` | read copies, and changes of the mode |
+//! | `switches.rs` | changes of the protocol, with their faults and invariants |
 //! | `reuse.rs` | removed hosts that start again under their ids |
 //! | `restores.rs` | restores, with their faults and invariants |
 //! | `scenes.rs` | events in a cluster that has healed, each with what has to follow |
@@ -26,6 +27,7 @@ mod reuse;
 mod scenes;
 mod stalls;
 mod stops;
+mod switches;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -41,13 +43,14 @@ pub(super) use self::driver::{Driver, KeeperEvent, is_keepers};
 use self::probe::Probe;
 use self::restores::Restores;
 use self::scenes::Script;
+use self::switches::Switches;
 use super::engine::LogType;
 use super::host::Slot;
 use super::log::Log;
 use super::{At, Event, Load, LogPlan, World, id};
 use crate::client::Typed;
 use crate::linearizability::Operation;
-use crate::{Clients, Cluster, Ledger, Moment, Plan, Workload};
+use crate::{Clients, Cluster, ExtendedPlan, Ledger, Moment, Plan, Workload};
 
 /// State of a cluster that the keepers do not know.
 pub(crate) struct Managed<'a> {
@@ -73,6 +76,9 @@ pub(crate) struct Managed<'a> {
     /// Hosts with copies of disks.
     images: Vec<usize>,
     restores: Restores,
+    switches: Switches,
+    /// `true` if clients send so many requests that some of them meet each seal.
+    is_busy: bool,
     versions: versions::Versions,
     /// Time that a host needs to store a chunk of a snapshot.
     pub(super) slow: Duration,
@@ -106,6 +112,8 @@ struct Place {
 struct LogFacts {
     copy: CopyId,
     policy: Policy,
+    /// Policies of the generations before the latest.
+    former_policies: Vec<Policy>,
     /// Last configuration that is committed, with its log index.
     committed: Option<(Position, Configuration)>,
     /// Each commit index, with the time at which it was first reached.
@@ -126,10 +134,11 @@ impl<'a> Managed<'a> {
     /// Returns the state of a cluster before its start, and the log of its catalog.
     #[allow(dead_code, reason = "unused without the protocols")]
     pub(crate) fn new(
-        plan: &Plan,
+        extended: &ExtendedPlan,
         protocol_of: fn(Policy) -> &'static dyn LogType,
         ledger: &'a Ledger,
     ) -> (Self, LogPlan<'a>) {
+        let plan = &extended.plan;
         let mut rng = Rng::new(plan.seed ^ 0x6b65_6570);
         let place = |member| Place {
             address: format!("host-{}", id(member)),
@@ -159,6 +168,8 @@ impl<'a> Managed<'a> {
             requests: 0,
             images: Vec::new(),
             restores: Restores::default(),
+            switches: Switches::default(),
+            is_busy: extended.has_switches(),
             versions,
             slow: Duration::ZERO,
             script: Script::default(),
@@ -180,7 +191,9 @@ impl<'a> Managed<'a> {
         let number = u64::from(copy.log.get()) << 32 | u64::from(copy.birth);
         let mut rng = Rng::new(plan.seed ^ number.rotate_left(16));
         members.sort_unstable();
-        let is_quiet = rng.one_in(3) || plan.hosts() > crate::HOSTS_MAX;
+        let (clients, think) = if self.is_busy { (3, 400) } else { (2, 1_500) };
+        let is_quiet =
+            rng.one_in(if self.is_busy { 8 } else { 3 }) || plan.hosts() > crate::HOSTS_MAX;
         LogPlan {
             name: format!("log-{copy}"),
             kind: (self.protocol_of)(policy).for_log(),
@@ -195,8 +208,8 @@ impl<'a> Managed<'a> {
                 lease: plan.lease,
             },
             clients: Clients {
-                count: if is_quiet { 1 } else { 2 },
-                think: Duration::from_millis(1_500),
+                count: if is_quiet { 1 } else { clients },
+                think: Duration::from_millis(think),
                 retries: 5,
                 ..plan.clients
             },

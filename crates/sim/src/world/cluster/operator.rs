@@ -10,6 +10,7 @@ use quorate_core::{
 use super::driver::{Awaited, KIND};
 use super::machines::MachineFault;
 use super::restores::Restores;
+use super::switches::Switches;
 use crate::checker::Verdict;
 use crate::world::directory::Task;
 use crate::world::{At, Event, World, id, index};
@@ -39,6 +40,7 @@ impl World<'_> {
             ClusterFault::Create(seed) => self.cluster_mut().orders.push((seed, true)),
             ClusterFault::Order(seed) => self.cluster_mut().orders.push((seed, false)),
             ClusterFault::Restore(seed) => self.cluster_mut().restores.planned.push(seed),
+            ClusterFault::Switch(seed) => self.cluster_mut().switches.planned.push(seed),
             ClusterFault::Join(member) => self.switch_on(member),
             ClusterFault::Die(member) if is_founded => self.let_die(member),
             ClusterFault::Lose(member) if is_founded => self.lose_disk(member, lasts),
@@ -127,6 +129,7 @@ impl World<'_> {
     pub(in crate::world) fn look_at_cluster(&mut self) -> Verdict {
         self.note_quorums();
         Restores::advance(self)?;
+        Switches::advance(self)?;
         let members: Vec<_> = self
             .cluster()
             .truth

@@ -1,0 +1,152 @@
+//! Tests of the formats, and of starts that simulated runs lack.
+
+use alloc::vec::Vec;
+
+use quorate_core::{
+    Configuration, Epoch, Generation, Input, Instant, Life, Mark, NodeId, Outbox, Output,
+    PersistedState, Policy, Position, Protocol, ReplicaMessage, ReplicatedLog, RestoreError, Seal,
+    SnapshotMeta, encode,
+};
+use quorate_raft::{Raft, Record, Term};
+
+use crate::protocols::Switchable;
+use crate::{SwitchableConfig, SwitchableLog, SwitchableMessage, SwitchableRecord};
+
+const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const VOTE: Record = Record::Vote {
+    term: Term(7),
+    voted_for: None,
+};
+const NOW: Instant = Instant::ZERO;
+
+fn config(id: u64, life: u64) -> SwitchableConfig {
+    SwitchableConfig::new(Policy::default(), &VOTERS, NodeId(id), Life(life))
+}
+
+fn restore(
+    config: SwitchableConfig,
+    record: Option<SwitchableRecord>,
+) -> Result<SwitchableLog, RestoreError> {
+    let stored = PersistedState {
+        durable: Mark(record.is_some().into()),
+        records: &mut record.into_iter().map(|record| (Mark(1), record)),
+        snapshot: None,
+        configuration: None,
+    };
+    SwitchableLog::restore(config, NOW, stored)
+}
+
+/// Returns a log in a generation of primary-backup, whose first primary is start 1 of member 1.
+fn in_generation(config: SwitchableConfig, number: u32) -> SwitchableLog {
+    let epoch = Epoch {
+        round: 1_000_000_000,
+        node: VOTERS[0],
+    };
+    let members = Configuration::founding(&VOTERS, &[]);
+    let next = Generation {
+        number,
+        seal: Seal {
+            at: Position(8),
+            epoch: Epoch::default(),
+        },
+        policy: Policy {
+            protocol: Protocol::PrimaryBackup,
+            ..Policy::default()
+        },
+        epoch,
+        members: members.clone(),
+        leader: VOTERS[0],
+        leader_life: Life(1),
+    };
+    let snapshot = SnapshotMeta {
+        position: Position(9),
+        epoch,
+        bytes: 1,
+        checksum: 1,
+    };
+    let mut log = restore(config, None).expect("it is empty");
+    log.begin_generation(NOW, &next, snapshot, Some((snapshot.position, members)))
+        .expect("it has the snapshot");
+    log
+}
+
+/// Gives a log an input, syncs what it writes, and returns what it sends to this member.
+fn sent(
+    log: &mut SwitchableLog,
+    input: Input<SwitchableMessage>,
+    member: u64,
+) -> Vec<SwitchableMessage> {
+    let mut messages = Vec::new();
+    let mut next = Some(input);
+    while let Some(input) = next.take() {
+        let mut out = Outbox::new();
+        log.step(NOW, input, &mut out);
+        for output in out.drain() {
+            match output {
+                Output::Persist { mark, .. } => next = Some(Input::Durable { upto: mark }),
+                Output::Send { to, message } if to == NodeId(member) => messages.push(message),
+                _ => {}
+            }
+        }
+    }
+    messages
+}
+
+/// All later versions must read these.
+#[test]
+fn records_and_messages_have_these_bytes() {
+    let decoders = SwitchableLog::decoders(&config(1, 1));
+    let [first, later] = [0, 5].map(|number| encode(&Raft::tag_record(number, VOTE)).to_bytes());
+    assert_eq!(first, encode(&VOTE).to_bytes());
+    assert_eq!(later[4..], [b"\x80\0\x05\0", &first[4..]].concat());
+    for (bytes, number) in [(first, 0), (later, 5)] {
+        assert_eq!(
+            (decoders.record)(bytes).expect("a record").generation,
+            number
+        );
+    }
+
+    let message = sent(&mut in_generation(config(1, 1), 5), Input::Tick, 2).remove(0);
+    let bytes = encode(&ReplicaMessage::Log(message)).to_bytes();
+    assert_eq!(&bytes[4..9], b"\0\x80\0\x05\x02");
+    let (decoded, _) = (decoders.message)(bytes.clone()).expect("a message");
+    assert_eq!(encode(&decoded).to_bytes(), bytes);
+}
+
+#[test]
+fn a_protocol_gets_no_message_of_another_generation() {
+    let messages = sent(&mut in_generation(config(1, 1), 2), Input::Tick, 2);
+    for number in 1..=3 {
+        let mut backup = in_generation(config(2, 1), number);
+        sent(&mut backup, Input::Tick, 1);
+        let receive = |message| {
+            sent(
+                &mut backup,
+                Input::Receive {
+                    from: VOTERS[0],
+                    message,
+                },
+                1,
+            )
+        };
+        let answers = messages.iter().cloned().flat_map(receive).count();
+        assert_eq!(answers > 0, number == 2);
+    }
+}
+
+#[test]
+fn only_the_start_that_the_catalog_names_is_the_first_primary() {
+    for (life, leads) in [(1, true), (2, false)] {
+        let messages = sent(&mut in_generation(config(1, life), 1), Input::Tick, 2);
+        assert_eq!(!messages.is_empty(), leads);
+    }
+}
+
+#[test]
+fn records_without_the_snapshot_of_their_generation_are_refused() {
+    let restored = restore(config(1, 1), Some(Raft::tag_record(1, VOTE)));
+    assert!(matches!(
+        restored,
+        Err(RestoreError::MissingSnapshot { .. })
+    ));
+}
