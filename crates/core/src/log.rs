@@ -284,7 +284,7 @@ pub trait ReplicatedLog: Sized {
         let _ = (now, participation);
     }
 
-    /// Returns `true` if this leader knows that the disk of `peer` has lost entries which it had confirmed.
+    /// Returns `true` if this member knows that the disk of `peer` has lost entries which it had confirmed.
     fn disproves(&self, peer: NodeId) -> bool {
         let _ = peer;
         false

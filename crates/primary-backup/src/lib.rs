@@ -74,6 +74,7 @@
 //! | `member.rs` | handling of inputs, check of epochs, sending of messages |
 //! | `role.rs`, `transitions.rs` | the roles of a member, and the transitions between them |
 //! | `promotion.rs` | promotions, and restarts of a primary |
+//! | `outdated.rs` | a primary that restarts on an older disk |
 //! | `handover.rs` | leadership transfers |
 //! | `membership.rs` | changes of members |
 //! | `primary.rs`, `peer.rs` | the primary: proposals, commits, progress of each backup |
@@ -160,6 +161,7 @@ mod handover;
 mod member;
 mod membership;
 mod message;
+mod outdated;
 mod peer;
 mod primary;
 mod promotion;

@@ -12,6 +12,7 @@ use quorate_core::{
 };
 
 use crate::epoch::is_unappointed;
+use crate::outdated::PrimaryDisk;
 use crate::restore::{State, on_disk};
 use crate::role::{Campaign, Handover, Offer, Role};
 use crate::{Message, Point, PrimaryBackupConfig, Record, Standing};
@@ -43,7 +44,8 @@ pub struct PrimaryBackup {
     pub(crate) participation: Participation,
     /// Set if this member would resume as primary, but is excluded.
     pub(crate) put_off: bool,
-    /// Primary that knows of entries which this member's disk had and has lost.
+    pub(crate) primary_disk: Option<PrimaryDisk>,
+    /// Member that knows of entries which this member's disk had and has lost.
     pub(crate) disproved_by: Option<NodeId>,
     /// Last durable position at the start, until entries are appended. A snapshot must not hide that the disk had lost some.
     pub(crate) started_with: Option<Position>,
@@ -240,7 +242,10 @@ impl PrimaryBackup {
                 }
             }
             Message::Inquire { epoch } => self.on_inquire(now, from, epoch, out),
-            Message::Fence { epoch } => self.answer(from, epoch, out),
+            Message::Fence { epoch } => {
+                self.check_primary_disk(epoch);
+                self.answer(from, epoch, out);
+            }
             Message::Position { asked, last, .. } => {
                 self.on_position(now, from, (asked, last), out);
             }
@@ -451,6 +456,7 @@ impl ReplicatedLog for PrimaryBackup {
     }
 
     fn on_sender(&mut self, _: Instant, from: NodeId, info: &SenderInfo) {
+        self.note_primary_disk(from, info);
         let next = self.log.last().position.next();
         if let Some(peer) = self.peer_mut(from) {
             peer.on_sender(info, next);
@@ -481,6 +487,10 @@ impl ReplicatedLog for PrimaryBackup {
             }
             _ => self.put_off = false,
         }
+    }
+
+    fn disproves(&self, peer: NodeId) -> bool {
+        self.has_disproved_primary(peer)
     }
 
     fn disproved_by(&self) -> Option<NodeId> {

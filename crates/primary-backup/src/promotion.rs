@@ -265,6 +265,9 @@ impl PrimaryBackup {
             // The primary has shown meanwhile that committed entries of this member are lost.
             return self.give_up(now, LeadershipError::Diverged, out);
         }
+        if campaign.cause == Cause::Start && self.disproved_by.is_some() {
+            return self.give_up(now, LeadershipError::NoVote(id), out);
+        }
         let answered = |member| member == id || campaign.has(member);
         // If writes need a quorum and one has agreed, a former primary that is not heard can do no harm.
         let harmless = fencing && overdue && self.asks_a_quorum();

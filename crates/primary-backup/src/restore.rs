@@ -61,6 +61,7 @@ impl PrimaryBackup {
             participation: Participation::Full,
             put_off: false,
             disproved_by: None,
+            primary_disk: None,
             config,
         })
     }
