@@ -1,7 +1,7 @@
 //! Tests of clusters that the fixed seeds do not draw.
 
 use quorate_sim::ExtendedPlan;
-use quorate_sim::protocols::{AnyProtocol, CLUSTER};
+use quorate_sim::protocols::{AnyProtocol, CLUSTER, SWITCHES};
 
 #[test]
 #[ignore = "takes minutes, so only `cargo xtask ci --all` runs it"]
@@ -34,4 +34,11 @@ fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
     let report = CLUSTER.run(&plan, false);
     assert_eq!(report.violation, None);
     assert!(report.marks.contains("a keeper promoted a backup"));
+}
+
+#[test]
+fn a_backup_without_a_primary_brings_a_voter_that_has_missed_the_seal_into_its_generation() {
+    let plan = SWITCHES.draw(8_403_596, &quorate_sim::Options::default());
+    let report = SWITCHES.run(&plan, false);
+    assert_eq!(report.violation, None);
 }

@@ -43,7 +43,7 @@ impl SwitchableConfig {
 
     /// Returns the settings with which the files of such a log are read, while it does not run.
     pub fn for_reading(policy: Policy, voters: &[NodeId]) -> Self {
-        Self::new(policy, voters, NodeId::ZERO, Life(0))
+        Self::new(policy, voters, NodeId::ZERO, Life(1))
     }
 
     /// Returns the number of the present generation.

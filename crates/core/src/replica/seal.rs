@@ -302,7 +302,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         to: NodeId,
         info: &SenderInfo,
     ) -> Option<SnapshotMeta> {
-        if !self.may_offer_snapshot(now, to) {
+        // A backup cannot check its log without a primary, whose promotion may need that member.
+        let is_unchecked = !self.log.is_sound() && self.leading.status.leader.is_some();
+        if is_unchecked || !self.may_offer_snapshot(now, to) {
             return None;
         }
         let held = self.snapshots.held(info.reads_joined);

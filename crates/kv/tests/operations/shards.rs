@@ -225,7 +225,11 @@ fn plain_clients_notice_nothing_of_changes_of_policy_and_splits_on_their_host() 
         ordered.unwrap();
     });
     assert_eq!(member.ask("PEXPIRETIME lock\n"), ":99999999999999\r\n");
-    // The logs of the former shards are deleted.
+    // The log of a shard that is copied as a whole is deleted.
+    change(
+        &member,
+        "DATABASE 0 POLICY raft/push/quorum/linearizable/memory",
+    );
     until(|| !dir.path().join("logs/shard-1.head").exists());
 }
 

@@ -179,7 +179,7 @@ impl Cluster {
                 path, spec, former, ..
             } = restore;
             let state = state.map_err(|source| ClusterError::Backup { path, source })?;
-            let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(0));
+            let config = SwitchableConfig::new(spec.policy(), &[own], own, Life(1));
             create_from_state::<SwitchableLog, _>(&to, (CLUSTER, own), &config, state)?;
             Ok::<_, ClusterError>((kind, spec, former))
         });

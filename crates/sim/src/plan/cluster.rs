@@ -190,11 +190,13 @@ impl ExtendedPlan {
         this
     }
 
-    /// Returns `true` if logs change their protocols in this run.
-    pub(crate) fn has_switches(&self) -> bool {
-        self.extra
-            .iter()
-            .any(|fault| matches!(fault.kind, ExtraFaultKind::Cluster(ClusterFault::Switch(_))))
+    /// Returns `true` if logs change their protocols in this run, and no host is made too slow
+    /// for busy clients. The cluster rightly gives up a move to such a host.
+    pub(crate) fn has_busy_clients(&self) -> bool {
+        let mut kinds = self.extra.iter().map(|fault| &fault.kind);
+        let slow = ExtraFaultKind::Cluster(ClusterFault::Scene(Scene::SlowMove));
+        kinds.clone().all(|kind| *kind != slow)
+            && kinds.any(|kind| matches!(kind, ExtraFaultKind::Cluster(ClusterFault::Switch(_))))
     }
 
     /// Returns the plan in which three hosts with this many `logs` grow to this many `hosts` at

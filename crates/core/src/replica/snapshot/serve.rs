@@ -42,7 +42,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (sought, reads_joined): (Position, bool),
         out: &mut Effects<L, S>,
     ) {
-        let able = self.may_offer_snapshot(now, from);
+        let able = self.log.is_sound() && self.may_offer_snapshot(now, from);
         let held = self.snapshots.held(reads_joined).filter(|_| able);
         let held = held.filter(|(snapshot, _)| snapshot.position >= sought);
         let parcel = ReplicaMessage::Held { sought, held };
@@ -51,10 +51,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
 
     pub(crate) fn may_offer_snapshot(&mut self, now: Instant, to: NodeId) -> bool {
         // The newest snapshot of a retired member may be of another generation than its messages.
-        self.condition.may_read()
-            && self.log.is_sound()
-            && !self.is_retired()
-            && !self.serving.is_crowded(now, to)
+        self.condition.may_read() && !self.is_retired() && !self.serving.is_crowded(now, to)
     }
 
     /// Queues a chunk that another member asks for.

@@ -169,7 +169,7 @@ impl<'a> Managed<'a> {
             images: Vec::new(),
             restores: Restores::default(),
             switches: Switches::default(),
-            is_busy: extended.has_switches(),
+            is_busy: extended.has_busy_clients(),
             versions,
             slow: Duration::ZERO,
             script: Script::default(),
