@@ -152,6 +152,14 @@ impl<D: Disk> Store<D> {
         self.journal.as_ref().map(|(_, recovery)| recovery)
     }
 
+    /// Lets each batch fit into a record.
+    fn limit_batches(&self, config: &mut ReplicaConfig) {
+        if self.settings.is_persistent() {
+            let record = self.settings.journal.record_bytes_max;
+            config.batch_bytes_max = config.batch_bytes_max.min(record / 4);
+        }
+    }
+
     /// Restores the log and the replica. The id and the start number in `config` are replaced.
     pub fn recover<L: ReplicatedLog, S: StateMachine>(
         mut self,
@@ -186,11 +194,7 @@ impl<D: Disk> Store<D> {
             founders::warn_of_minority(&self.settings, &given, &log.configuration().voters());
         }
         (config.id, config.life) = (id, self.life);
-        if self.settings.is_persistent() {
-            // Each batch has to fit into a record.
-            let record = self.settings.journal.record_bytes_max;
-            config.batch_bytes_max = config.batch_bytes_max.min(record / 4);
-        }
+        self.limit_batches(&mut config);
         self.log_recovery(&state.snapshots);
         let mut replica = Replica::new(config, log, state.restored);
         replica.split_batches();

@@ -116,6 +116,16 @@ struct Newest {
     generation: Option<Generation>,
 }
 
+impl Newest {
+    fn of<S: StateMachine>(state: Option<&Restored<S>>) -> Self {
+        Self {
+            snapshot: state.and_then(Restored::snapshot),
+            configuration: state.and_then(Restored::configuration).cloned(),
+            generation: state.and_then(Restored::generation).cloned(),
+        }
+    }
+}
+
 /// Source of the state before the first entry.
 type Empty<'a, S> = Box<dyn FnOnce() -> S + 'a>;
 
@@ -198,12 +208,7 @@ fn read<S: StateMachine>(
             .map_err(|why| StartError::MalformedSnapshot { snapshot, why })
     };
     let newest = found.newest.map(load).transpose()?;
-    let described = Newest {
-        snapshot: found.newest,
-        configuration: newest.as_ref().and_then(Restored::configuration).cloned(),
-        generation: newest.as_ref().and_then(Restored::generation).cloned(),
-    };
-    let log = open_log(&history, described)?;
+    let log = open_log(&history, Newest::of(newest.as_ref()))?;
     let fits = |snapshot: &SnapshotMeta| snapshot.position <= upto;
     let base = match (base, newest) {
         (Some(base), _) => base,
@@ -230,21 +235,15 @@ fn read<S: StateMachine>(
     });
     let configuration = log.configuration().clone();
     let (position, state) = replay(&*log, base, begin, upto)?;
+    // Entries behind a seal are void.
+    let seal = state.is_sealed().then_some(position);
     Ok(StoppedMember {
         cluster: history.cluster(),
         id,
         history,
         is_set_aside: false,
         configuration,
-        // Entries behind a seal are void.
-        last: (
-            if state.is_sealed() {
-                position
-            } else {
-                status.last
-            },
-            epoch,
-        ),
+        last: (seal.unwrap_or(status.last), epoch),
         // The entries that a protocol adds by itself, such as the first of a term, have no time.
         written: time.max(state.time()),
         damage,

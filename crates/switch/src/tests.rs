@@ -3,9 +3,10 @@
 use alloc::vec::Vec;
 
 use quorate_core::{
-    Configuration, Epoch, Generation, Input, Instant, Life, Mark, NodeId, Outbox, Output,
-    PersistedState, Policy, Position, Protocol, ReplicaMessage, ReplicatedLog, RestoreError, Seal,
-    SnapshotMeta, encode,
+    ApplyContext, Clock, Configuration, Effect, Epoch, Generation, Input, Instant, Life, Mark,
+    NodeId, Outbox, Output, PersistedState, Policy, Position, Protocol, Replica, ReplicaConfig,
+    ReplicaMessage, ReplicatedLog, RestoreError, Restored, Seal, SenderInfo, Serial, SnapshotMeta,
+    Timestamp, TypedStateMachine, encode,
 };
 use quorate_raft::{Raft, Record, Term};
 
@@ -20,7 +21,9 @@ const VOTE: Record = Record::Vote {
 const NOW: Instant = Instant::ZERO;
 
 fn config(id: u64, life: u64) -> SwitchableConfig {
-    SwitchableConfig::new(Policy::default(), &VOTERS, NodeId(id), Life(life))
+    let mut config = SwitchableConfig::new(Policy::default(), &VOTERS, NodeId(id), Life(life));
+    SwitchableLog::member_id(&mut config, NodeId(id));
+    config
 }
 
 fn restore(
@@ -149,4 +152,53 @@ fn records_without_the_snapshot_of_their_generation_are_refused() {
         restored,
         Err(RestoreError::MissingSnapshot { .. })
     ));
+}
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Nothing;
+
+impl TypedStateMachine for Nothing {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, _: ApplyContext, (): ()) {}
+}
+
+#[test]
+fn a_replica_answers_no_question_of_a_later_generation_and_retires() {
+    for generation in 0..2 {
+        let log = restore(config(1, 1), None).expect("it is empty");
+        let mut replica = Replica::new(
+            ReplicaConfig::new(VOTERS[0], Life(1)),
+            log,
+            Restored::empty(Nothing),
+        );
+        let mut info = SenderInfo::default();
+        info.generation = generation;
+        let question = ReplicaMessage::ReadAt {
+            round: Serial::default(),
+            lease: false,
+        };
+        let mut out = Vec::new();
+        replica.receive(
+            Clock {
+                now: NOW,
+                wall: Timestamp::ZERO,
+            },
+            VOTERS[1],
+            (question, info),
+            &mut out,
+        );
+        let has_answered = out.iter().any(|effect| {
+            matches!(
+                effect,
+                Effect::Send {
+                    parcel: ReplicaMessage::ReadFrom { .. },
+                    ..
+                }
+            )
+        });
+        assert_eq!(has_answered, generation == 0);
+        assert_eq!(replica.is_between_generations(), generation > 0);
+    }
 }

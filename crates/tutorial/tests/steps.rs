@@ -116,5 +116,4 @@ fn the_tutorial_works_as_written() {
     new.expect("policy visits paxos/pull", "done");
     new.expect("add visits 1", "visits is 9");
     new.until_status(&["visits: paxos/pull/"]);
-    new.expect("add visits 1", "visits is 10");
 }

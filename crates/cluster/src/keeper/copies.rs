@@ -214,9 +214,6 @@ impl Keeper {
             // Only a founder that knew of no history may wait for other founders.
             self.give(id, Task::Remove);
         } else if kept.is_whole && state.leads() {
-            if !kept.progress.applies && state.applied < state.committed() {
-                self.yield_to_live_copy(id, state);
-            }
             self.lead(id, log, state);
         } else if state.leads() && copy.problem().is_some() {
             self.resign(id, state);

@@ -56,6 +56,9 @@ impl Duty {
 impl Keeper {
     /// Takes the next step for a log that this host leads.
     pub(super) fn lead(&mut self, id: CopyId, log: &Log, state: &LogState) {
+        if !self.copies[&id].progress.applies && state.applied < state.committed() {
+            self.yield_to_live_copy(id, state);
+        }
         let (catalog, now, epoch) = (Arc::clone(&self.catalog), self.now(), state.status.epoch);
         let kept = self.copies.entry(id).or_default();
         kept.orphan_since = None;
@@ -126,7 +129,7 @@ impl Keeper {
     }
 
     /// Passes on the lead of a copy that was elected during its replay, which clients would wait for.
-    pub(super) fn yield_to_live_copy(&mut self, id: CopyId, state: &LogState) {
+    fn yield_to_live_copy(&mut self, id: CopyId, state: &LogState) {
         let next = self.successor(id, state, &BTreeMap::new());
         if next.is_some_and(|host| self.heard.is_live(host, id)) {
             self.resign(id, state);

@@ -555,3 +555,20 @@ fn a_copy_is_live_once_it_has_applied_a_recent_commit_index_of_its_leader() {
         Stalled
     );
 }
+
+#[test]
+fn a_backup_is_not_promoted_by_the_policy_of_an_earlier_generation() {
+    for (generation, tasks) in [(0, vec![Task::Promote]), (1, Vec::new())] {
+        let mut copy = running(HISTORY, &[1, 2], 0);
+        let state = copy.log.as_mut().expect("it runs");
+        state.status.leader = None;
+        state.sealing.generation.number = generation;
+        let mut bench = Bench::new(Some(copy), |log| {
+            log.policy = "primary-backup/push/quorum".parse().expect("a policy");
+            log.hosts.push(NodeId(2));
+        });
+        let other = bench.report.insert(report(Condition::Whole));
+        other.copies.entry(COPY).or_default().orphan = Some(Position::ZERO);
+        assert_eq!(bench.run(12), tasks);
+    }
+}

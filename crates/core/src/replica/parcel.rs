@@ -142,78 +142,28 @@ impl<M: Message> ReplicaMessage<M> {
     /// Converts a message of the log.
     #[doc(hidden)]
     pub fn map<N>(self, convert: impl FnOnce(M) -> N) -> ReplicaMessage<N> {
-        use ReplicaMessage as To;
-        match self {
-            Self::Log(message) => To::Log(convert(message)),
-            Self::Forward {
-                epoch,
-                attempt,
-                batch,
-            } => To::Forward {
-                epoch,
-                attempt,
-                batch,
-            },
-            Self::Refused { attempt, why } => To::Refused { attempt, why },
-            Self::ReadAt { round, lease } => To::ReadAt { round, lease },
-            Self::ReadFrom {
-                round,
-                leased,
-                answer,
-            } => To::ReadFrom {
-                round,
-                leased,
-                answer,
-            },
-            Self::ChunkRequest {
-                snapshot,
-                offset,
-                length,
-            } => To::ChunkRequest {
-                snapshot,
-                offset,
-                length,
-            },
-            Self::Chunk {
-                snapshot,
-                offset,
-                data,
-            } => To::Chunk {
-                snapshot,
-                offset,
-                data,
-            },
-            Self::Seek { sought } => To::Seek { sought },
-            Self::Held { sought, held } => To::Held { sought, held },
-            Self::Hold { snapshot } => To::Hold { snapshot },
-            Self::Order {
-                epoch,
-                number,
-                order,
-            } => To::Order {
-                epoch,
-                number,
-                order,
-            },
-            Self::Ordered { number, answer } => To::Ordered { number, answer },
-            Self::Health {
-                round,
-                health,
-                rest,
-            } => To::Health {
-                round,
-                health,
-                rest,
-            },
-            Self::HealthSeen {
-                round,
-                health,
-                rest,
-            } => To::HealthSeen {
-                round,
-                health,
-                rest,
-            },
+        macro_rules! keeping {
+            ($($variant:ident { $($field:ident),* }),*) => {
+                match self {
+                    Self::Log(message) => ReplicaMessage::Log(convert(message)),
+                    $(Self::$variant { $($field),* } => ReplicaMessage::$variant { $($field),* },)*
+                }
+            };
+        }
+        keeping! {
+            Forward { epoch, attempt, batch },
+            Refused { attempt, why },
+            ReadAt { round, lease },
+            ReadFrom { round, leased, answer },
+            ChunkRequest { snapshot, offset, length },
+            Chunk { snapshot, offset, data },
+            Seek { sought },
+            Held { sought, held },
+            Hold { snapshot },
+            Order { epoch, number, order },
+            Ordered { number, answer },
+            Health { round, health, rest },
+            HealthSeen { round, health, rest }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::event::{Clock, Effects};
 use super::read::question::Question;
-use super::seal::OFFER;
+
 use super::snapshot::send_queue::Asked;
 use super::{Replica, ReplicaMessage};
 use crate::{Input, Instant, NodeId, ReplicatedLog, SenderInfo, StateMachine};
@@ -92,11 +92,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 };
                 self.on_chunk_request(now, asked, out);
             }
-            ReplicaMessage::Chunk {
-                snapshot: OFFER,
-                data: Some(data),
-                ..
-            } => self.on_generation_offer(from, &data, out),
+
             ReplicaMessage::Chunk {
                 snapshot,
                 offset,

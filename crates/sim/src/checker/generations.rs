@@ -162,6 +162,23 @@ impl Checkers {
         self.states.on_digest(host, shown)
     }
 
+    /// Checks that no read relies on the leader of a sealed generation. Stale answers would be rare,
+    /// because they need a lease that outlasts the start of the next one.
+    pub(crate) fn on_linearizable_read(&self, host: usize, applied: Position) -> Verdict {
+        let ends_at = |at| self.views.all.iter().any(|view| view.seal == Some(at));
+        // The leader of a chained log confirms a read only behind an entry of its own.
+        let is_early =
+            self.views[host].rules.chained && applied > Position::ZERO && ends_at(applied.prev());
+        if ends_at(applied) || is_early {
+            let what = format!("member {} reads at {applied}", host + 1);
+            return Err(Violation::new(
+                "behind a seal, only the next leader confirms a read (V7)",
+                what,
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns `true` if a position lies behind the seal of the generation that a host runs.
     pub(crate) fn is_void(&self, host: usize, at: Position) -> bool {
         self.views[host].seal.is_some_and(|seal| seal < at)

@@ -223,6 +223,9 @@ impl World<'_> {
         }
         if let Some(history) = self.history_mut(at) {
             history.checkers.on_read(at.host, by.applied)?;
+            if stamp.level.is_linearizable() {
+                history.checkers.on_linearizable_read(at.host, by.applied)?;
+            }
             if !history.checkers.may_have_lost() {
                 history.freshness.on_answer(request, by.applied, stamp)?;
             }

@@ -140,3 +140,26 @@ fn only_some_logs_are_sealed_at_once_and_none_beside_a_large_snapshot() {
         );
     }
 }
+
+#[test]
+fn late_reports_of_a_seal_do_not_end_the_next_generation() {
+    let log = LogId::new(1);
+    let mut catalog = catalog_with(1);
+    plan(&mut catalog, [SealStep::Ready; 3]);
+    plan(&mut catalog, [stored(1); 3]);
+    let seal = Order::Seal {
+        log,
+        after: 1,
+        leader: NodeId(1),
+    };
+    for order in [
+        Order::SetPolicy(log, "paxos".parse().expect("a policy")),
+        seal,
+    ] {
+        catalog
+            .apply(Timestamp::ZERO, order)
+            .expect("a valid order");
+    }
+    plan(&mut catalog, [stored(1); 3]);
+    assert_eq!(catalog.logs[&log].generation_number(), 1);
+}

@@ -246,6 +246,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some(data) = data else {
             return self.on_lack(from, snapshot);
         };
+        if snapshot == crate::replica::seal::OFFER {
+            return self.on_generation_offer(from, &data, out);
+        }
         if snapshot.bytes == 0 && offset == 0 {
             return self.on_snapshot_offer(now, from, &data, out);
         }
