@@ -655,9 +655,13 @@ impl Catalog {
     }
 
     fn undo_unless_sealing(&mut self, number: u32, why: String) -> Checked {
-        if self.open_change(number)?.is_sealing() {
+        let switch = self
+            .changes
+            .get(&number)
+            .filter(|change| change.policy.is_some());
+        if switch.is_some_and(|change| change.state != ChangeState::Waiting) {
             return Err(format!(
-                "change {number} may have sealed its log: order the former policy instead"
+                "change {number} has begun or ended: order the former policy instead"
             ));
         }
         self.undo(number, why)

@@ -17,7 +17,12 @@ impl Keeper {
         self.note_leader(id, state);
         let own = state.sealing.generation.number;
         if let Some(next) = log.generation.as_ref().filter(|next| next.number > own) {
-            self.give(id, Task::Succeed(Arc::clone(next)));
+            let task = Task::Succeed(Arc::clone(next));
+            let last = self.copies[&id].last_task.as_ref();
+            if last.is_none_or(|(_, last)| *last != task) {
+                tracing::info!(log = ?log.name, policy = %next.policy, seal = %next.seal.at, "policy changed");
+            }
+            self.give(id, task);
         }
     }
 

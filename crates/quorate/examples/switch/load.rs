@@ -55,11 +55,15 @@ pub(crate) struct Load {
     /// Number of the commands that the feed has shown.
     pub(crate) fed: AtomicU64,
     latencies: Mutex<Vec<Duration>>,
+    /// Each write holds this while it is under way.
+    writing: tokio::sync::RwLock<()>,
 }
 
 impl Load {
-    /// Returns the latencies of the writes since the last call, the shortest first.
+    /// Returns the latencies of the writes since the last call, the shortest first. Waits for
+    /// those under way, which may be the slowest.
     pub(crate) fn take_latencies(&self) -> Vec<Duration> {
+        let _alone = self.writing.blocking_write();
         let mut all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
         all.sort_unstable();
         all
@@ -73,12 +77,14 @@ impl Load {
         let mut number = 0;
         while !self.is_over.load(Ordering::Relaxed) {
             number += 1;
+            let writing = self.writing.read().await;
             let began = Instant::now();
             let count = log.execute(&Write { writer, number }).await?.reply;
             self.latencies
                 .lock()
                 .expect("no client panics")
                 .push(began.elapsed());
+            drop(writing);
             let read = reader.read(ReadLevel::Linearizable, &writer).await?.reply;
             if count != number || read != number {
                 return Err(
