@@ -191,6 +191,8 @@ impl Heard {
     pub(crate) fn is_down(&self, host: NodeId) -> bool {
         self.report(host).is_none_or(|report| {
             let troubled = self.hosts[&host].downtime.copies();
+            // The trouble of a deleted copy is remembered for a while.
+            let troubled = troubled.filter(|copy| report.copies.contains_key(copy));
             let stalled = troubled.filter(|copy| self.standing(host, *copy) == Standing::Stalled);
             2 * stalled.count() > report.copies.len()
         })

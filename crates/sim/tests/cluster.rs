@@ -36,9 +36,28 @@ fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
     assert!(report.marks.contains("a keeper promoted a backup"));
 }
 
+#[track_caller]
+fn assert_switches_pass(seed: u64) {
+    let plan = SWITCHES.draw(seed, &quorate_sim::Options::default());
+    assert_eq!(SWITCHES.run(&plan, false).violation, None);
+}
+
 #[test]
 fn a_backup_without_a_primary_brings_a_voter_that_has_missed_the_seal_into_its_generation() {
-    let plan = SWITCHES.draw(8_403_596, &quorate_sim::Options::default());
-    let report = SWITCHES.run(&plan, false);
-    assert_eq!(report.violation, None);
+    assert_switches_pass(8_403_596);
+}
+
+#[test]
+fn a_restore_whose_primary_has_lost_its_quorum_is_given_up() {
+    assert_switches_pass(8_410_885);
+}
+
+#[test]
+fn the_health_says_why_a_log_keeps_a_copy_too_many() {
+    assert_switches_pass(8_411_375);
+}
+
+#[test]
+fn deleted_copies_do_not_make_their_host_count_as_down() {
+    assert_switches_pass(8_411_597);
 }

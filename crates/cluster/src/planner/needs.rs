@@ -283,8 +283,11 @@ impl Case<'_> {
         let Some(host) = least_useful.filter(|_| hosts.len() > wanted) else {
             return Need::Nothing;
         };
-        let unmet = Goal::Copies.unmet(format!("it has {} copies, not {wanted}", hosts.len()));
-        if self.is_live(host) && view.live(self.copy, self.log) < hosts.len() {
+        let mut unmet = Goal::Copies.unmet(format!("it has {} copies, not {wanted}", hosts.len()));
+        if self.is_live(host)
+            && let Need::Wait(cause) = self.wait_for_copies()
+        {
+            unmet.why = format!("{}, but {}", unmet.why, cause.why);
             return Need::Wait(unmet);
         }
         let hosts = self.without(host);

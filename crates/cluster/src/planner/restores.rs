@@ -33,7 +33,11 @@ impl StuckRestores {
             };
             let copy = CopyId::new(id, log.birth);
             let is_stuck = match log.history {
-                Some(_) => view.leader(copy, log).is_none(),
+                // A primary goes on leading without a quorum.
+                Some(_) => {
+                    view.leader(copy, log).is_none()
+                        || matches!(view.lead(copy, log), Some((_, Some(lead))) if lead.is_blocked)
+                }
                 // The import of a large backup may take any time.
                 None => view
                     .heard

@@ -158,6 +158,16 @@ impl World<'_> {
                 || view_says(self, copy, &["may still take writes"]))
     }
 
+    /// Returns `true` if a host knows that a log is being replaced, and has to hold its copy because
+    /// the catalog has lost its quorum. Hosts that have not heard of the restore still serve.
+    pub(super) fn awaits_replacement(&self, at: At, id: LogId) -> bool {
+        let driver = self.hosts[at.host].driver.as_ref();
+        let mut known = driver
+            .iter()
+            .flat_map(|driver| driver.keeper.catalog().all_logs());
+        known.any(|(_, log)| log.replaces == Some(id)) && self.is_stranded(0)
+    }
+
     fn lacks_hosts(&self, log: &Log) -> bool {
         let usable = self.usable();
         usable.len() < log.copies.into()

@@ -504,7 +504,8 @@ impl World<'_> {
             let places = running
                 .iter()
                 .map(|it| self.place(crate::world::index(**it), index));
-            let mut whole = places.filter(|at| self[*at].facts.is_whole());
+            let mut whole =
+                places.filter(|at| self[*at].facts.is_whole() && !self.awaits_replacement(*at, id));
             if is_steady && has_quorum && (has_catalog || log.hosts.len() > 1) {
                 owing.extend(whole.next());
             }
