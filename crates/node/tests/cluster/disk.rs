@@ -194,8 +194,11 @@ async fn a_disk_that_fails_under_a_snapshot_ends_the_member_with_code_74() {
     increment(&only, "a").await.unwrap();
     disk.spoil_snapshots();
     let filler = Bytes::from(vec![b'x'; 4 << 10]);
-    while let Ok(applied) = within(only.propose(filler.clone())).await {
-        assert!(applied.reply < 100, "its snapshot was due long ago");
+    // A snapshot is due after eight. Its thread may get to the disk only after the last.
+    for _ in 0..100 {
+        if within(only.propose(filler.clone())).await.is_err() {
+            break;
+        }
     }
     let stopped = within(only.stopped()).await;
     assert!(matches!(stopped, StopReason::Snapshots(_)), "{stopped}");
