@@ -48,24 +48,30 @@ impl Queryable for Counter {
     }
 }
 
+/// Durations of a write, and of the read that follows it.
+pub(crate) struct Latency {
+    pub(crate) write: Duration,
+    pub(crate) read: Duration,
+}
+
 /// What the clients have done.
 #[derive(Default)]
 pub(crate) struct Load {
     pub(crate) is_over: AtomicBool,
     /// Number of the commands that the feed has shown.
     pub(crate) fed: AtomicU64,
-    latencies: Mutex<Vec<Duration>>,
-    /// Each write holds this while it is under way.
-    writing: tokio::sync::RwLock<()>,
+    latencies: Mutex<Vec<Latency>>,
+    /// Each write and its read hold this while they are under way.
+    asking: tokio::sync::RwLock<()>,
 }
 
 impl Load {
-    /// Returns the latencies of the writes since the last call, the shortest first. Waits for
-    /// those under way, which may be the slowest.
-    pub(crate) fn take_latencies(&self) -> Vec<Duration> {
-        let _alone = self.writing.blocking_write();
+    /// Returns the latencies since the last call, the fastest write first. Waits for the requests
+    /// under way, which may be the slowest.
+    pub(crate) fn take_latencies(&self) -> Vec<Latency> {
+        let _alone = self.asking.blocking_write();
         let mut all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
-        all.sort_unstable();
+        all.sort_unstable_by_key(|latency| latency.write);
         all
     }
 
@@ -77,15 +83,19 @@ impl Load {
         let mut number = 0;
         while !self.is_over.load(Ordering::Relaxed) {
             number += 1;
-            let writing = self.writing.read().await;
+            let _asking = self.asking.read().await;
             let began = Instant::now();
             let count = log.execute(&Write { writer, number }).await?.reply;
+            let written = Instant::now();
+            let read = reader.read(ReadLevel::Linearizable, &writer).await?.reply;
+            let latency = Latency {
+                write: written - began,
+                read: written.elapsed(),
+            };
             self.latencies
                 .lock()
                 .expect("no client panics")
-                .push(began.elapsed());
-            drop(writing);
-            let read = reader.read(ReadLevel::Linearizable, &writer).await?.reply;
+                .push(latency);
             if count != number || read != number {
                 return Err(
                     format!("{number} writes count {count}, and a read shows {read}").into(),

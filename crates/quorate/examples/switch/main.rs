@@ -183,8 +183,15 @@ impl Demo {
                 sight.is_settled && sight.whole == 1 && log_in(sight).policy == policy
             })?;
         }
-        let longest = self.load.take_latencies().pop().unwrap_or_default();
-        self.say(' ', &format!("done: the slowest write took {longest:.0?}"));
+        let all = self.load.take_latencies().into_iter();
+        let longest = all
+            .map(|latency| latency.write.max(latency.read))
+            .max()
+            .unwrap_or_default();
+        self.say(
+            ' ',
+            &format!("done: the slowest request took {longest:.0?}"),
+        );
         Ok(())
     }
 
@@ -195,8 +202,7 @@ impl Demo {
         let rate = all.len() as u64 / MEASURED.as_secs();
         let [median, slow] = [50, 99].map(|percent| {
             all.get(all.len() * percent / 100)
-                .copied()
-                .unwrap_or_default()
+                .map_or(Duration::ZERO, |latency| latency.write)
         });
         self.say(
             ' ',
