@@ -50,7 +50,7 @@ pub struct SwitchableLog {
     running: AnyRunning,
     journal: Journal,
     is_retired: bool,
-    /// What the next generation has to know, too.
+    /// Settings for the next generation, which also takes over the two following fields.
     config: Box<SwitchableConfig>,
     participation: Participation,
     has_room: bool,

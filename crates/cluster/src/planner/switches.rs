@@ -1,4 +1,4 @@
-//! When a log is sealed for another protocol, and when its next generation begins.
+//! Orders that seal a log for another protocol, and that begin its next generation.
 
 use quorate_core::NodeId;
 

@@ -54,7 +54,7 @@ pub(crate) struct Latency {
     pub(crate) read: Duration,
 }
 
-/// What the clients have done.
+/// Progress and latencies of all clients.
 #[derive(Default)]
 pub(crate) struct Load {
     pub(crate) is_over: AtomicBool,
