@@ -75,6 +75,12 @@ impl ClusterCatalog {
         self.log(id)?.wanted_policy
     }
 
+    /// Returns `true` if the log of a shard has changed its protocol or its acknowledgement.
+    #[cfg(feature = "server")]
+    pub(crate) fn has_switched(&self, id: ShardId) -> bool {
+        self.log(id).is_some_and(|log| log.generation.is_some())
+    }
+
     /// Makes the present policy of a shard its goal again.
     fn keep_policy(&mut self, id: ShardId) -> Outcome {
         if self.wanted_policy(id).is_none() {

@@ -255,6 +255,17 @@ impl Cluster {
 }
 
 #[test]
+fn after_a_change_to_all_wait_counts_the_voters_only_if_the_new_primary_serves() {
+    let mut hosts = Cluster::with_data_set("raft");
+    let policy = "QUORATE DATABASE 1 POLICY primary-backup/push/all\n";
+    hosts.host(1).until(policy, "*1\r\n:1\r\n");
+    hosts.host(1).until("SELECT 1\nWAIT 0 0\n", "+OK\r\n:2\r\n");
+    hosts.kill(2);
+    hosts.kill(3);
+    assert_eq!(hosts.host(1).ask("SELECT 1\nWAIT 0 0\n"), "+OK\r\n:0\r\n");
+}
+
+#[test]
 fn the_status_names_the_next_step_for_a_shard_until_it_is_repaired() {
     let mut hosts = Cluster::with_data_set("primary-backup/push/all");
     let waited = hosts.host(1).ask("WAIT 0 0\nSELECT 1\nWAIT 0 0\n");

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_core::{Policy, RoleKind, WriteAck};
+use quorate_core::{Policy, ReadLevel, RoleKind, WriteAck};
+use tokio::time::timeout_at;
 
 use super::member::Member;
 use super::redis_cluster::Viewpoint;
@@ -234,8 +235,28 @@ pub(crate) async fn role<M: Member>(router: &Router<M>, client: Viewpoint) -> An
     })
 }
 
-/// Time for which `WAIT` waits for the catalog, while a data set changes its policy.
+/// Time for which `WAIT` waits for the catalog or the shards, while a data set changes its policy.
 const CATALOG_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Returns `true` once the shards that have changed to `all` have committed anything under it. Until
+/// then, a voter may lack the writes from before the change.
+async fn have_settled<M: Member>(router: &Router<M>, map: &Map<M>, database: u16) -> bool {
+    let catalog = router.keeping.catalog();
+    let until = Deadline::after(CATALOG_WAIT).at;
+    for (id, shard) in map.shards(database) {
+        if shard.policy.write_ack == WriteAck::All
+            && catalog.as_ref().is_some_and(|known| known.has_switched(id))
+            && let Some(route) = map.routes.get(&id)
+        {
+            // A new primary answers no such read before its first commit.
+            let read = route.member.read(ReadLevel::Linearizable.into(), |_, _| ());
+            if !matches!(timeout_at(until, read).await, Ok(Ok(_))) {
+                return false;
+            }
+        }
+    }
+    true
+}
 
 /// Answers `WAIT` with the number of voters besides the leader that have each acknowledged write,
 /// in every shard of a data set. No write is acknowledged earlier.
@@ -261,6 +282,9 @@ pub(crate) async fn acknowledged<M: Member>(router: &Router<M>, database: u16) -
         return Answer::count(0);
     }
     let (status, map) = (router.first.member.status().await, router.map());
+    if !have_settled(router, &map, database).await {
+        return Answer::count(0);
+    }
     let first = count(status.policy, status.node.configuration.voters().len());
     let counts = map.shards(database).map(|(id, shard)| match id {
         ShardId::FIRST => first,
