@@ -160,7 +160,9 @@ impl Batch {
             !self.is_noop() && kind != BatchKind::Noop,
             "a no-op holds no command"
         );
-        Arc::make_mut(&mut self.whole).kind = kind;
+        if self.kind() != kind {
+            Arc::make_mut(&mut self.whole).kind = kind;
+        }
         self
     }
 
@@ -267,6 +269,7 @@ impl Batch {
     ///
     /// # Panics
     /// If the batch is a no-op or `index` is not below [`Self::len`].
+    #[inline]
     pub fn command(&self, index: u64) -> &[u8] {
         assert!(
             index < self.len(),
@@ -324,15 +327,10 @@ impl Batch {
 
     /// Returns the header of this batch, without the body.
     pub fn header(&self) -> BatchHeader {
-        let lengths = if self.is_noop() {
-            Vec::new()
-        } else {
-            self.lengths().collect()
-        };
         BatchHeader {
             label: self.label(),
             kind: self.kind(),
-            lengths,
+            lengths: self.lengths().collect(),
         }
     }
 
@@ -361,6 +359,7 @@ impl Batch {
         self.kind() != BatchKind::Configuration || self.configured().is_some()
     }
 
+    #[inline]
     fn span(&self) -> (usize, usize) {
         if self.is_noop() {
             return (0, 0);
@@ -372,15 +371,18 @@ impl Batch {
     }
 
     fn lengths(&self) -> impl Iterator<Item = u32> {
-        (0..self.count).map(move |index| {
-            let at = self.first + index;
-            (self.whole.start_of(at + 1) - self.whole.start_of(at)) as u32
+        let commands = if self.is_noop() { 0 } else { self.count };
+        let mut start = self.whole.start_of(self.first);
+        (self.first..self.first + commands).map(move |at| {
+            let end = self.whole.start_of(at + 1);
+            (end - core::mem::replace(&mut start, end)) as u32
         })
     }
 }
 
 impl Whole {
     /// Returns the start of the command at `index` within the body, or the end of the last one.
+    #[inline]
     fn start_of(&self, index: u32) -> usize {
         match &self.ends {
             _ if index == 0 => 0,

@@ -11,7 +11,7 @@
 
 use alloc::vec::Vec;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
@@ -85,16 +85,13 @@ pub fn encode<T: Serialize + VisitBatches>(value: &T) -> Encoded {
 /// Without any facts, the result is that of [`encode`].
 pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInfo) -> Encoded {
     // Enough for most heads, so that the vector need not grow.
-    let mut head = Vec::with_capacity(96);
+    let mut head = Vec::with_capacity(192);
     head.extend([0; 4]);
-    let head = postcard::to_extend(value, head)
-        .map(|mut head| {
-            info.append_to(&mut head);
-            let length = head.len() as u32 - 4;
-            head[..4].copy_from_slice(&length.to_le_bytes());
-            Bytes::from(head)
-        })
-        .expect("a vector takes all and the types of this workspace serialize without failing");
+    append(value, &mut head).expect("the types of this workspace serialize without failing");
+    info.append_to(&mut head);
+    let length = head.len() as u32 - 4;
+    head[..4].copy_from_slice(&length.to_le_bytes());
+    let head = Bytes::from(head);
     let mut bodies = SmallVec::new();
     value.batches(&mut |batch| {
         let body = batch.body();
@@ -103,6 +100,47 @@ pub fn encode_with_info<T: Serialize + VisitBatches>(value: &T, info: &SenderInf
         }
     });
     Encoded { head, bodies }
+}
+
+/// Appends postcard's encoding of `value` to `bytes`.
+pub(crate) fn append<T: Serialize + ?Sized>(
+    value: &T,
+    bytes: &mut Vec<u8>,
+) -> postcard::Result<()> {
+    postcard::serialize_with_flavor(value, Appender(bytes))
+}
+
+/// Output for postcard. That of `to_extend` copies even a long text byte by byte.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "postcard's loop over a number then knows the arm"
+    )]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        // Most are numbers of a few bytes, which are not worth a call of `memcpy`.
+        match *bytes {
+            [a] => self.0.push(a),
+            [a, b] => self.0.extend_from_slice(&[a, b]),
+
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 /// Decodes a payload of [`encode`]. The bodies are slices of it.
@@ -129,7 +167,8 @@ fn decode_parts<T: DeserializeOwned + VisitBatches, R>(
     let (mut value, rest) =
         postcard::take_from_bytes::<T>(header).map_err(|_| DecodeError::Header)?;
     let rest = read_rest(rest).ok_or(DecodeError::Header)?;
-    let mut bodies = payload.split_off(4 + length);
+    payload.advance(4 + length);
+    let mut bodies = payload;
     let mut complete = true;
     value.batches_mut(&mut |batch| complete &= batch.attach(&mut bodies));
     if !complete {

@@ -6,6 +6,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::parts::SharedSort;
 use crate::{NodeId, Quorum, QuorumError};
 
 /// Members of a cluster, with their votes and addresses.
@@ -169,6 +170,18 @@ impl Member {
 }
 
 impl Configuration {
+    /// Returns `true` if both have the same members with the same votes, whatever their addresses are.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_roles_of(&self, other: &Self) -> bool {
+        let role = |member: &Member| (member.id, member.standing);
+        self.members
+            .iter()
+            .map(role)
+            .eq(other.members.iter().map(role))
+            && self.outgoing.iter().eq(&other.outgoing)
+    }
+
     /// Largest number of members.
     pub const MEMBERS_MAX: usize = 64;
     /// Longest address in bytes.
@@ -183,7 +196,7 @@ impl Configuration {
     }
 
     fn of(mut members: Vec<Member>) -> Self {
-        members.sort_by_key(|member| member.id);
+        members.order_by_key(|member| member.id);
         members.dedup_by_key(|member| member.id);
         Self {
             members,

@@ -14,9 +14,12 @@ pub(crate) const REQUIRED: u8 = 128;
 
 /// Appends a number.
 pub(crate) fn push(bytes: &mut Vec<u8>, tag: u8, number: u64) {
-    let length = 8 - number.leading_zeros() as usize / 8;
-    bytes.extend([tag, length as u8]);
-    bytes.extend_from_slice(&number.to_le_bytes()[..length]);
+    let unused = number.leading_zeros() as u8 / 8;
+    let mut field = [tag, 8 - unused, 0, 0, 0, 0, 0, 0, 0, 0];
+    field[2..].copy_from_slice(&number.to_le_bytes());
+    // A copy of a fixed length needs no call.
+    bytes.extend_from_slice(&field);
+    bytes.truncate(bytes.len() - usize::from(unused));
 }
 
 /// Appends a value of any length, as fields that each hold a part of it.
@@ -64,9 +67,14 @@ pub(crate) fn skip(bytes: &[u8]) -> Option<()> {
 
 /// Decodes a number.
 pub(crate) fn number(value: &[u8]) -> Option<u64> {
-    let mut number = [0; 8];
-    number.get_mut(..value.len())?.copy_from_slice(value);
-    Some(u64::from_le_bytes(number))
+    let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
+    let word = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
+    match (value.first_chunk(), value.last_chunk()) {
+        _ if value.len() > 8 => None,
+        // Where the two words overlap, they have the same bytes.
+        (Some(low), Some(high)) => Some(word(low) | word(high) << (8 * (value.len() - 4))),
+        _ => Some(value.iter().rfold(0, append)),
+    }
 }
 
 #[cfg(test)]
@@ -94,4 +102,17 @@ mod tests {
         }
         assert_eq!(number(&[0; 9]), None);
     }
+}
+
+#[test]
+fn a_number_of_each_length_is_read_as_it_was_written() {
+    for length in 0..=8 {
+        let written = 0x8172_6354_4536_2718_u64.unbounded_shr(64 - 8 * length);
+        let mut bytes = Vec::new();
+        push(&mut bytes, 7, written);
+        assert_eq!(bytes[..2], [7, length as u8]);
+        assert_eq!(bytes[2..], written.to_le_bytes()[..length as usize]);
+        assert_eq!(number(&bytes[2..]), Some(written));
+    }
+    assert_eq!(number(&[0; 9]), None);
 }

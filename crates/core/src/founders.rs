@@ -5,6 +5,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::parts::SharedSort;
 use crate::{Configuration, NodeId};
 
 /// The members with which a log begins, until the log itself names others.
@@ -25,7 +26,7 @@ impl Founders {
     pub fn new(voters: &[NodeId], learners: &[NodeId]) -> Self {
         let sorted = |ids: &[NodeId]| {
             let mut ids = ids.to_vec();
-            ids.sort_unstable();
+            ids.order();
             ids.dedup();
             ids
         };

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::NodeId;
+use crate::parts::SharedSort;
 
 /// The sets of members that can decide.
 ///
@@ -112,8 +113,16 @@ impl Quorum {
     pub fn position<T: Ord + Copy>(&self, of: impl Fn(NodeId) -> T) -> T {
         self.halves()
             .map(|(members, size)| {
-                let mut values: SmallVec<[T; 8]> = members.iter().map(|m| of(*m)).collect();
-                values.sort_unstable_by(|a, b| b.cmp(a));
+                // An insertion sort, highest first, is the quickest for so few.
+                let mut values = SmallVec::<[T; 8]>::new();
+                for (mut at, member) in members.iter().enumerate() {
+                    values.push(of(*member));
+                    let values = values.as_mut_slice();
+                    while at > 0 && values[at - 1] < values[at] {
+                        values.swap(at - 1, at);
+                        at -= 1;
+                    }
+                }
                 values[size - 1]
             })
             .min()
@@ -132,7 +141,7 @@ impl Quorum {
             .flat_map(|(members, _)| members)
             .copied()
             .collect();
-        all.sort_unstable();
+        all.order();
         all.dedup();
         all
     }
@@ -151,7 +160,7 @@ impl Quorum {
 
 fn distinct(members: &[NodeId]) -> Result<Vec<NodeId>, QuorumError> {
     let mut sorted = members.to_vec();
-    sorted.sort_unstable();
+    sorted.order();
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         return Err(QuorumError::Repeated(pair[0]));
     }

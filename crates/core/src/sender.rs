@@ -116,47 +116,45 @@ impl SenderInfo {
     /// Appends the facts to `bytes`; nothing if there are none.
     pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let facts = [
-            (WALL, self.wall.map(Timestamp::as_millis)),
-            (LOG_TIME, self.log_time.map(Timestamp::as_millis)),
-            (VOTE_HOLD, self.vote_hold.map(micros)),
-            (RETURNING, self.returning.then_some(1)),
-            (SENT, self.sent.map(micros)),
-            (ECHO, self.echo.map(micros)),
-            (LIFE, self.life.map(Life::get)),
-            (MET_FORMER, self.met_former.then_some(1)),
-            (COMMANDS, self.commands.map(u64::from)),
-            (DURABLE, self.durable.map(Position::get)),
-            (DISPUTED, self.disputed.map(Position::get)),
-            (DISPROVES, self.disproves.then_some(1)),
-            (READS_JOINED, self.reads_joined.then_some(1)),
-            (COPIED, self.copied.then_some(1)),
-            (CONFIRMED, self.confirmed.map(Position::get)),
-            (OVERRULED, self.overruled.then_some(1)),
-            (DISK_FULL, self.disk_full.then_some(1)),
-            (QUORUM_FULL, self.quorum_full.then_some(1)),
-            (DISK_RESERVE, self.disk_reserve),
-            (STORED, self.stored.map(|(_, upto)| upto.get())),
-            (STORED_IN[0], self.stored.map(|(epoch, _)| epoch.round)),
-            (STORED_IN[1], self.stored.map(|(epoch, _)| epoch.node.get())),
-            (FOLLOWS[0], self.follows.map(|epoch| epoch.round)),
-            (FOLLOWS[1], self.follows.map(|epoch| epoch.node.get())),
-            (COMMITS_EARLY, self.commits_early.then_some(1)),
-            (RESTS, self.rests.then_some(1)),
-            (MEMORY_ROOM, self.memory_room),
-            (VOTER_MEMORY_FULL, self.voter_memory_full.then_some(1)),
-            (FETCHED[0], self.fetched.map(|(received, _)| received)),
-            (FETCHED[1], self.fetched.map(|(_, length)| length)),
-            (
-                GENERATION,
-                (self.generation > 0).then_some(self.generation.into()),
-            ),
-        ];
-        for (tag, number) in facts {
+        let mut put = |tag, number: Option<u64>| {
             if let Some(number) = number {
                 fields::push(bytes, tag, number);
             }
-        }
+        };
+        put(WALL, self.wall.map(Timestamp::as_millis));
+        put(LOG_TIME, self.log_time.map(Timestamp::as_millis));
+        put(VOTE_HOLD, self.vote_hold.map(micros));
+        put(RETURNING, self.returning.then_some(1));
+        put(SENT, self.sent.map(micros));
+        put(ECHO, self.echo.map(micros));
+        put(LIFE, self.life.map(Life::get));
+        put(MET_FORMER, self.met_former.then_some(1));
+        put(COMMANDS, self.commands.map(u64::from));
+        put(DURABLE, self.durable.map(Position::get));
+        put(DISPUTED, self.disputed.map(Position::get));
+        put(DISPROVES, self.disproves.then_some(1));
+        put(READS_JOINED, self.reads_joined.then_some(1));
+        put(COPIED, self.copied.then_some(1));
+        put(CONFIRMED, self.confirmed.map(Position::get));
+        put(OVERRULED, self.overruled.then_some(1));
+        put(DISK_FULL, self.disk_full.then_some(1));
+        put(QUORUM_FULL, self.quorum_full.then_some(1));
+        put(DISK_RESERVE, self.disk_reserve);
+        put(STORED, self.stored.map(|(_, upto)| upto.get()));
+        put(STORED_IN[0], self.stored.map(|(epoch, _)| epoch.round));
+        put(STORED_IN[1], self.stored.map(|(epoch, _)| epoch.node.get()));
+        put(FOLLOWS[0], self.follows.map(|epoch| epoch.round));
+        put(FOLLOWS[1], self.follows.map(|epoch| epoch.node.get()));
+        put(COMMITS_EARLY, self.commits_early.then_some(1));
+        put(RESTS, self.rests.then_some(1));
+        put(MEMORY_ROOM, self.memory_room);
+        put(VOTER_MEMORY_FULL, self.voter_memory_full.then_some(1));
+        put(FETCHED[0], self.fetched.map(|(received, _)| received));
+        put(FETCHED[1], self.fetched.map(|(_, length)| length));
+        put(
+            GENERATION,
+            (self.generation > 0).then_some(self.generation.into()),
+        );
         for (tags, digest) in [(STATE, self.state), (AGREED, self.agreed)] {
             if let Some(StateDigest {
                 at,
@@ -174,6 +172,10 @@ impl SenderInfo {
     /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        // Messages with entries have none.
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
         let mut facts = [None; GENERATION as usize + 1];
         fields::read(bytes, |tag, value| {
             let Some(fact) = facts.get_mut(usize::from(tag)) else {

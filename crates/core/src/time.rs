@@ -54,7 +54,8 @@ impl fmt::Display for Instant {
 }
 
 /// Returns the earlier of two deadlines.
-pub(crate) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+#[inline]
+pub fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     earliest([one, other])
 }
 

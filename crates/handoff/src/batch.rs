@@ -165,6 +165,10 @@ impl<T> BatchReceiver<T> {
     pub fn take(&mut self, batch: &mut Vec<T>) -> usize {
         let mut queue = lock(&self.queue);
         let count = queue.items.len();
+        // No sender waits for an empty queue.
+        if count == 0 {
+            return 0;
+        }
         if batch.is_empty() {
             mem::swap(&mut queue.items, batch);
         } else {

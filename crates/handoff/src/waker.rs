@@ -15,6 +15,7 @@ pub(crate) struct WakerSlot(Option<Waker>);
 impl WakerSlot {
     /// Registers the task of `context`. Returns the previous waker, which must be dropped without the lock.
     #[must_use = "a waker is dropped only after the lock is released"]
+    #[inline]
     pub(crate) fn register(&mut self, context: &Context<'_>) -> Option<Waker> {
         match &self.0 {
             Some(waker) if waker.will_wake(context.waker()) => None,
@@ -30,6 +31,7 @@ impl WakerSlot {
 }
 
 /// Wakes a task, if there is one. Must not be called with a lock.
+#[inline]
 pub(crate) fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();

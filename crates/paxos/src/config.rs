@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use quorate_core::parts::SharedSort;
 use quorate_core::{ByteBudget, Founders, Limit, NodeId, Quorum, QuorumError};
 
 /// Config of a member. Voters, learners, quorums, timeouts and limits should be equal on all members.
@@ -171,7 +172,7 @@ impl PaxosConfig {
 
     fn members_fault(&self) -> Option<&'static str> {
         let mut all: Vec<_> = self.members().collect();
-        all.sort_unstable();
+        all.order();
         if all.first() == Some(&NodeId::ZERO) {
             return Some("zero is no member's id");
         }

@@ -418,6 +418,7 @@ impl ReplicatedLog for Paxos {
         others.chain(beat).min()
     }
 
+    #[inline]
     fn status(&self) -> Status {
         let slots = &self.acceptor.slots;
         Status {

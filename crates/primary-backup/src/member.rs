@@ -415,6 +415,7 @@ impl ReplicatedLog for PrimaryBackup {
         part.into_iter().chain(self.handover_ends()).min()
     }
 
+    #[inline]
     fn status(&self) -> Status {
         Status {
             role: match &self.role {

@@ -412,6 +412,7 @@ impl ReplicatedLog for Raft {
         own.into_iter().chain(transfer).min()
     }
 
+    #[inline]
     fn status(&self) -> Status {
         Status {
             role: match &self.role {

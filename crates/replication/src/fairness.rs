@@ -46,9 +46,11 @@ impl RoundTrip {
     }
 
     fn shows_queue(&self) -> bool {
-        self.last
-            .saturating_sub(self.shortest().unwrap_or_default())
-            > Self::QUEUE
+        self.last > Self::QUEUE
+            && self
+                .last
+                .saturating_sub(self.shortest().unwrap_or_default())
+                > Self::QUEUE
     }
 }
 
@@ -59,16 +61,16 @@ impl<L: ReplicatedLog> Linked<L> {
         let relays = self.relay.is_on();
         let lag = |peer: &Peer<_>| peer.sender.lag(now, history, budget);
         // Commits must not wait for a peer that has been away, or is dead.
-        let lagging = budget.behind_after / 4..budget.behind_after.saturating_mul(3);
+        let lagging = || budget.behind_after / 4..budget.behind_after.saturating_mul(3);
         let needs_link = |peer: &Peer<_>| {
-            lagging.contains(&lag(peer))
+            lagging().contains(&lag(peer))
                 && peer.sender.stalled_for(now) < budget.behind_after / 2
                 && (!relays || peer.carrier.falls_behind())
         };
         let is_queued = |peer: &Peer<_>| peer.round_trip.shows_queue();
         let is_contended = self.peers.iter().any(is_queued) && self.peers.iter().any(needs_link);
         for peer in &mut self.peers {
-            peer.sender.yields = is_contended && is_queued(peer) && lag(peer) < lagging.start / 2;
+            peer.sender.yields = is_contended && is_queued(peer) && lag(peer) < lagging().start / 2;
             self.relay.has_yielded |= peer.sender.yields;
         }
     }

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use quorate_core::parts::{SharedSort, earlier};
 use quorate_core::{
     ByteBudget, Configuration, Epoch, Founders, Input, Instant, Life, LinkStatus, Mark, NodeId,
     Outbox, PersistedState, Position, ReplicatedLog, ReplicationMode, RestoreError, RoleKind,
@@ -10,7 +11,6 @@ use quorate_core::{
 };
 use smallvec::SmallVec;
 
-use crate::body_fetch::Waiting;
 use crate::fairness::RoundTrip;
 use crate::feed::Feed;
 use crate::frame::{Body, BodyRequest, Frame, FrameHeader};
@@ -296,7 +296,7 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
         let (durable, newest) = (memory.durable, memory.snapshot);
         let mut others = config.members.clone();
         others.retain(|id| *id != config.id);
-        others.sort_unstable();
+        others.order();
         others.dedup();
         let peers = others.into_iter().map(|id| {
             let direction = config.direction_to(id);
@@ -414,13 +414,15 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let links = self.peers.iter().flat_map(|peer| {
-            let waiting = peer.receiver.queue.iter().filter_map(Waiting::deadline);
-            waiting.chain(peer.sender.deadline())
-        });
-        let waiting = self.waiting.iter().map(|waiting| waiting.until);
-        let log = self.log.deadline();
-        links.chain(waiting).chain(log).chain(self.watch.due).min()
+        let mut deadline = earlier(self.log.deadline(), self.watch.due);
+        for peer in &self.peers {
+            deadline = earlier(deadline, peer.sender.deadline());
+            for waiting in &peer.receiver.queue {
+                deadline = earlier(deadline, waiting.deadline());
+            }
+        }
+        let requests = self.waiting.iter().map(|waiting| Some(waiting.until));
+        requests.fold(deadline, earlier)
     }
 
     forward_log!(log: status, configuration, peers, lease, chosen, held, is_sound, too_far, describe, on_sender,

@@ -13,7 +13,7 @@ use crate::sender::Sender;
 impl<L: ReplicatedLog> Linked<L> {
     /// Adapts the links to the log's configuration if that has changed.
     pub(crate) fn follow(&mut self, now: Instant) {
-        if *self.log.configuration() == self.members.known {
+        if self.log.configuration().has_roles_of(&self.members.known) {
             return;
         }
         let next = self.log.configuration().clone();

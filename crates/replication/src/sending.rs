@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use quorate_core::{ActiveMode, Epoch, Input, Instant, Message, NodeId, Output, ReplicatedLog};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::frame::{Body, CHARGE, Frame, FrameHeader, MissingBody, body_bytes};
 use crate::in_flight::{Kind, Span};
@@ -20,6 +20,9 @@ impl<L: ReplicatedLog> Linked<L> {
 
     /// Processes the outputs of the log.
     pub(crate) fn pass_on(&mut self, now: Instant, out: &mut Out<L>) {
+        if self.inner.is_empty() {
+            return;
+        }
         let mut inner = core::mem::take(&mut self.inner);
         for output in inner.drain() {
             self.on_output(now, output, out);
@@ -53,7 +56,7 @@ impl<L: ReplicatedLog> Linked<L> {
                 life: self.name.life,
                 ..UNCOUNTED
             };
-            let body = Body::Carried(smallvec![message]);
+            let body = Body::Carried(SmallVec::from_buf([message]));
             return out.send(to, Frame { head, body });
         };
         if message.is_bulk() {
@@ -85,7 +88,7 @@ impl<L: ReplicatedLog> Linked<L> {
         let voids = span.map_or_else(Vec::new, |span| self.strip(now, index, &mut message, span));
         let missing: u64 = voids.iter().map(|void| void.hollow.bytes()).sum();
         let body = if voids.is_empty() {
-            Body::Carried(smallvec![message])
+            Body::Carried(SmallVec::from_buf([message]))
         } else {
             Body::Hollow { message, voids }
         };
@@ -159,6 +162,7 @@ impl<L: ReplicatedLog> Linked<L> {
         }
     }
 
+    #[inline]
     fn flush_control(&mut self, index: usize, out: &mut Out<L>) {
         let peer = &mut self.peers[index];
         if !peer.control.is_empty() {

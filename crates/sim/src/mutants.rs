@@ -12,6 +12,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_core::parts::SharedSort;
+
 pub use scoreboard::{renewed, renewed_with_ci};
 pub use workshop::{Fate, Workshop};
 
@@ -42,7 +44,7 @@ impl Mutant {
                 all.push(Self::read(patch)?);
             }
         }
-        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all.order_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
     }
 

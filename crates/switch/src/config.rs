@@ -41,6 +41,21 @@ impl SwitchableConfig {
         }
     }
 
+    /// Adds founders without a vote.
+    pub fn with_learners(mut self, learners: &[NodeId]) -> Self {
+        for list in [
+            &mut self.raft.members,
+            &mut self.raft.log.learners,
+            &mut self.paxos.members,
+            &mut self.paxos.log.learners,
+            &mut self.primary_backup.members,
+            &mut self.primary_backup.log.learners,
+        ] {
+            list.extend(learners);
+        }
+        self
+    }
+
     /// Returns the settings with which the files of such a log are read, while it does not run.
     pub fn for_reading(policy: Policy, voters: &[NodeId]) -> Self {
         Self::new(policy, voters, NodeId::ZERO, Life(1))

@@ -3,6 +3,8 @@
 //! Those of the first generation are exactly what its protocol writes, so that older programs read
 //! them. Later ones begin with a marker, the number of the generation, and the protocol.
 
+use alloc::boxed::Box;
+
 use bytes::Bytes;
 use quorate_core::{
     Appended, Batch, CommitInfo, DecodeError, Decoders, Message, Position, Record, ReplicaMessage,
@@ -49,8 +51,8 @@ pub(crate) use any;
 pub struct Tagged<R, P, B> {
     /// Number of the generation.
     pub generation: u32,
-    /// The message or record.
-    pub value: OfProtocol<R, P, B>,
+    /// The message or record. It is moved a dozen times, and would make every effect as large as itself.
+    pub value: Box<OfProtocol<R, P, B>>,
 }
 
 /// Message of a [`SwitchableLog`](crate::SwitchableLog).
@@ -67,7 +69,7 @@ pub type SwitchableRecord =
 impl<R: Serialize, P: Serialize, B: Serialize> Serialize for Tagged<R, P, B> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.generation {
-            0 => any!(&self.value, value => value.serialize(serializer)),
+            0 => any!(&*self.value, value => value.serialize(serializer)),
             later => (MARKER, later, &self.value).serialize(serializer),
         }
     }
@@ -116,34 +118,34 @@ fn decode_record<First: Switchable>(payload: Bytes) -> Result<SwitchableRecord, 
 
 impl<R: VisitBatches, P: VisitBatches, B: VisitBatches> VisitBatches for Tagged<R, P, B> {
     fn batches(&self, visit: &mut dyn FnMut(&Batch)) {
-        any!(&self.value, value => value.batches(visit));
+        any!(&*self.value, value => value.batches(visit));
     }
 
     fn batches_mut(&mut self, visit: &mut dyn FnMut(&mut Batch)) {
-        any!(&mut self.value, value => value.batches_mut(visit));
+        any!(&mut *self.value, value => value.batches_mut(visit));
     }
 }
 
 impl Message for SwitchableMessage {
     fn is_bulk(&self) -> bool {
-        any!(&self.value, frame => frame.is_bulk())
+        any!(&*self.value, frame => frame.is_bulk())
     }
 
     fn first(&self) -> Option<Position> {
-        any!(&self.value, frame => frame.first())
+        any!(&*self.value, frame => frame.first())
     }
 
     fn news(&self) -> CommitInfo {
-        any!(&self.value, frame => frame.news())
+        any!(&*self.value, frame => frame.news())
     }
 
     fn heartbeat_kind(&self) -> Option<u8> {
-        any!(&self.value, frame => frame.heartbeat_kind())
+        any!(&*self.value, frame => frame.heartbeat_kind())
     }
 }
 
 impl Record for SwitchableRecord {
     fn appended(&self) -> Option<Appended> {
-        any!(&self.value, record => record.appended())
+        any!(&*self.value, record => record.appended())
     }
 }

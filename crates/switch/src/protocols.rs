@@ -1,5 +1,6 @@
 //! All that a switchable log has to know about each protocol.
 
+use alloc::boxed::Box;
 use core::time::Duration;
 
 use quorate_core::{Configuration, Generation, Mark, Position, ReplicatedLog, SnapshotMeta};
@@ -52,12 +53,12 @@ macro_rules! named {
         }
 
         fn tag_message(generation: u32, frame: Frame<Self::Message>) -> SwitchableMessage {
-            let value = OfProtocol::$variant(frame);
+            let value = Box::new(OfProtocol::$variant(frame));
             Tagged { generation, value }
         }
 
         fn tag_record(generation: u32, record: Self::Record) -> SwitchableRecord {
-            let value = OfProtocol::$variant(record);
+            let value = Box::new(OfProtocol::$variant(record));
             Tagged { generation, value }
         }
 
@@ -65,14 +66,14 @@ macro_rules! named {
             generation: u32,
             message: SwitchableMessage,
         ) -> Option<Frame<Self::Message>> {
-            match message.value {
+            match *message.value {
                 OfProtocol::$variant(frame) if message.generation == generation => Some(frame),
                 _ => None,
             }
         }
 
         fn own_record(generation: u32, record: SwitchableRecord) -> Option<Self::Record> {
-            match record.value {
+            match *record.value {
                 OfProtocol::$variant(own) if record.generation == generation => Some(own),
                 _ => None,
             }

@@ -18,9 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use quorate_core::parts::SharedSort;
 use quorate_core::{
-    ApplyContext, Durability, Epoch, Generation, MalformedSnapshot, NodeId, Policy, Position,
-    Timestamp, TypedStateMachine, decode_command,
+    ApplyContext, Durability, EncodingError, Epoch, Generation, MalformedSnapshot, NodeId, Policy,
+    Position, Timestamp, TypedStateMachine, encode_command,
 };
 use serde::{Deserialize, Serialize};
 
@@ -456,6 +457,7 @@ impl TypedStateMachine for Catalog {
     type Reply = Vec<Outcome>;
 
     const VERSION: u16 = 2;
+    const KNOWS_CBOR: bool = false;
 
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
         let apply = |order| Self::apply(self, at.time, order);
@@ -463,8 +465,14 @@ impl TypedStateMachine for Catalog {
     }
 
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
-        let catalog = decode_command(state).filter(|_| version == 1);
-        catalog.ok_or(MalformedSnapshot("not a catalog of version 1"))
+        match postcard::take_from_bytes(state) {
+            Ok((catalog, [])) if version == 1 => Ok(catalog),
+            _ => Err(MalformedSnapshot("not a catalog of version 1")),
+        }
+    }
+
+    fn downgrade(&self) -> Result<Vec<u8>, EncodingError> {
+        Ok(encode_command(self).into())
     }
 
     fn version_in_force(&self) -> u16 {
@@ -479,7 +487,7 @@ impl TypedStateMachine for Catalog {
 
 pub(crate) fn sorted(hosts: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut hosts: Vec<_> = hosts.into_iter().collect();
-    hosts.sort_unstable();
+    hosts.order();
     hosts.dedup();
     hosts
 }

@@ -203,14 +203,14 @@ fn orders_and_catalogs_have_these_bytes() {
             .collect::<Vec<_>>()
             .concat()
     };
-    let stored = [
-        quorate_core::encode_command(&orders),
-        quorate_core::encode_command(&catalog),
-    ];
+    let stored = [encode_command(&orders), encode_command(&catalog)];
     let golden: Vec<_> = include_str!("golden.txt").lines().collect();
     assert_eq!(golden, stored.each_ref().map(|it| hex(it)));
-    assert_eq!(decode_command(&stored[0]), Some(orders));
-    assert_eq!(decode_command(&stored[1]), Some(catalog));
+    assert_eq!(postcard::take_from_bytes(&stored[0]), Ok((orders, &[][..])));
+    assert_eq!(
+        postcard::take_from_bytes(&stored[1]),
+        Ok((catalog, &[][..]))
+    );
 }
 
 #[test]

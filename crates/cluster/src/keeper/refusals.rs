@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId};
 
 use super::Keeper;
@@ -111,7 +112,7 @@ impl Keeper {
         let all = superseded
             .into_iter()
             .chain(hosts.chain(&local.refusals).cloned());
-        all.take(REPORTED_MAX).collect()
+        all.take(REPORTED_MAX).collect_tree()
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{Instant, NodeId, Position};
 
 use super::Keeper;
@@ -158,7 +159,9 @@ impl Keeper {
             let logs = catalog
                 .all_logs()
                 .filter(|(_, log)| catalog.is_on(log, theirs.id));
-            let copies = logs.map(|(id, log)| CopyId::new(id, log.birth)).collect();
+            let copies = logs
+                .map(|(id, log)| CopyId::new(id, log.birth))
+                .collect_tree();
             let message = Message::Later(catalog.serial, copies).encode();
             self.actions.push(Action::Send(theirs.id, message));
         }
@@ -175,12 +178,12 @@ impl Keeper {
         let heard = self.heard.reports().map(|it| it.id);
         let heard = heard.filter(|id| !self.catalog.hosts.contains_key(id));
         let known = self.catalog.members().map(|it| it.0);
-        let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect();
+        let mut members: BTreeSet<_> = known.chain(logged).chain(heard).collect_tree();
         let called = seeds.clone().filter(|id| !members.contains(id));
         let called = called.filter(|_| self.catalog.is_managed);
         let mut others: BTreeSet<_> = called
             .chain(self.joining.outsiders.keys().copied())
-            .collect();
+            .collect_tree();
         if !self.is_confirmed() {
             // All hosts that it knows may have been replaced since it has last run.
             let voters = self.joining.invitation.iter().flat_map(BTreeMap::keys);
@@ -207,7 +210,7 @@ impl Keeper {
             let address = address.or(self.settings.seeds.get(&id));
             (id, address.cloned().unwrap_or_default())
         };
-        let addresses: BTreeMap<_, _> = hosts.map(address).collect();
+        let addresses: BTreeMap<_, _> = hosts.map(address).collect_tree();
         if addresses != self.sent.addresses {
             self.sent.addresses.clone_from(&addresses);
             self.actions.push(Action::Connect(addresses));
@@ -239,15 +242,15 @@ impl Keeper {
             obeys: self.obeys(),
             is_confirmed: self.is_confirmed(),
             hears: self.heard.direct(),
-            waiting: waiting.collect(),
+            waiting: waiting.collect_tree(),
             is_full: open
                 .filter_map(|it| it.log.as_ref())
                 .any(|it| it.is_full || it.is_exhausted),
             kinds: self.settings.kinds.clone(),
-            copies: copies.collect(),
+            copies: copies.collect_tree(),
             details: Some(Details {
                 phase: self.phase,
-                hints: hints.collect(),
+                hints: hints.collect_tree(),
                 noted_stops: self.noted_stops(),
                 reuses_id: self.reuses_id(),
                 refusals: self.reported_refusals(local),

@@ -1,6 +1,7 @@
 //! Choice of the hosts for a new copy, for a new log, and for a lead.
 
 use quorate_core::NodeId;
+use quorate_core::parts::SharedSort;
 
 use super::Plan;
 use crate::catalog::{HostState, Log};
@@ -107,7 +108,7 @@ impl View<'_> {
             }
         }
         let leader = self.choose_leader(log, founders.iter().copied(), &plan.leads);
-        founders.sort_by_key(|it| Some(*it) != leader);
+        founders.order_by_key(|it| Some(*it) != leader);
         founders
     }
 

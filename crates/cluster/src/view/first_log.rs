@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{Configuration, Instant, NodeId, Policy};
 use serde::{Deserialize, Serialize};
 
@@ -121,7 +122,7 @@ impl FirstLogTracker {
         };
         // Voters come first, because a list may be cut short.
         let mut others: Vec<_> = first.members().filter(|id| *id != first.own).collect();
-        others.sort_by_key(|id| !state.configuration.votes(*id));
+        others.order_by_key(|id| !state.configuration.votes(*id));
         let misses = others.iter().copied().filter(|id| {
             !first.linked.contains_key(id)
                 || peer(*id).is_some_and(|peer| peer.silent_for >= SILENCE)
@@ -161,7 +162,7 @@ impl FirstLog {
         let hears: BTreeSet<_> = self
             .members()
             .filter(|other| self.hears(id, *other))
-            .collect();
+            .collect_tree();
         HostHealth {
             id,
             zone: String::new(),

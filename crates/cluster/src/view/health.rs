@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Policy};
 
 use super::View;
@@ -151,7 +152,7 @@ impl Health {
                 .chain(cut_off)
                 .chain(failed)
                 .chain(view.outdated_programs())
-                .collect::<BTreeSet<_>>()
+                .collect_tree::<BTreeSet<_>>()
                 .into_iter()
                 .collect(),
         }
@@ -292,7 +293,7 @@ impl LogHealth {
 
     fn of(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Self {
         let live = log.hosts.iter().filter(|it| view.heard.is_live(**it, copy));
-        let zones: BTreeSet<_> = live.map(|it| view.catalog.zone_of(*it)).collect();
+        let zones: BTreeSet<_> = live.map(|it| view.catalog.zone_of(*it)).collect_tree();
         let voters = view.voters(copy, log);
         let others = voters.iter().flatten().chain(&log.readers);
         let hosts = sorted(view.hosts_of(log).chain(others.copied()));

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Batch, BatchKind, CommandId, Whole};
@@ -99,7 +100,21 @@ impl BatchHeader {
 
 impl Serialize for Batch {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.header().serialize(serializer)
+        // These are the bytes of its header, which would need an allocation.
+        let mut header = serializer.serialize_struct("BatchHeader", 3)?;
+        header.serialize_field("label", &self.label())?;
+        header.serialize_field("kind", &self.kind())?;
+        header.serialize_field("lengths", &Lengths(self))?;
+        header.end()
+    }
+}
+
+/// Lengths of the commands in a batch.
+struct Lengths<'a>(&'a Batch);
+
+impl Serialize for Lengths<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.lengths())
     }
 }
 

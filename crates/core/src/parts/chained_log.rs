@@ -91,6 +91,7 @@ impl ChainedLog {
     }
 
     /// Returns the last entry.
+    #[inline]
     pub fn last(&self) -> EntryId {
         self.runs.back().map_or(self.base, Run::end)
     }

@@ -15,11 +15,13 @@ mod list_limits;
 mod log_limits;
 mod lost_entries;
 mod member_list;
+mod member_map;
 mod proposals;
 mod read_rounds;
 mod replay;
 mod round_trip;
 mod send_credit;
+mod small_code;
 mod window;
 
 pub use chained_log::{ChainedLog, EntryId, Runs};
@@ -32,9 +34,13 @@ pub use list_limits::{list_limit, shorten_lists};
 pub use log_limits::{LogLimits, check, check_members};
 pub use lost_entries::lost_entries;
 pub use member_list::{MemberList, PeerSlot};
+pub use member_map::MemberMap;
 pub use proposals::Proposals;
 pub use read_rounds::ReadRounds;
 pub use replay::Replay;
 pub use round_trip::RoundTrips;
 pub use send_credit::SendCredit;
+pub use small_code::{CollectTree, SharedSort};
 pub use window::{Limit, Window};
+
+pub use crate::time::earlier;

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::parts::SharedSort;
 use crate::{Instant, NodeId};
 
 /// Recent round-trip times of a member.
@@ -75,14 +76,14 @@ impl RoundTrips {
     /// The first message takes a round trip. Later ones follow each other as they were sent, however long the link is. So
     /// only gaps that keep coming lengthen the wait, and a slow link does not delay the election after its leader has failed.
     pub fn silence_max(&self, least: Duration, leader: NodeId) -> Duration {
-        let by_trip = Self::timeout(least, self.to(leader));
+        let by_trip = || Self::timeout(least, self.to(leader));
         let Some(arrivals) = self.leader.as_ref().filter(|known| known.from == leader) else {
-            return by_trip;
+            return by_trip();
         };
         let repeated = arrivals
             .repeated
             .filter(|(until, _)| arrivals.last < *until);
-        repeated.map_or(least, |(_, gap)| (gap * 2).clamp(least, by_trip))
+        repeated.map_or(least, |(_, gap)| (gap * 2).clamp(least, by_trip()))
     }
 
     /// Records a round-trip time.
@@ -127,7 +128,7 @@ impl RoundTrips {
 
 /// Returns the lower median of the known samples.
 fn median(mut recent: [Option<Duration>; 3]) -> Duration {
-    recent.sort_unstable();
+    recent.order();
     let known = recent.iter().flatten().count();
     // Unknown samples sort first.
     let median = recent[3 - known..].get(known.saturating_sub(1) / 2);

@@ -49,7 +49,7 @@ mod timers;
 mod write;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::time::Duration;
@@ -92,8 +92,9 @@ use self::write::notices::Notices;
 use self::write::queue::Writes;
 use self::write::throttle::Throttle;
 use self::write::versions::Versions;
+use crate::parts::MemberMap;
 use crate::{
-    Configuration, Epoch, Input, Instant, LinkStatus, NodeId, Outbox, Output, Position, Rejection,
+    Configuration, Epoch, Input, Instant, LinkStatus, Outbox, Output, Position, Rejection,
     ReplicatedLog, RoleKind, SenderInfo, Serial, SnapshotMeta, StateMachine, Status, Ticket,
 };
 
@@ -138,7 +139,7 @@ struct Leading {
     /// The highest epoch that this member can have led before its last start.
     former: Epoch,
     /// The newest attempt of each member that has forwarded commands to this one.
-    attempts: BTreeMap<NodeId, Serial>,
+    attempts: MemberMap<Serial>,
     /// The last ticket given to the log.
     ticket: Ticket,
     /// `true` if the disk has room for entries.
@@ -166,7 +167,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let leading = Leading {
             status: log.status(),
             former: log.status().epoch,
-            attempts: BTreeMap::new(),
+            attempts: MemberMap::new(),
             ticket: Ticket::ZERO,
             room: true,
             advance: None,

@@ -8,12 +8,12 @@
 //! safe under both, and no duplicate extends a lease. Clocks run on. A failed leader is noticed later
 //! by [`PERIOD`] and [`SLACK`].
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::event::Effects;
 use super::{Replica, ReplicaMessage};
+use crate::parts::MemberMap;
 use crate::{
     Epoch, Input, Instant, Message, NodeId, PeerStatus, Position, ReplicatedLog, SenderInfo,
     StateMachine,
@@ -43,7 +43,7 @@ pub(crate) struct Rest<M> {
     /// Last heartbeat of each kind from each member that rests, too.
     heard: Vec<Heard<M>>,
     /// Time at which a heartbeat of each member was repeated last, and that of its arrival.
-    repeated: BTreeMap<NodeId, (Instant, Instant)>,
+    repeated: MemberMap<(Instant, Instant)>,
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl<M> Default for Rest<M> {
             active_at: Instant::ZERO,
             until: None,
             heard: Vec::new(),
-            repeated: BTreeMap::new(),
+            repeated: MemberMap::new(),
         }
     }
 }

@@ -16,7 +16,6 @@
 //! The replica lives on, and with it sessions and pending requests. Commands that were proposed
 //! behind the seal are proposed again, as after any change of the leader.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -26,6 +25,7 @@ use super::event::{Clock, Effect, Effects};
 use super::member::orders::{Order, OrderAnswer};
 use super::write::notices::Notices;
 use super::{Replica, ReplicaMessage};
+use crate::parts::MemberMap;
 use crate::{
     Batch, CommandId, Committed, Epoch, Generation, Input, Instant, NodeId, Position,
     ReplicatedLog, Seal, SealStatus, SenderInfo, SnapshotMeta, StateMachine,
@@ -59,7 +59,7 @@ pub(super) struct Sealing<M> {
     proposed_in: Option<Epoch>,
     /// Last message of each member that is a generation ahead. Without the first request for a
     /// vote, the new generation would wait for an election timeout.
-    early: BTreeMap<NodeId, (M, SenderInfo)>,
+    early: MemberMap<(M, SenderInfo)>,
 }
 
 impl<M> Default for Sealing<M> {
@@ -67,7 +67,7 @@ impl<M> Default for Sealing<M> {
         Self {
             committed: None,
             proposed_in: None,
-            early: BTreeMap::new(),
+            early: MemberMap::new(),
         }
     }
 }

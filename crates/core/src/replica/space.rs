@@ -10,12 +10,13 @@
 //! others were a quorum without it. So the leader refuses such commands once any member is full.
 //! A member that fetches or loads a snapshot needs memory for that, and does not count meanwhile.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use super::Replica;
 use super::event::{Clock, Effects};
 use super::write::Proposal;
+use crate::parts::MemberMap;
 use crate::{
     Batch, BatchKind, Instant, NodeId, Position, Rejection, ReplicatedLog, RequestError,
     SenderInfo, SessionCall, StateMachine,
@@ -125,7 +126,7 @@ pub(super) struct Disks {
     memory_room: Option<u64>,
     /// Time at which the memory of the last start or fetch is free. `None` before the first message.
     released_at: Option<Instant>,
-    told: BTreeMap<NodeId, Report>,
+    told: MemberMap<Report>,
     unwritten: Unwritten,
     waiting: VecDeque<Waiting>,
     waiting_bytes: u64,

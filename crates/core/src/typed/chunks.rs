@@ -162,6 +162,10 @@ impl<'a> Reader<'a> {
             }
             (self.chunk, self.offset) = begin;
         }
+        self.decode_postcard()
+    }
+
+    pub(super) fn decode_postcard<T: DeserializeOwned>(&mut self) -> Result<T, String> {
         let borrowed = Bump::new();
         let source = Borrowing {
             reader: self,

@@ -76,11 +76,17 @@ impl Encoding {
     where
         T: Serialize + DeserializeOwned,
     {
-        let encoded = match self {
-            Self::Postcard => checked_postcard(value),
-            Self::Cbor => checked_cbor(value),
-        };
-        encoded.map_err(|cause| self.error::<T>(&cause))
+        match self {
+            Self::Postcard => Self::encode_postcard(value),
+            Self::Cbor => checked_cbor(value).map_err(|cause| self.error::<T>(&cause)),
+        }
+    }
+
+    pub(super) fn encode_postcard<T>(value: &T) -> Result<Vec<u8>, EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        checked_postcard(value).map_err(|cause| Self::Postcard.error::<T>(&cause))
     }
 
     /// Returns the encoding that `bytes` claim to have.
@@ -152,11 +158,7 @@ impl Encoding {
 const CHANGED: &str = "it is read as another value";
 
 fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
-    // Most commands are short. One allocation of their size saves about what the check costs.
-    let bytes = match postcard::to_slice(value, &mut [0; 128]) {
-        Ok(short) => short.to_vec(),
-        Err(_) => postcard::to_extend(value, Vec::new()).map_err(|error| error.to_string())?,
-    };
+    let bytes = to_postcard(value).map_err(|error| error.to_string())?;
     Encoding::Postcard.check(value, from_postcard(&bytes))?;
     if marked_cbor::<T>(&bytes).is_some() || switch_in(&bytes).is_some() {
         return Err("its first bytes equal a marker of Quorate".into());
@@ -174,7 +176,13 @@ fn is_same<T: Serialize>(one: &T, other: &T) -> bool {
     Fingerprint::of::<true, T>(one).hash == Fingerprint::of::<true, T>(other).hash
 }
 
-fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+fn to_postcard<T: Serialize + ?Sized>(value: &T) -> postcard::Result<Vec<u8>> {
+    // Enough for most commands and replies, so that the vector need not grow.
+    let mut bytes = Vec::with_capacity(64);
+    crate::codec::append(value, &mut bytes).map(|()| bytes)
+}
+
+pub(super) fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let (value, rest) = postcard::take_from_bytes(bytes).map_err(|error| error.to_string())?;
     whole(value, rest)
 }
@@ -207,7 +215,7 @@ pub(crate) fn marked_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 /// # Panics
 /// If the type cannot be serialized by postcard, for example a sequence without a known length.
 pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
-    let encoded = postcard::to_extend(command, Vec::new());
+    let encoded = to_postcard(command);
     encoded.expect("postcard can serialize this type").into()
 }
 
@@ -224,6 +232,7 @@ pub(crate) fn switch_to(version: u16) -> Bytes {
 }
 
 /// Returns the version to which `command` switches, if it does.
+#[inline]
 pub(super) fn switch_in(command: &[u8]) -> Option<u16> {
     let version = command.strip_prefix(SWITCH)?.try_into().ok()?;
     Some(u16::from_le_bytes(version))

@@ -78,6 +78,10 @@ pub trait TypedStateMachine: Clone + Serialize + DeserializeOwned + Send + 'stat
     /// Encoding in which this program writes commands and snapshots. It reads all.
     const ENCODING: Encoding = Encoding::Postcard;
 
+    /// `false` for a machine of which no program has ever written CBOR. That saves much code.
+    #[doc(hidden)]
+    const KNOWS_CBOR: bool = true;
+
     /// Switches the comparison of the members' states on: a member whose state differs from that of the majority rebuilds it.
     ///
     /// Each member serializes its state twice a second for that, while clients write. Equal states must give equal bytes. A
@@ -172,7 +176,7 @@ impl<T: TypedStateMachine> StateMachine for T {
     const NEEDS_ITS_CHUNKS: bool = false;
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> T::Reply {
-        match decode_command(command) {
+        match decode_for::<T>(command) {
             Some(command) => TypedStateMachine::apply(self, at, command),
             None => self.apply_unknown(at.position, command),
         }
@@ -180,7 +184,7 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     fn check_command(&self, command: &[u8]) -> Result<(), RequestError> {
         let is_switch = encoding::switch_in(command).is_some();
-        let decoded = decode_command(command).filter(|_| !is_switch);
+        let decoded = decode_for::<T>(command).filter(|_| !is_switch);
         let version = T::version_of(&decoded.ok_or(RequestError::UNDECODABLE)?);
         if version > self.version_in_force() {
             return Err(RequestError::NOT_SWITCHED);
@@ -217,9 +221,10 @@ impl<T: TypedStateMachine> StateMachine for T {
 
     fn stored_reply(reply: &T::Reply) -> Vec<u8> {
         // The bytes count for the digest, so they differ between encodings only where they must.
-        let encoded = match T::ENCODING {
-            Encoding::Postcard => Encoding::Postcard.encode(reply),
-            Encoding::Cbor => Encoding::encode_in_any(reply),
+        let encoded = if const { matches!(T::ENCODING, Encoding::Cbor) } {
+            Encoding::encode_in_any(reply)
+        } else {
+            Encoding::encode_postcard(reply)
         };
         encoded.unwrap_or_else(|_| {
             // Older programs keep these bytes, which is harmless unless they read as another reply.
@@ -249,9 +254,9 @@ impl<T: TypedStateMachine> StateMachine for T {
         let mut reader = Reader::new(chunks);
         let version = reader.version().ok_or(MalformedSnapshot("no version"))?;
         match version.cmp(&T::VERSION) {
-            Ordering::Equal => reader
-                .decode(T::ENCODING)
-                .map_err(|_| MalformedSnapshot("not a state of this type")),
+            Ordering::Equal => {
+                decode_state(&mut reader).map_err(|_| MalformedSnapshot("not a state of this type"))
+            }
             Ordering::Less => T::upgrade(version, reader.rest()),
             Ordering::Greater => {
                 T::upgrade(version, reader.rest()).map_err(|_| MalformedSnapshot::LATER_VERSION)
@@ -269,6 +274,22 @@ impl<T: TypedStateMachine> StateMachine for T {
     }
 }
 
+fn decode_state<T: TypedStateMachine>(reader: &mut Reader<'_>) -> Result<T, String> {
+    if T::KNOWS_CBOR {
+        reader.decode(T::ENCODING)
+    } else {
+        reader.decode_postcard()
+    }
+}
+
+fn decode_for<T: TypedStateMachine>(command: &[u8]) -> Option<T::Command> {
+    if T::KNOWS_CBOR {
+        decode_command(command)
+    } else {
+        encoding::from_postcard(command).ok()
+    }
+}
+
 /// Encodes a state of the present version, and checks that a start can read it.
 fn encode_checked<T: TypedStateMachine>(state: &T) -> Result<Chunks, String> {
     /// Size up to which the chunks are kept during the check, in bytes. A larger state is encoded
@@ -282,7 +303,7 @@ fn encode_checked<T: TypedStateMachine>(state: &T) -> Result<Chunks, String> {
         let mut chunks = chunks.into_iter();
         let mut reader = Reader::new(&mut chunks);
         reader.version();
-        reader.decode(T::ENCODING)
+        decode_state(&mut reader)
     };
     T::ENCODING.check(state, read)?;
     kept.map_or_else(encode, Ok)

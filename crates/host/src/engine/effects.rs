@@ -17,10 +17,15 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     }
 
     pub(super) fn perform_effects(&mut self, clock: Clock, driver: &mut impl Driver<L, S>) {
-        let mut effects = std::mem::take(&mut self.effects);
-        for effect in effects.drain(..) {
-            driver.observe_effect(&effect, &self.replica);
-            self.perform(clock, effect, driver);
+        if !self.effects.is_empty() {
+            let mut effects = std::mem::take(&mut self.effects);
+            for effect in effects.drain(..) {
+                driver.observe_effect(&effect, &self.replica);
+                self.perform(clock, effect, driver);
+            }
+            // A refused snapshot task is an event. The next call performs its effects.
+            effects.append(&mut self.effects);
+            self.effects = effects;
         }
         while let Some(task) = self.replica.next_entry_task() {
             let is_queued = driver.queue_snapshot_task(SnapshotTask::Entries(task));
@@ -29,9 +34,6 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
                 (self.replica).on_entries_read(first, upto, None, &mut self.effects);
             }
         }
-        // A refused snapshot task is an event. The next call performs its effects.
-        std::mem::swap(&mut self.effects, &mut effects);
-        self.effects.append(&mut effects);
     }
 
     fn perform(&mut self, clock: Clock, effect: Effect<L, S>, driver: &mut impl Driver<L, S>) {

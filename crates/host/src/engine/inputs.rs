@@ -216,6 +216,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
     }
 
     fn receive(&mut self, clock: Clock, arrivals: &mut Vec<Arrival<L::Message>>) {
+        if arrivals.is_empty() {
+            return;
+        }
         for (from, message) in arrivals.drain(..) {
             self.replica
                 .receive(clock, from, message, &mut self.effects);

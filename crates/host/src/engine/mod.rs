@@ -27,6 +27,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
+use quorate_core::parts::earlier;
 use quorate_core::{
     Clock, Durability, Effects, Event, Halted, Instant, Mark, NodeId, Replica, ReplicatedLog,
     StateMachine,
@@ -206,8 +207,7 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             Stopping::No | Stopping::Asked => None,
         };
         let own = [stopping, self.snapshot_failed_at, self.sharing.holds_until];
-        let deadline = own.into_iter().chain([self.replica.deadline()]);
-        self.shared_wake(deadline.flatten().min())
+        self.shared_wake(own.into_iter().fold(self.replica.deadline(), earlier))
     }
 
     /// Lets the following iterations finish the pending requests, and then return [`End::Stopped`].

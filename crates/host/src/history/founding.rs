@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{Founders, Incarnation, Instant, NodeId};
 use quorate_journal::{Disk, JournalError};
 
@@ -107,7 +108,7 @@ impl<D: Disk> Admission<D> {
             present.retain(|one| one.founds == Founds::WithMajority);
         }
         let disks = present.iter().map(|one| (one.id(), one.record.disk));
-        (present.len() > founders / 2).then(|| disks.collect())
+        (present.len() > founders / 2).then(|| disks.collect_tree())
     }
 
     /// Takes the next step of the founding. Returns what the member waits for, if it does.
@@ -200,7 +201,7 @@ impl<D: Disk> Admission<D> {
                 .filter(|(id, _)| *id != record.member);
             record.peers = others
                 .map(|(id, disk)| (id, KnownDisk::of_id(disk)))
-                .collect();
+                .collect_tree();
             record.ballots = Ballots::default();
         }
         // Without files it keeps no peers, so only its ballot tells the others that they are founders.

@@ -394,6 +394,7 @@ impl<D: Disk> Admission<D> {
     }
 
     /// Takes the next step that the credentials of the peers and the view allow.
+    #[inline(never)] // So a later crate uses the instance of an earlier one.
     fn advance(&mut self, now: Instant) -> Result<(), JournalError> {
         if self.ending.is_some() {
             return Ok(());

@@ -9,11 +9,10 @@
 //! No connection breaks when a peer loses a log, and its list of founders need not name this member. So
 //! a silent member is greeted again and again: it must not found anew, or wait for ever to be readmitted.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::parts::list_limit;
+use quorate_core::parts::{MemberMap, list_limit};
 use quorate_core::{Instant, Life, NodeId};
 
 use super::{FrameHeader, Greeting, LogName};
@@ -38,7 +37,7 @@ pub struct LogPeers<T> {
     /// Number of changes in `credentials`.
     serial: u64,
     credentials: Bytes,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: MemberMap<Peer>,
     /// Messages that wait for the credentials of their senders, in order, with their sizes.
     held: Vec<(NodeId, FrameHeader, usize, T)>,
     /// Next time at which silent members are greeted.
@@ -86,7 +85,7 @@ impl<T> LogPeers<T> {
             life,
             serial: 0,
             credentials,
-            peers: BTreeMap::new(),
+            peers: MemberMap::new(),
             held: Vec::new(),
             reminder: Instant::ZERO,
         }
@@ -98,7 +97,7 @@ impl<T> LogPeers<T> {
             .values_mut()
             .for_each(|peer| peer.is_member = false);
         for id in members {
-            self.peers.entry(id).or_default().is_member = true;
+            self.peers.get_or_default(id).is_member = true;
         }
     }
 
@@ -168,7 +167,7 @@ impl<T> LogPeers<T> {
     ) -> Vec<(NodeId, T)> {
         self.credentials = credentials;
         self.serial += u64::from(outcome.changed);
-        for (id, peer) in &mut self.peers {
+        for (id, peer) in self.peers.iter_mut() {
             // A peer that waits for this one may hear of nothing else.
             peer.is_owed |= outcome.changed && (peer.is_member || peer.accepted.is_some());
             if outcome.disconnect.contains(id) {
@@ -214,7 +213,7 @@ impl<T> LogPeers<T> {
             let period = PAUSE.1.as_nanos() as u64;
             self.reminder = Instant::from_nanos((now.as_nanos() + 1).next_multiple_of(period));
         }
-        for (id, peer) in &mut self.peers {
+        for (id, peer) in self.peers.iter_mut() {
             if reminds && !std::mem::take(&mut peer.is_heard) {
                 peer.is_owed |= peer.is_member && !peer.is_asked(self.serial);
             }
@@ -261,7 +260,7 @@ impl<T> LogPeers<T> {
                 self.peers.remove(&oldest);
             }
         }
-        Some(self.peers.entry(id).or_default())
+        Some(self.peers.get_or_default(id))
     }
 }
 

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use quorate_core::parts::SharedSort;
 use quorate_core::{ByteBudget, Life, NodeId};
 
 use crate::LinkLimits;
@@ -68,7 +69,7 @@ impl LearnerConfig {
     pub(crate) fn sources(&self) -> Vec<NodeId> {
         let mut learners = self.learners.clone();
         learners.retain(|id| *id < self.id);
-        learners.sort_unstable_by(|a, b| b.cmp(a));
+        learners.order_by(|a, b| b.cmp(a));
         learners.dedup();
         let turn = self.id.get() as usize % self.voters.len();
         let voters = self.voters.iter().cycle().skip(turn);

@@ -5,6 +5,7 @@ mod returns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{Configuration, Epoch, Mark, NodeId, Position};
 
 use super::choices::Choices;
@@ -288,7 +289,7 @@ impl DiskView {
         let found: BTreeMap<Mark, u64> = records
             .iter()
             .map(|(mark, payload, _)| (*mark, *payload))
-            .collect();
+            .collect_tree();
         let mut all = self.synced.iter();
         let Some((mark, _)) = all.find(|(mark, payload)| found.get(mark) != Some(payload)) else {
             return Ok(());

@@ -7,6 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_core::parts::CollectTree;
+
 use super::{Mutant, switch};
 
 /// Builds and runs mutants in a copy of the workspace.
@@ -165,7 +167,7 @@ impl Workshop {
             Ok((file.to_owned(), [old, new]))
         };
         let edits: io::Result<_> = files
-            .collect::<BTreeSet<_>>()
+            .collect_tree::<BTreeSet<_>>()
             .into_iter()
             .map(edit)
             .collect();
@@ -316,7 +318,7 @@ fn names(directory: &Path) -> io::Result<BTreeSet<OsString>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
     let all: io::Result<BTreeSet<OsString>> = entries.collect();
     let is_copied = |name: &OsString| LEFT_OUT.iter().all(|left_out| name != left_out);
-    Ok(all?.into_iter().filter(is_copied).collect())
+    Ok(all?.into_iter().filter(is_copied).collect_tree())
 }
 
 #[cfg(test)]

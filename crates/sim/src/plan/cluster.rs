@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
+use quorate_core::parts::SharedSort;
 
 use super::dice::{millis, pick};
 use super::hosts::{Class, Drawn::Usual, Generator, settings, some};
@@ -147,8 +148,8 @@ impl ExtendedPlan {
         }) {
             this.add_storm(&mut rng);
         }
-        this.plan.faults.sort_by_key(|planned| planned.at);
-        this.extra.sort_by_key(|fault| fault.at);
+        this.plan.faults.order_by_key(|planned| planned.at);
+        this.extra.order_by_key(|fault| fault.at);
         this
     }
 
@@ -185,8 +186,8 @@ impl ExtendedPlan {
         if !rng.one_in(3) {
             this.add_storm(&mut rng);
         }
-        this.plan.faults.sort_by_key(|planned| planned.at);
-        this.extra.sort_by_key(|fault| fault.at);
+        this.plan.faults.order_by_key(|planned| planned.at);
+        this.extra.order_by_key(|fault| fault.at);
         this
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::Rng;
+use quorate_core::parts::SharedSort;
 
 use super::traps::{clear, put};
 use super::{ExtendedPlan, ExtraFault, ExtraFaultKind, Fault};
@@ -41,5 +42,5 @@ pub(super) fn draw(rng: &mut Rng, extended: &mut ExtendedPlan) {
         Duration::ZERO,
         kind,
     ));
-    plan.faults.sort_by_key(|planned| planned.at);
+    plan.faults.order_by_key(|planned| planned.at);
 }

@@ -56,7 +56,7 @@ impl Protocol for SwitchableProtocol {
     }
 
     fn remembered(&self, record: &SwitchableRecord) -> Vec<Remembered> {
-        match &record.value {
+        match &*record.value {
             OfProtocol::Raft(record) => RaftProtocol.remembered(record),
             OfProtocol::Paxos(record) => PaxosProtocol.remembered(record),
             OfProtocol::PrimaryBackup(record) => PRIMARY_BACKUP.remembered(record),
@@ -64,7 +64,7 @@ impl Protocol for SwitchableProtocol {
     }
 
     fn claims(&self, from: NodeId, to: NodeId, message: &SwitchableMessage) -> Vec<Claim> {
-        match &message.value {
+        match &*message.value {
             OfProtocol::Raft(frame) => RAFT_LINKED.claims(from, to, frame),
             OfProtocol::Paxos(frame) => PAXOS_LINKED.claims(from, to, frame),
             OfProtocol::PrimaryBackup(frame) => PRIMARY_BACKUP_LINKED.claims(from, to, frame),
@@ -72,7 +72,7 @@ impl Protocol for SwitchableProtocol {
     }
 
     fn describe(&self, message: &SwitchableMessage) -> String {
-        let text = match &message.value {
+        let text = match &*message.value {
             OfProtocol::Raft(frame) => RAFT_LINKED.describe(frame),
             OfProtocol::Paxos(frame) => PAXOS_LINKED.describe(frame),
             OfProtocol::PrimaryBackup(frame) => PRIMARY_BACKUP_LINKED.describe(frame),

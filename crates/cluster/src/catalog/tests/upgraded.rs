@@ -284,7 +284,7 @@ fn policies_and_read_copies_have_these_bytes() {
     let end =
         b"\x01\x01\x23raft/push/quorum/linearizable/fsync\x01\x01\x02\0\x01\x01z\x01\x04\0\0\0";
     assert!(bytes.ends_with(end), "{bytes:?}");
-    assert_eq!(decode_command(&bytes), Some(catalog));
+    assert_eq!(postcard::take_from_bytes(&bytes), Ok((catalog, &[][..])));
 }
 
 #[test]
@@ -380,7 +380,7 @@ fn seals_and_generations_have_these_bytes() {
         bytes.ends_with(&[wanted, generation, changes].concat()),
         "{bytes:?}"
     );
-    assert_eq!(decode_command(&bytes), Some(catalog));
+    assert_eq!(postcard::take_from_bytes(&bytes), Ok((catalog, &[][..])));
 }
 
 #[test]

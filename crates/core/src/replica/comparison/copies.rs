@@ -4,8 +4,7 @@
 //! a copy is no second opinion until a majority has agreed on that state. Snapshots name their
 //! author, so that a copy is still known as one after a restart.
 
-use alloc::collections::BTreeMap;
-
+use crate::parts::MemberMap;
 use crate::replica::Replica;
 use crate::{NodeId, Position, ReplicatedLog, SnapshotMeta, StateMachine};
 
@@ -15,7 +14,7 @@ pub(in crate::replica) struct Copies {
     /// Last log index at which the state of this member was that of a majority.
     pub(super) confirmed: Option<Position>,
     /// The same, as other members tell it.
-    pub(super) others: BTreeMap<NodeId, Position>,
+    pub(super) others: MemberMap<Position>,
     /// Last snapshot that was fetched, and the member that has offered it.
     pub(in crate::replica) fetched: Option<(SnapshotMeta, NodeId)>,
 }

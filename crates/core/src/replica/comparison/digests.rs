@@ -1,7 +1,8 @@
 //! Digests of the members' states at the same log indexes.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 
+use crate::parts::MemberMap;
 use crate::{Epoch, Member, NodeId, Position, Quorum};
 
 /// Number of digests that are kept for each member. One that is further behind is compared once it has caught up.
@@ -48,9 +49,9 @@ pub(super) struct Digests {
     /// Digests of a majority.
     agreed: Latest,
     /// Digests of the other members if this one leads, and else of the leader.
-    others: BTreeMap<NodeId, Latest>,
+    others: MemberMap<Latest>,
     /// Those among them whose states are no copies.
-    witnessed: BTreeMap<NodeId, Latest>,
+    witnessed: MemberMap<Latest>,
     /// Members whose state a majority has overruled.
     overruled: BTreeSet<NodeId>,
 }
@@ -63,8 +64,8 @@ impl Digests {
 
     /// Adds a digest of another member. Returns `false` if it is known.
     pub(super) fn report(&mut self, from: NodeId, digest: StateDigest, is_copy: bool) -> bool {
-        let counts = !is_copy && add(self.witnessed.entry(from).or_default(), digest);
-        add(self.others.entry(from).or_default(), digest) || counts
+        let counts = !is_copy && add(self.witnessed.get_or_default(from), digest);
+        add(self.others.get_or_default(from), digest) || counts
     }
 
     /// Records if a majority has overruled the state of a member.
@@ -98,7 +99,7 @@ impl Digests {
             .map_or(Position::ZERO, |agreed| agreed.at);
         let all = self.others.values().flatten().chain(&self.own);
         let is_agreed = |digest: &StateDigest| {
-            let has = |id, others: &BTreeMap<NodeId, Latest>| {
+            let has = |id, others: &MemberMap<Latest>| {
                 let latest = if id == own {
                     Some(&self.own)
                 } else {
@@ -195,7 +196,8 @@ impl Digests {
 }
 
 fn add(latest: &mut Latest, digest: StateDigest) -> bool {
-    if latest.contains(&digest) {
+    // Most messages repeat the newest.
+    if latest.back() == Some(&digest) || latest.contains(&digest) {
         return false;
     }
     if latest.len() == KEPT {

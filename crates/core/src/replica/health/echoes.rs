@@ -3,10 +3,9 @@
 //! Each control message contains the sender's clock, and an echo: the clock value of the last message in the other direction
 //! plus the time since its arrival. So a follower knows the round trip to its leader, although it only answers heartbeats.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use crate::parts::RoundTrips;
+use crate::parts::{MemberMap, RoundTrips};
 use crate::{Instant, NodeId, SenderInfo};
 
 /// Latest message of each member, and the measured round trips.
@@ -14,7 +13,7 @@ use crate::{Instant, NodeId, SenderInfo};
 pub(crate) struct Echoes {
     /// Arrival of the first message. Echoes of earlier clock values may belong to the clock before a restart.
     began: Option<Instant>,
-    last: BTreeMap<NodeId, Last>,
+    last: MemberMap<Last>,
     trips: RoundTrips,
 }
 

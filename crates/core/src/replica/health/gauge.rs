@@ -1,10 +1,10 @@
 //! Measurements of disk latency and of the round trip to a quorum.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use crate::parts::MemberMap;
 use crate::{Instant, Life, Mark, NodeId, Serial};
 
 /// Median of the latest samples. It ignores single outliers but follows a change of more than half of the samples.
@@ -12,8 +12,7 @@ use crate::{Instant, Life, Mark, NodeId, Serial};
 pub(super) struct Gauge {
     samples: [Duration; Self::SAMPLES],
     taken: usize,
-    /// Median of the samples. Every status needs it.
-    median: Option<Duration>,
+
     /// Time of the last sample.
     at: Instant,
 }
@@ -26,10 +25,13 @@ impl Gauge {
         self.at = now;
         self.samples[self.taken % Self::SAMPLES] = sample;
         self.taken += 1;
+    }
+
+    fn median(&self) -> Option<Duration> {
         let mut sorted = self.samples;
         let sorted = &mut sorted[..self.taken.min(Self::SAMPLES)];
         sorted.sort_unstable();
-        self.median = Some(sorted[sorted.len() / 2]);
+        sorted.get(sorted.len() / 2).copied()
     }
 
     /// Returns the measured value, or the age of an operation in progress since `open` if that is longer.
@@ -38,7 +40,7 @@ impl Gauge {
     fn value(&self, now: Instant, open: Option<Instant>, patience: Duration) -> Option<Duration> {
         let hanging = open.map(|since| now.since(since));
         let fresh = hanging.is_some() || now.since(self.at) <= patience;
-        let median = self.median.filter(|_| fresh)?;
+        let median = self.median().filter(|_| fresh)?;
         Some(hanging.map_or(median, |hanging| hanging.max(median)))
     }
 }
@@ -75,7 +77,7 @@ impl DiskGauge {
 /// Round trips to the other voters.
 #[derive(Clone, Debug)]
 pub(super) struct LinkGauge {
-    ways: BTreeMap<NodeId, Way>,
+    ways: MemberMap<Way>,
     /// Number of the last question.
     round: Serial,
 }
@@ -90,7 +92,7 @@ struct Way {
 impl LinkGauge {
     pub(super) const fn new(life: Life) -> Self {
         Self {
-            ways: BTreeMap::new(),
+            ways: MemberMap::new(),
             round: Serial::new(life),
         }
     }
@@ -99,7 +101,7 @@ impl LinkGauge {
     /// than `patience`.
     pub(super) fn ask(&mut self, now: Instant, peer: NodeId, patience: Duration) -> Serial {
         let round = self.round.advance();
-        let way = self.ways.entry(peer).or_default();
+        let way = self.ways.get_or_default(peer);
         if way.asked.is_none_or(|(_, at)| now.since(at) >= patience) {
             way.asked = Some((round, now));
         }

@@ -11,7 +11,6 @@ pub(crate) mod echoes;
 mod gauge;
 mod tend;
 
-use alloc::collections::BTreeMap;
 use core::fmt;
 use core::time::Duration;
 
@@ -21,6 +20,7 @@ use self::cooldown::Cooldown;
 pub use self::cooldown::TransferCooldown;
 use self::echoes::Echoes;
 use self::gauge::{DiskGauge, LinkGauge};
+use crate::parts::MemberMap;
 use crate::{Configuration, Epoch, Instant, Life, Mark, NodeId, Position, Rejection, Ticket};
 
 /// Thresholds for automatic leadership transfer.
@@ -114,7 +114,7 @@ pub(crate) struct Healths {
     /// Time of the next exchange. `None` if there is nothing new.
     next: Option<Instant>,
     /// Latest measurements of the other members, with the time of their arrival.
-    told: BTreeMap<NodeId, (Health, Instant)>,
+    told: MemberMap<(Health, Instant)>,
     cooldown: Cooldown,
     watch: Watch,
     /// Commit index that this member had yet to apply at an earlier exchange, and the time of that.
@@ -140,7 +140,7 @@ impl Healths {
             links: LinkGauge::new(life),
             echoes: Echoes::default(),
             next: None,
-            told: BTreeMap::new(),
+            told: MemberMap::new(),
             cooldown: Cooldown::default(),
             watch: Watch::default(),
             unapplied: None,

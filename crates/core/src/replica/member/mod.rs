@@ -140,7 +140,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         order: MemberOrder,
         out: &mut Effects<L, S>,
     ) {
-        let newest = self.leading.orders.taken.entry(from).or_default();
+        let newest = self.leading.orders.taken.get_or_default(from);
         if epoch <= self.leading.former || number <= *newest {
             return;
         }

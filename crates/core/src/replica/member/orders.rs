@@ -1,10 +1,10 @@
 //! Pending orders of operators.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::parts::list_limit;
+use crate::parts::{MemberMap, list_limit};
 use crate::{Change, Epoch, Instant, Life, NodeId, Position, Rejection, Report, Serial, Ticket};
 
 /// Order that a follower forwards to the leader.
@@ -61,7 +61,7 @@ pub(crate) struct Orders {
     /// Number of the last forwarded order.
     pub(super) number: Serial,
     /// Number of the latest order from each other member.
-    pub(super) taken: BTreeMap<NodeId, Serial>,
+    pub(super) taken: MemberMap<Serial>,
 }
 
 /// Kind of an order.
@@ -109,7 +109,7 @@ impl Orders {
             open: VecDeque::new(),
             sent: VecDeque::new(),
             number: Serial::new(life),
-            taken: BTreeMap::new(),
+            taken: MemberMap::new(),
         }
     }
 

@@ -1,10 +1,11 @@
 //! Members that return without some of the data that they had confirmed.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::lost_entries::TakingBack;
 use super::salvage::Salvage;
+use crate::parts::MemberMap;
 use crate::time::earlier;
 use crate::{Instant, Life, Mark, NodeId, Participation, Position, Retention, SenderInfo};
 
@@ -16,7 +17,7 @@ pub(crate) struct Returning {
     /// Members that report a return.
     pub(super) others: BTreeSet<NodeId>,
     /// Start number with which each member last returned. Messages of earlier processes are ignored.
-    pub(super) since: BTreeMap<NodeId, Life>,
+    pub(super) since: MemberMap<Life>,
     /// Log index of the proof, and the last record that was written when it was committed.
     pub(super) proof: Option<(Position, Mark)>,
     /// Number of the first no-op that can be the proof.
@@ -46,7 +47,7 @@ impl Returning {
             retention: Retention::Complete,
             participation: Participation::Full,
             others: BTreeSet::new(),
-            since: BTreeMap::new(),
+            since: MemberMap::new(),
             proof: None,
             first: 0,
             again: None,

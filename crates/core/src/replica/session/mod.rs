@@ -4,6 +4,7 @@
 //! 2. If not, the command takes the path of a [write](super::write), behind a header that names the session.
 //! 3. When it is applied, `table` tells whether it is new. The reply is stored there, so that a retry gets the same one.
 
+mod reply;
 pub(crate) mod table;
 
 use bytes::Bytes;

@@ -1,12 +1,15 @@
 //! Table of client sessions with the replies to their commands, so that a repeated command is applied once.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use alloc::sync::Arc;
-use core::mem;
+use core::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
+use super::reply::StoredReply;
 use crate::replica::digest::mix;
+use crate::search::partition_from_end;
+use crate::time::pop_due;
 use crate::{Position, SessionCall, SessionError, SessionId, Timestamp};
 
 /// All open sessions. The table is part of the replicated state and equal on all members at the same log index.
@@ -19,8 +22,11 @@ pub(crate) struct Sessions {
     open: BTreeMap<SessionId, Arc<Session>>,
     /// Sessions by expiry.
     ends: BTreeSet<(Timestamp, SessionId)>,
-    /// Session and number of each stored reply, by log index.
-    ages: BTreeMap<Position, (SessionId, u64)>,
+    /// Log index, session and number of the oldest replies, some of which may be deleted already. It
+    /// is only filled when the limit on the weight needs it.
+    oldest: BinaryHeap<Reverse<(Position, SessionId, u64)>>,
+    /// Number of all replies.
+    count: usize,
     /// Total weight of all replies.
     weight: u64,
     /// Exclusive or of the hashes of all sessions and replies.
@@ -60,7 +66,8 @@ pub(crate) struct Session {
     ends: Timestamp,
     /// Commands up to this number have no stored reply and are never applied again.
     floor: u64,
-    replies: BTreeMap<u64, Kept>,
+    /// Sorted by their numbers. Most arrive in that order.
+    replies: VecDeque<(u64, Kept)>,
 }
 
 /// A stored reply.
@@ -68,7 +75,7 @@ pub(crate) struct Session {
 pub(crate) struct Kept {
     /// Log index of the command.
     at: Position,
-    reply: Arc<[u8]>,
+    reply: StoredReply,
 }
 
 /// Decision about a command.
@@ -77,7 +84,7 @@ pub(crate) enum Admission {
     /// Apply it, then [`keep`](Sessions::keep) the reply.
     Fresh,
     /// It was applied before, at this log index and with this reply.
-    Seen(Position, Arc<[u8]>),
+    Seen(Position, StoredReply),
     /// Reject it.
     Refused(SessionError),
 }
@@ -102,7 +109,7 @@ impl Sessions {
             ttl_millis,
             ends: time.plus_millis(ttl_millis),
             floor: 0,
-            replies: BTreeMap::new(),
+            replies: VecDeque::new(),
         };
         self.add(session);
         Ok(id)
@@ -116,7 +123,7 @@ impl Sessions {
         for (sequence, kept) in &session.replies {
             self.digest ^= kept.fingerprint(id, *sequence);
             self.weight -= kept.weight();
-            self.ages.remove(&kept.at);
+            self.count -= 1;
         }
         Ok(())
     }
@@ -165,28 +172,50 @@ impl Sessions {
         if sequence <= session.floor {
             return Some(Admission::Refused(SessionError::Forgotten));
         }
-        let kept = session.replies.get(&sequence)?;
+        let kept = session.reply(sequence)?;
         Some(Admission::Seen(kept.at, kept.reply.clone()))
     }
 
     /// Stores the reply to a new command. Older replies are deleted if a limit is reached.
-    pub(crate) fn keep(&mut self, id: SessionId, sequence: u64, at: Position, reply: Arc<[u8]>) {
+    pub(crate) fn keep(&mut self, id: SessionId, sequence: u64, at: Position, reply: StoredReply) {
         let session = self.open.get_mut(&id).expect("it was admitted");
         let kept = Kept { at, reply };
         self.digest ^= kept.fingerprint(id, sequence);
         self.weight += kept.weight();
-        self.ages.insert(at, (id, sequence));
+        self.count += 1;
         let session = Arc::make_mut(session);
-        session.replies.insert(sequence, kept);
-        if session.replies.len() > self.limits.replies
-            && let Some((lowest, _)) = session.replies.first_key_value()
-        {
-            let lowest = *lowest;
+        session
+            .replies
+            .insert(session.index_for(sequence), (sequence, kept));
+        if session.replies.len() > self.limits.replies {
+            let (lowest, _) = session.replies[0];
             self.forget_upto(id, lowest);
         }
-        while self.weight > self.limits.weight && self.ages.len() > 1 {
-            let (id, sequence) = *self.ages.first_entry().expect("several").get();
+        while self.weight > self.limits.weight && self.count > 1 {
+            let (id, sequence) = self.take_oldest();
             self.forget_upto(id, sequence);
+        }
+    }
+
+    /// Returns the session and the number of the reply with the lowest log index. There must be one.
+    fn take_oldest(&mut self) -> (SessionId, u64) {
+        loop {
+            // Replies that are stored later are younger than all in the heap.
+            if self.oldest.is_empty() {
+                for (id, session) in &self.open {
+                    for (sequence, kept) in &session.replies {
+                        self.oldest.push(Reverse((kept.at, *id, *sequence)));
+                    }
+                }
+            }
+            let Reverse((at, id, sequence)) = self.oldest.pop().expect("there is a reply");
+            let kept = self
+                .open
+                .get(&id)
+                .and_then(|session| session.reply(sequence));
+            if kept.is_some_and(|kept| kept.at == at) {
+                return (id, sequence);
+            }
         }
     }
 
@@ -199,14 +228,14 @@ impl Sessions {
         self.digest ^= session.fingerprint();
         let session = Arc::make_mut(session);
         session.floor = floor;
-        let above = floor
-            .checked_add(1)
-            .map(|next| session.replies.split_off(&next));
-        let above = above.unwrap_or_default();
-        for (sequence, kept) in mem::replace(&mut session.replies, above) {
+        while let Some((sequence, kept)) = pop_due(&mut session.replies, |first| first.0 <= floor) {
             self.digest ^= kept.fingerprint(id, sequence);
             self.weight -= kept.weight();
-            self.ages.remove(&kept.at);
+            self.count -= 1;
+        }
+        // The limit on the weight does not count unused capacity.
+        if session.replies.capacity() > 4 * session.replies.len() + 16 {
+            session.replies.shrink_to(2 * session.replies.len() + 4);
         }
         self.digest ^= session.fingerprint();
     }
@@ -223,22 +252,21 @@ impl Sessions {
 
     /// Adds a session from a snapshot. Returns `false` if it is invalid or out of order.
     pub(crate) fn restore(&mut self, session: Session) -> bool {
+        let numbers = session.replies.iter().map(|(sequence, _)| *sequence);
+        let numbers = core::iter::once(session.floor).chain(numbers);
         let sound = self.open.len() < self.limits.sessions
             && self
                 .open
                 .last_key_value()
                 .is_none_or(|(last, _)| *last < session.id)
-            && session
-                .replies
-                .keys()
-                .all(|sequence| *sequence > session.floor);
+            && numbers.is_sorted_by(|one, next| one < next);
         if !sound {
             return false;
         }
         for (sequence, kept) in &session.replies {
             self.digest ^= kept.fingerprint(session.id, *sequence);
             self.weight += kept.weight();
-            self.ages.insert(kept.at, (session.id, *sequence));
+            self.count += 1;
         }
         self.add(session);
         true
@@ -252,6 +280,16 @@ impl Sessions {
 }
 
 impl Session {
+    /// Returns the index that the reply with this number has, or would get.
+    fn index_for(&self, sequence: u64) -> usize {
+        partition_from_end(self.replies.len(), |at| self.replies[at].0 < sequence)
+    }
+
+    fn reply(&self, sequence: u64) -> Option<&Kept> {
+        let (found, kept) = self.replies.get(self.index_for(sequence))?;
+        (*found == sequence).then_some(kept)
+    }
+
     /// Returns a hash of the session without its replies.
     fn fingerprint(&self) -> u64 {
         let Self {
@@ -270,12 +308,12 @@ impl Kept {
         let (words, rest) = self.reply.as_chunks::<8>();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
-        let words = words
-            .iter()
-            .chain([&last])
-            .map(|word| u64::from_le_bytes(*word));
         let head = [sequence, self.at.0, self.reply.len() as u64];
-        head.into_iter().chain(words).fold(!id.0, mix)
+        let mut hash = head.into_iter().fold(!id.0, mix);
+        for word in words {
+            hash = mix(hash, u64::from_le_bytes(*word));
+        }
+        mix(hash, u64::from_le_bytes(last))
     }
 
     fn weight(&self) -> u64 {

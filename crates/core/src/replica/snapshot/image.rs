@@ -12,6 +12,7 @@
 //! A stream that begins with two empty frames holds only [entries](super::entries) behind another snapshot, and one with three
 //! [several snapshots](super::joined).
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::{self, Vec};
 use core::fmt::{self, Debug};
@@ -31,16 +32,17 @@ use crate::{
 };
 
 /// Content of a snapshot being taken.
+// Its parts are boxed, because every effect would be as large as they are.
 pub struct SnapshotStream<P> {
     head: Option<Bytes>,
     /// Remaining sessions. `None` after the empty frame.
-    sessions: Option<vec::IntoIter<Arc<Session>>>,
+    sessions: Option<Box<vec::IntoIter<Arc<Session>>>>,
     /// `None` if the state stays where the machine keeps it.
-    machine: Option<P>,
+    machine: Option<Box<P>>,
     /// Entries behind another snapshot, which are the only content.
-    entries: Option<EntryStream>,
+    entries: Option<Box<EntryStream>>,
     /// Entries since the last snapshot, which a complete one replaces.
-    replaced: Option<EntryStream>,
+    replaced: Option<Box<EntryStream>>,
 }
 
 /// First frame of a snapshot without the state.
@@ -56,26 +58,29 @@ impl<P: SnapshotSource> SnapshotStream<P> {
     pub(crate) fn new(bookkeeping: &Bookkeeping, machine: Option<P>) -> Self {
         Self {
             head: Some(bookkeeping.encode()),
-            sessions: Some(bookkeeping.sessions.all().collect::<Vec<_>>().into_iter()),
-            machine,
+            sessions: Some(Box::new(
+                bookkeeping.sessions.all().collect::<Vec<_>>().into_iter(),
+            )),
+            machine: machine.map(Box::new),
             entries: None,
             replaced: None,
         }
     }
 
     /// Creates the stream of a snapshot that holds only entries.
-    pub(super) const fn of_entries(entries: EntryStream) -> Self {
+    pub(super) fn of_entries(entries: EntryStream) -> Self {
         Self {
             head: None,
             sessions: None,
             machine: None,
-            entries: Some(entries),
+            entries: Some(Box::new(entries)),
             replaced: None,
         }
     }
 
     /// Adds the entries since the last snapshot to a complete one.
     pub(super) fn replacing(self, replaced: Option<EntryStream>) -> Self {
+        let replaced = replaced.map(Box::new);
         Self { replaced, ..self }
     }
 
@@ -83,14 +88,16 @@ impl<P: SnapshotSource> SnapshotStream<P> {
     /// entry. A driver stores that one first, so that the entries on disk have no gap.
     #[doc(hidden)]
     pub fn take_replaced(&mut self) -> Option<Self> {
-        self.replaced.take().map(Self::of_entries)
+        self.replaced
+            .take()
+            .map(|entries| Self::of_entries(*entries))
     }
 
     /// Returns the snapshot that this one continues, because it holds only entries. `None` if it is complete.
     ///
     /// That snapshot has to be kept as long as this one.
     pub fn follows(&self) -> Option<SnapshotMeta> {
-        self.entries.as_ref().map(EntryStream::after)
+        self.entries.as_deref().map(EntryStream::after)
     }
 
     /// Returns the next sessions, about `bytes_max` bytes, and an empty frame after the last.
@@ -111,7 +118,7 @@ impl<P: SnapshotSource> SnapshotStream<P> {
 
 impl<P: SnapshotSource> SnapshotSource for SnapshotStream<P> {
     fn prepare(&mut self) -> Result<(), EncodingError> {
-        self.machine.as_mut().map_or(Ok(()), P::prepare)
+        self.machine.as_deref_mut().map_or(Ok(()), P::prepare)
     }
 
     fn next_chunk(&mut self, bytes_max: usize) -> Option<Bytes> {

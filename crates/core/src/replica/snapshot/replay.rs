@@ -63,7 +63,15 @@ impl<S: StateMachine> Restored<S> {
     /// [`Halted`] if the machine cannot apply an entry, or one is missing.
     pub fn replay(
         self,
-        entries: impl Iterator<Item = Committed>,
+        mut entries: impl Iterator<Item = Committed>,
+    ) -> Result<((Position, Epoch), Self), Halted> {
+        self.replay_any(&mut entries)
+    }
+
+    #[inline(never)] // So a later crate uses the instance of an earlier one.
+    fn replay_any(
+        self,
+        entries: &mut dyn Iterator<Item = Committed>,
     ) -> Result<((Position, Epoch), Self), Halted> {
         let config = ReplicaConfig {
             snapshot_every_bytes: u64::MAX,

@@ -1,10 +1,10 @@
 //! Queue of snapshot chunks for other members, with limits for receivers and bandwidth.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::parts::list_limit;
+use crate::parts::{MemberMap, list_limit};
 use crate::replica::ReplicaConfig;
 use crate::{Instant, NodeId, Position, SnapshotMeta};
 
@@ -30,7 +30,7 @@ pub(crate) struct Serving {
     /// Time of the last refill.
     filled: Instant,
     /// Current and recent receivers.
-    receivers: BTreeMap<NodeId, Receiver>,
+    receivers: MemberMap<Receiver>,
     waiting: VecDeque<Asked>,
 }
 
@@ -63,7 +63,7 @@ impl Serving {
             rate: config.snapshot_bytes_per_second,
             purse: 0,
             filled: Instant::ZERO,
-            receivers: BTreeMap::new(),
+            receivers: MemberMap::new(),
             waiting: VecDeque::new(),
         }
     }

@@ -9,8 +9,9 @@
 //! A follower may then reply to a client while the leader's commit index is still lower. So every
 //! read index, also that of a lease, includes all that the leader has announced in this way.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
+use crate::parts::MemberMap;
 use crate::replica::event::{Effect, Effects};
 use crate::replica::{Replica, ReplicaMessage};
 use crate::{NodeId, Position, ReplicatedLog, SenderInfo, Serial, StateMachine};
@@ -20,7 +21,7 @@ use crate::{NodeId, Position, ReplicatedLog, SenderInfo, Serial, StateMachine};
 pub(crate) struct EarlyCommits {
     /// Members whose last heartbeat said that they can.
     able: BTreeSet<NodeId>,
-    followers: BTreeMap<NodeId, Follower>,
+    followers: MemberMap<Follower>,
 }
 
 #[derive(Debug, Default)]
@@ -49,7 +50,7 @@ impl EarlyCommits {
     }
 
     pub(super) fn on_forward(&mut self, from: NodeId) {
-        self.followers.entry(from).or_default().has_forwarded = true;
+        self.followers.get_or_default(from).has_forwarded = true;
     }
 
     /// Returns the log index that `follower` may commit on its own.
@@ -70,7 +71,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn announce_stored(&mut self, out: &mut Effects<L, S>) {
         let EarlyCommits { able, followers } = &mut self.early_commits;
         let status = &self.leading.status;
-        for (&to, follower) in followers {
+        for (&to, follower) in followers.iter_mut() {
             if core::mem::take(&mut follower.has_forwarded) {
                 follower.awaited = status.last;
             }
@@ -100,7 +101,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     pub(crate) fn share_stored(&mut self, follower: NodeId) {
         let highest = self.early_commits.highest();
         if highest > self.leading.status.committed && self.log.stored_with(follower).is_some() {
-            let follower = self.early_commits.followers.entry(follower).or_default();
+            let follower = self.early_commits.followers.get_or_default(follower);
             follower.told = highest;
         }
     }

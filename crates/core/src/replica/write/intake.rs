@@ -28,6 +28,8 @@ pub(crate) struct Intake {
     /// Rates of past periods in bytes per second. Zero if not measured.
     rates: [u64; Self::PERIODS],
     next: usize,
+    /// The highest of them.
+    rate: u64,
     /// Time of the last standing queue.
     stood: Option<Instant>,
     /// Latency of a command that waits for no other.
@@ -167,6 +169,7 @@ impl Intake {
             ),
             rates: [0; Self::PERIODS],
             next: 0,
+            rate: 0,
             stood: None,
             base: Duration::ZERO,
             period: Period::default(),
@@ -178,7 +181,7 @@ impl Intake {
 
     /// Returns the largest weight that may be in flight.
     pub(crate) fn limit(&self) -> u64 {
-        let rate = self.rate();
+        let rate = self.rate;
         if rate == 0 || self.stood.is_none() {
             return self.most;
         }
@@ -197,7 +200,7 @@ impl Intake {
         let few = Self::FEW_WEIGHT.0;
         let accepted = self.limit().max(few).min(self.most);
         // The other half is for other members, and for clients that wait for each reply.
-        in_time(self.rate(), time).max(few).min(accepted / 2)
+        in_time(self.rate, time).max(few).min(accepted / 2)
     }
 
     /// Returns the latency of a command of the leader that waits for no other.
@@ -220,11 +223,6 @@ impl Intake {
     pub(crate) const fn queued(latency: Duration, base: Duration) -> Duration {
         // Without any queue, a command of a follower takes twice as long as one of the leader.
         latency.saturating_sub(base.saturating_mul(2))
-    }
-
-    /// Returns the highest recent rate in bytes per second, or zero if none was measured.
-    fn rate(&self) -> u64 {
-        self.rates.iter().copied().max().unwrap_or_default()
     }
 
     /// Returns the weight of a number of commands with a total of `bytes` bytes.
@@ -280,6 +278,9 @@ impl Intake {
     pub(crate) fn on_applied(&mut self, batch: &Batch, mut completed: impl FnMut(Proposed)) {
         let weight = Self::weight_of(batch);
         self.period.completed = self.period.completed.saturating_add(weight);
+        if self.forwarded.batches.is_empty() {
+            return;
+        }
         // The log may have split forwarded batches, or merged several.
         let (origin, life, first) = key(batch);
         let (batches, end) = (&mut self.forwarded.batches, first + batch.len());
@@ -329,8 +330,7 @@ impl Intake {
         let above = used
             .saturating_add(self.refused)
             .saturating_sub(self.limit());
-        let Some(nanos) = (u128::from(above) * 1_000_000_000).checked_div(self.rate().into())
-        else {
+        let Some(nanos) = (u128::from(above) * 1_000_000_000).checked_div(self.rate.into()) else {
             return least;
         };
         let nanos = u64::try_from(nanos).unwrap_or(u64::MAX);
@@ -374,16 +374,17 @@ impl Intake {
         for proposed in batches.values() {
             *weight.of(proposed.size) += proposed.open;
         }
-        self.refused = self.refused.saturating_sub(in_time(self.rate(), elapsed));
+        self.refused = self.refused.saturating_sub(in_time(self.rate, elapsed));
         let rate = u128::from(completed) * 1_000_000_000 / elapsed.as_nanos().max(1);
         let rate = u64::try_from(rate).unwrap_or(u64::MAX);
         let stands = led && rate > 0 && standing >= in_time(rate, elapsed + self.base);
         if self.stood.is_some_and(|at| now.since(at) > Self::MEMORY) {
             self.stood = None;
         }
-        if stands || rate > self.rate() {
+        if stands || rate > self.rate {
             self.rates[self.next % Self::PERIODS] = rate;
             self.next += 1;
+            self.rate = self.rates.into_iter().max().unwrap_or_default();
         }
         if stands {
             self.stood = Some(now);

@@ -181,7 +181,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         batch: Batch,
         out: &mut Effects<L, S>,
     ) {
-        let newest = self.leading.attempts.entry(from).or_default();
+        let newest = self.leading.attempts.get_or_default(from);
         let known = epoch <= self.leading.former;
         if known || attempt <= *newest || batch.label().origin != from {
             return;

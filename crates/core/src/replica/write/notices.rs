@@ -39,11 +39,15 @@ impl<M: Message> Notices<M> {
     }
 
     /// Passes a message of the log to `leave` now, or delays it. The order of messages stays the same.
+    #[inline]
     pub(crate) fn pass(&mut self, now: Instant, to: NodeId, message: M, mut leave: impl FnMut(M)) {
         let news = message.news();
         // A newer notification includes the delayed one.
-        let before = self.take(to).filter(|_| news == CommitInfo::Nothing);
-        before.into_iter().for_each(&mut leave);
+        if let Some(before) = self.take(to)
+            && news == CommitInfo::Nothing
+        {
+            leave(before);
+        }
         let owed = news != CommitInfo::Nothing && self.settle(to);
         if news == CommitInfo::Only && !owed {
             self.due.get_or_insert(now + PATIENCE);

@@ -7,9 +7,9 @@
 //!
 //! So no write is slowed for a silent member, or for a new copy beside healthy voters.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use crate::parts::MemberMap;
 use crate::replica::Replica;
 use crate::{Instant, NodeId, PeerStatus, Position, ReplicatedLog, SenderInfo, StateMachine};
 
@@ -23,7 +23,7 @@ const BURST: Duration = Duration::from_millis(100);
 pub(crate) struct Throttle {
     /// Weight of all proposals of this leader.
     written: u64,
-    rounds: BTreeMap<NodeId, Round>,
+    rounds: MemberMap<Round>,
     limit: Option<Limit>,
 }
 
@@ -105,7 +105,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             received,
             expected_by: now + window,
         };
-        let round = self.throttle.rounds.entry(from).or_insert(new);
+        let round = self.throttle.rounds.get_or_insert_with(from, || new);
         // A pause of the member says nothing about the rate of its link.
         let resumes = received > round.received && now > round.expected_by;
         if received < round.received || resumes {

@@ -1,13 +1,12 @@
 //! Versions of the command format that the members know.
 
-use alloc::collections::BTreeMap;
-
+use crate::parts::MemberMap;
 use crate::{Instant, NodeId, SenderInfo};
 
 /// Versions that other members have reported since the start of this one.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    told: BTreeMap<NodeId, u16>,
+    told: MemberMap<u16>,
     /// Time from which a leader compares them with the recorded version again.
     pub(super) compare: Option<Instant>,
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Action, Catalog, CopyId, HostRecord, Keeper, Local, LogId, Order, Settings};
+use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Position, ReadLevel, RequestError, Ticket, encode_command};
 use quorate_host::engine::{Request, WriteKind};
 
@@ -80,7 +81,7 @@ impl World<'_> {
     pub(in crate::world) fn start_keeper(&mut self, host: usize) {
         let (member, cluster) = (self.hosts[host].member, self.cluster());
         let seed = |member| (id(member), format!("host-{}", id(member)));
-        let mut seeds: BTreeMap<_, _> = (0..cluster.seeds).map(seed).collect();
+        let mut seeds: BTreeMap<_, _> = (0..cluster.seeds).map(seed).collect_tree();
         if member >= cluster.seeds {
             // The first hosts may be gone, so the operator also names present ones.
             let present = cluster.truth.members().filter(|it| it.0 != id(member));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{Catalog, CopyId, Log, LogId, Order};
+use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Rng};
 
 use super::checks::ensure;
@@ -158,7 +159,7 @@ impl Restores {
         truth: &Catalog,
         was_live: impl Fn(NodeId, CopyId) -> bool,
     ) -> Result<Vec<&'static str>, Violation> {
-        let names: BTreeSet<_> = truth.all_logs().map(|(_, log)| &log.name).collect();
+        let names: BTreeSet<_> = truth.all_logs().map(|(_, log)| &log.name).collect_tree();
         let holds = names.len() == truth.logs.len();
         ensure(holds, "a name means one log (G13)", || {
             format!("{:?}", truth.logs)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::{ChangeState, CopyId, HostState, Log, LogId, Order};
+use quorate_core::parts::SharedSort;
 use quorate_core::{Epoch, NodeId, Rng};
 
 use super::driver::Awaited;
@@ -811,7 +812,7 @@ impl World<'_> {
             return Vec::new();
         };
         // The new hosts come first.
-        hosts.sort_by_key(|it| log.hosts.contains(it));
+        hosts.order_by_key(|it| log.hosts.contains(it));
         hosts.truncate(3);
         let order = Cue::Order(Order::Move(id, hosts.clone()));
         match scene {

@@ -29,7 +29,7 @@ fn assert_whole(sessions: &Sessions) {
     assert_eq!(sessions.digest, rebuilt.digest);
     assert_eq!(sessions.weight, rebuilt.weight);
     assert_eq!(sessions.ends, rebuilt.ends);
-    assert_eq!(sessions.ages, rebuilt.ages);
+    assert_eq!(sessions.count, rebuilt.count);
 }
 
 /// Applies `sequence` unless it was applied before. Returns `true` if it was applied now, and the reply, which is the log
@@ -43,7 +43,7 @@ fn apply(
     match sessions.admit(at.time, call) {
         Admission::Fresh => {
             let reply = at.position.0.to_le_bytes();
-            sessions.keep(call.0, call.1, at.position, Arc::from(reply));
+            sessions.keep(call.0, call.1, at.position, reply.to_vec().into());
             Ok((true, at.position.0))
         }
         Admission::Seen(first, reply) => {
@@ -128,7 +128,7 @@ fn what_was_received_or_is_too_much_is_forgotten_and_never_applied_again() {
         "numbers begin at 1"
     );
     assert_eq!(again(u64::MAX, u64::MAX), Err(SessionError::Forgotten));
-    assert!(sessions.ages.is_empty());
+    assert_eq!(sessions.count, 0);
     assert_whole(&sessions);
 }
 
@@ -136,13 +136,13 @@ fn what_was_received_or_is_too_much_is_forgotten_and_never_applied_again() {
 fn replies_are_bounded_over_all_sessions_and_the_oldest_go() {
     let mut sessions = Sessions::default();
     let ids = [1, 2].map(|position| open(&mut sessions, at(position, 0), 100).expect("few"));
-    let large: Arc<[u8]> = vec![7; 20 << 20].into();
+    let large: StoredReply = vec![7; 20 << 20].into();
     for (position, id) in (3..).zip(ids.into_iter().cycle()).take(4) {
         assert_eq!(
             sessions.admit(Timestamp(0), (id, position, 0)),
             Admission::Fresh
         );
-        sessions.keep(id, position, Position(position), Arc::clone(&large));
+        sessions.keep(id, position, Position(position), large.clone());
     }
     assert!(sessions.weight <= SessionLimits::default().weight);
     let forgotten = Some(Admission::Refused(SessionError::Forgotten));
@@ -174,4 +174,44 @@ fn a_snapshot_with_a_session_twice_is_refused() {
     open(&mut sessions, at(1, 0), 1_000).expect("there is room");
     let session = sessions.all().next().expect("it is open");
     assert!(!rebuilt(&sessions).restore(Session::clone(&session)));
+}
+
+/// Members of all versions have to delete the same replies, whenever they have restarted.
+#[test]
+fn the_reply_with_the_lowest_log_index_goes_first_with_all_lower_numbers_of_its_session() {
+    const KEPT: usize = 12;
+    let mut rng = Rng::new(5);
+    let mut sessions = Sessions::default();
+    let ids = [1, 2, 3].map(|position| open(&mut sessions, at(position, 0), 100).expect("few"));
+    // Session and number of each reply, oldest first.
+    let mut model = vec![];
+    for position in 20..3000 {
+        if rng.one_in(100) {
+            sessions = rebuilt(&sessions);
+        }
+        sessions.limits.weight = KEPT as u64 * (Sessions::OVERHEAD + 8);
+        let id = ids[rng.below(3) as usize];
+        if rng.one_in(30) {
+            sessions.close(id).expect("it is open");
+            sessions.open(id, Timestamp(0), 100).expect("it is closed");
+            model.retain(|(of, _)| *of != id);
+        }
+        let sequence = position - rng.below(10);
+        let received = if rng.one_in(8) { position - 10 } else { 0 };
+        model.retain(|(of, number)| *of != id || *number > received);
+        if let Ok((true, _)) = apply(&mut sessions, at(position, 0), (id, sequence, received)) {
+            model.push((id, sequence));
+        }
+        if model.len() > KEPT {
+            let (oldest, floor) = model[0];
+            model.retain(|(of, number)| *of != oldest || *number > floor);
+        }
+        assert_eq!(sessions.count, model.len());
+        for (id, number) in &model {
+            assert!(matches!(
+                sessions.known(*id, *number),
+                Some(Admission::Seen(..))
+            ));
+        }
+    }
 }
