@@ -7,6 +7,7 @@
 use std::io::{self, ErrorKind, IoSlice};
 
 use quorate_core::Mark;
+use quorate_core::parts::SharedSort;
 
 use crate::error::{At, is_exhausted};
 use crate::format::{
@@ -41,7 +42,7 @@ impl NeededRecords {
     /// Takes the sequence number and the payload bytes of each needed record up to `upto`, in any order. All later
     /// records are needed, too.
     pub fn new(mut records: Vec<(Mark, u64)>, upto: Mark) -> Self {
-        records.sort_unstable();
+        records.order();
         Self { records, upto }
     }
 

@@ -5,6 +5,8 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_core::parts::SharedSort;
+
 use crate::error::{At, JournalError};
 use crate::{Disk, DiskFile, system};
 
@@ -137,7 +139,7 @@ impl Disk for FileDisk {
                 names.push(name);
             }
         }
-        names.sort_unstable();
+        names.order();
         Ok(names)
     }
 

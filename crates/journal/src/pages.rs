@@ -4,6 +4,7 @@
 //! power leaves the same sectors as with the cache.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 
 use crate::DiskFile;
 use crate::batch::KEEP_MAX;
@@ -20,6 +21,8 @@ pub(crate) struct PageWriter {
     /// Bytes of the last page, up to the end of what was appended.
     last_page: Vec<u8>,
     buffer: Vec<u8>,
+    /// Part of the buffer that the last write has left filled with zeros.
+    zeros: Range<usize>,
 }
 
 impl PageWriter {
@@ -35,6 +38,7 @@ impl PageWriter {
         Ok(Some(Self {
             last_page: page.0[..used].to_vec(),
             buffer: Vec::new(),
+            zeros: 0..0,
         }))
     }
 
@@ -73,8 +77,8 @@ impl PageWriter {
         let before = offset as usize % PAGE;
         let padded = (before + length).next_multiple_of(PAGE);
         let start = align(&mut self.buffer, padded);
-        self.buffer.resize(start + padded, 0);
-        let pages = &mut self.buffer[start..];
+        self.zeros = 0..0;
+        let pages = &mut self.buffer[start..start + padded];
         let count = read_full(file, offset - before as u64, pages)?;
         Ok(&pages[before.min(count)..(before + length).min(count)])
     }
@@ -87,16 +91,26 @@ impl PageWriter {
         parts: &[IoSlice<'_>],
         written: fn(usize) -> usize,
     ) -> io::Result<()> {
-        let Self { last_page, buffer } = self;
+        let Self {
+            last_page,
+            buffer,
+            zeros,
+        } = self;
         debug_assert_eq!(last_page.len(), end as usize % PAGE);
         let used = last_page.len() + parts.iter().map(|part| part.len()).sum::<usize>();
         let padded = used.next_multiple_of(PAGE);
         let start = align(buffer, padded);
-        buffer.extend_from_slice(last_page);
-        for part in parts {
-            buffer.extend_from_slice(part);
+        let mut filled = start;
+        for part in [IoSlice::new(last_page)].iter().chain(parts) {
+            buffer[filled..filled + part.len()].copy_from_slice(part);
+            filled += part.len();
         }
-        buffer.resize(start + padded, 0);
+        // Small writes in a row end in the same page.
+        let padding = filled..start + padded;
+        if padding.start < zeros.start || padding.end > zeros.end {
+            buffer[padding.clone()].fill(0);
+        }
+        *zeros = padding;
         let pages = &buffer[start..];
         if written(used) > 0 {
             let part = IoSlice::new(&pages[..written(used)]);
@@ -104,17 +118,43 @@ impl PageWriter {
         }
         last_page.clear();
         last_page.extend_from_slice(&pages[used - used % PAGE..used]);
-        buffer.clear();
+        buffer.truncate(KEEP_MAX);
         buffer.shrink_to(KEEP_MAX);
         Ok(())
     }
 }
 
-/// Fills `buffer` up to an aligned address, behind which `bytes` fit without moving it. Returns its length.
+/// Returns an index of `buffer` with an aligned address, behind which it has `bytes` bytes.
 fn align(buffer: &mut Vec<u8>, bytes: usize) -> usize {
-    buffer.clear();
-    buffer.reserve(PAGE + bytes);
-    let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
-    buffer.resize(start, 0);
-    start
+    buffer.resize(buffer.len().max(PAGE + bytes), 0);
+    buffer.as_ptr().addr().wrapping_neg() % PAGE
+}
+
+#[test]
+fn nothing_of_an_earlier_write_or_read_follows_the_last_byte() {
+    use crate::{Disk, MemDisk};
+
+    let file = MemDisk::new().create("file", 0).expect("it has room");
+    let mut writer = PageWriter {
+        last_page: Vec::new(),
+        buffer: Vec::new(),
+        zeros: 0..0,
+    };
+    let mut rng = quorate_core::Rng::new(1);
+    let mut written = Vec::new();
+    for byte in 1..=u8::MAX {
+        let most = if rng.one_in(5) { 9000 } else { 600 };
+        let part = vec![byte; rng.below(most) as usize];
+        writer
+            .append(&file, written.len() as u64, &[IoSlice::new(&part)])
+            .expect("it has room");
+        written.extend(part);
+        let mut found = vec![1; written.len().next_multiple_of(PAGE)];
+        read_full(&file, 0, &mut found).expect("it exists");
+        let (data, padding) = found.split_at(written.len());
+        assert!(data == written && padding.iter().all(|byte| *byte == 0));
+        if rng.one_in(4) {
+            writer.read(&file, 0, PAGE).expect("it exists");
+        }
+    }
 }

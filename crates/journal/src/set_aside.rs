@@ -2,6 +2,8 @@
 
 use std::io;
 
+use quorate_core::parts::SharedSort;
+
 use crate::Disk;
 use crate::head::HEAD;
 use crate::history_file::HISTORY;
@@ -28,7 +30,7 @@ impl<D: Disk> SetAside<D> {
             Some((former.to_owned(), name.clone()))
         };
         let mut names: Vec<_> = all.iter().filter_map(former).collect();
-        names.sort();
+        names.order();
         let has_journal = names.iter().any(|(former, _)| former == HEAD);
         Ok(has_journal.then_some(Self { disk, names }))
     }

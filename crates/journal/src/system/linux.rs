@@ -7,6 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{Advice, FallocateFlags, IFlags, OFlags};
 use rustix::io::Errno;
+use smallvec::SmallVec;
 
 use super::removed_file::{free_slowly, hold};
 pub(crate) use super::unix::{create_dir, is_out_of_descriptors, lock, open_dir};
@@ -40,7 +41,7 @@ pub(crate) fn read_at(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result
 }
 
 pub(crate) fn write_at(file: &File, mut offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-    let mut parts = parts.to_vec();
+    let mut parts = SmallVec::<[_; 4]>::from_slice(parts);
     let mut rest = &mut parts[..];
     IoSlice::advance_slices(&mut rest, 0);
     while !rest.is_empty() {
