@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::io::join;
 
+use crate::BoxFuture;
 use crate::channel::{ChannelReader, ChannelWriter, channel};
 use crate::names::Resolver;
 use crate::network::Network;
@@ -45,35 +46,37 @@ impl ChannelDialler {
     ///
     /// # Errors
     /// If nobody answers. [`io::ErrorKind::InvalidData`] if a client and a server disagree on TLS.
-    pub async fn dial(
-        &mut self,
-        address: &str,
+    pub fn dial<'a>(
+        &'a mut self,
+        address: &'a str,
         limit: Duration,
         bytes_max: u32,
-    ) -> io::Result<(ChannelReader, ChannelWriter)> {
-        let network = if let Caller::Host(network) = &self.caller {
-            network
-        } else {
-            &Network::Sockets
-        };
-        self.dials += 1;
-        let mut wire = network
-            .dial(address, self.dials - 1, &mut self.resolver, limit)
-            .await?;
-        match &self.caller {
-            Caller::Client => {}
-            #[cfg(feature = "tls")]
-            Caller::TlsClient(tls) => {
-                let stream = tls.connect(address, join(wire.read, wire.write)).await?;
-                return Ok(channel(stream, bytes_max));
+    ) -> BoxFuture<'a, io::Result<(ChannelReader, ChannelWriter)>> {
+        Box::pin(async move {
+            let network = if let Caller::Host(network) = &self.caller {
+                network
+            } else {
+                &Network::Sockets
+            };
+            self.dials += 1;
+            let mut wire = network
+                .dial(address, self.dials - 1, &mut self.resolver, limit)
+                .await?;
+            match &self.caller {
+                Caller::Client => {}
+                #[cfg(feature = "tls")]
+                Caller::TlsClient(tls) => {
+                    let stream = tls.connect(address, join(wire.read, wire.write)).await?;
+                    return Ok(channel(stream, bytes_max));
+                }
+                Caller::Host(_) => send(&mut wire.write, &MARK_CALLS).await?,
             }
-            Caller::Host(_) => send(&mut wire.write, &MARK_CALLS).await?,
-        }
-        #[cfg(feature = "tls")]
-        if let Network::Tls(tls) = network {
-            tls.dial(&mut wire, address).await?;
-        }
-        Ok(channel(join(wire.read, wire.write), bytes_max))
+            #[cfg(feature = "tls")]
+            if let Network::Tls(tls) = network {
+                tls.dial(&mut wire, address).await?;
+            }
+            Ok(channel(join(wire.read, wire.write), bytes_max))
+        })
     }
 }
 

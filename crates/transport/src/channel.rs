@@ -7,8 +7,9 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::sync::mpsc;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::codec::Decoder;
 
@@ -33,7 +34,11 @@ pub struct ChannelReader {
 }
 
 /// Sending half of a [`channel`].
-pub struct ChannelWriter(BufWriter<WriteHalf>);
+pub struct ChannelWriter {
+    stream: WriteHalf,
+    /// Bytes for the next write, at most [`CHUNK_BYTES`].
+    buffer: Vec<u8>,
+}
 
 /// Frames `stream` in both directions. Payloads of more than `bytes_max` bytes are not received.
 ///
@@ -48,7 +53,11 @@ where
         decoder: FrameDecoder::new(VERSION, Lane::Bulk, bytes_max),
         buffer: BytesMut::new(),
     };
-    (reader, ChannelWriter(BufWriter::new(Box::new(write))))
+    let writer = ChannelWriter {
+        stream: Box::new(write),
+        buffer: Vec::new(),
+    };
+    (reader, writer)
 }
 
 impl ChannelReader {
@@ -95,13 +104,16 @@ impl ChannelWriter {
         // The first keepalive tells a side that expects TLS that there is none.
         self.write(&beat(VERSION, Lane::Bulk)).await?;
         loop {
-            if queue.is_empty() {
-                in_time(self.0.flush()).await?;
-            }
+            self.flush().await?;
             match timeout(BEAT_EVERY, queue.recv()).await {
                 Ok(Some(item)) => self.write_frame(item.as_ref().clone()).await?,
-                Ok(None) => return in_time(self.0.shutdown()).await,
+                Ok(None) => return in_time(self.stream.shutdown()).await,
                 Err(_) => self.write(&beat(VERSION, Lane::Bulk)).await?,
+            }
+            // Tokio runs a woken task next, so each frame would get a system call of its own.
+            yield_now().await;
+            while let Ok(item) = queue.try_recv() {
+                self.write_frame(item.as_ref().clone()).await?;
             }
         }
     }
@@ -118,9 +130,21 @@ impl ChannelWriter {
 
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.chunks(CHUNK_BYTES) {
-            in_time(self.0.write_all(chunk)).await?;
+            if self.buffer.len() + chunk.len() > CHUNK_BYTES {
+                self.flush().await?;
+            }
+            self.buffer.extend_from_slice(chunk);
         }
         Ok(())
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        in_time(async {
+            self.stream.write_all(&self.buffer).await?;
+            self.buffer.clear();
+            self.stream.flush().await
+        })
+        .await
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::BoxFuture;
 use crate::memory::MemoryNetwork;
 use crate::names::Resolver;
 use crate::wire::Wire;
@@ -27,18 +28,20 @@ pub enum Network {
 }
 
 impl Network {
-    pub(crate) async fn listen(&self, address: &str) -> io::Result<Listener> {
-        if let Self::Memory(network) = self {
-            let name = address.to_owned();
-            let calls = network.listen(address)?;
-            return Ok(Listener::Memory { calls, name });
-        }
-        #[cfg(feature = "turmoil")]
-        if turmoil::in_simulation() {
-            let listener = turmoil::net::TcpListener::bind(address).await?;
-            return Ok(Listener::Simulated(listener));
-        }
-        TcpListener::bind(address).await.map(Listener::Tcp)
+    pub(crate) fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Listener>> {
+        Box::pin(async move {
+            if let Self::Memory(network) = self {
+                let name = address.to_owned();
+                let calls = network.listen(address)?;
+                return Ok(Listener::Memory { calls, name });
+            }
+            #[cfg(feature = "turmoil")]
+            if turmoil::in_simulation() {
+                let listener = turmoil::net::TcpListener::bind(address).await?;
+                return Ok(Listener::Simulated(listener));
+            }
+            TcpListener::bind(address).await.map(Listener::Tcp)
+        })
     }
 
     /// Resolves `address` and connects to the first host that answers. The look-up does not count

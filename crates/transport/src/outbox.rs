@@ -302,10 +302,14 @@ impl Outbox {
                     return Poll::Ready(Ok(()));
                 }
             }
-            let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-            let count = pipe.batch.fill(&mut slices);
             let writer = Pin::new(&mut *writer);
-            let written = ready!(writer.poll_write_vectored(context, &slices[..count]))?;
+            let written = ready!(if let Some(slice) = pipe.batch.single() {
+                writer.poll_write(context, slice)
+            } else {
+                let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+                let count = pipe.batch.fill(&mut slices);
+                writer.poll_write_vectored(context, &slices[..count])
+            })?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }

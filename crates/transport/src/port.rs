@@ -6,7 +6,6 @@
 
 use std::fmt;
 use std::io::{self, Cursor};
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -29,7 +28,7 @@ const MARK_LOGS: [u8; 8] = *b"LOGS\0\0\0\x01";
 /// First bytes of a channel for calls.
 pub(crate) const MARK_CALLS: [u8; 8] = *b"LOGCALL\x01";
 
-type Dialling = Pin<Box<dyn Future<Output = io::Result<Wire>> + Send>>;
+type Dialling = crate::BoxFuture<'static, io::Result<Wire>>;
 
 /// Function of a program that connects to an address, in the place of TCP.
 #[derive(Clone)]

@@ -125,7 +125,7 @@ impl Reader {
                 }
                 _ = changes.changed(), if slow => {}
                 () = broken(self.direct_delivery.as_ref()) => return Err(LinkError::SinkClosed),
-                () = sleep_until(alarm.unwrap_or(self.heard)), if alarm.is_some() => {}
+                () = until(alarm) => {}
             }
         }
     }
@@ -288,6 +288,14 @@ fn poll_sink(
 async fn broken(direct_delivery: Option<&EnabledDelivery>) {
     match direct_delivery {
         Some(direct_delivery) => direct_delivery.broken().await,
+        None => pending().await,
+    }
+}
+
+/// Waits for an alarm. Without one, it makes no timer.
+async fn until(alarm: Option<Instant>) {
+    match alarm {
+        Some(alarm) => sleep_until(alarm).await,
         None => pending().await,
     }
 }

@@ -104,6 +104,11 @@ impl Batch {
         self.slices.is_empty()
     }
 
+    /// Returns its slice if it has only one. Small frames share theirs.
+    pub(crate) fn single(&self) -> Option<&Bytes> {
+        self.slices.front().filter(|_| self.slices.len() == 1)
+    }
+
     /// Fills `out` with the next slices and returns their number.
     pub(crate) fn fill<'a>(&'a self, out: &mut [IoSlice<'a>]) -> usize {
         let filled = out.iter_mut().zip(&self.slices);

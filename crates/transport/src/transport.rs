@@ -8,6 +8,7 @@ use quorate_core::NodeId;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
+use crate::BoxFuture;
 use crate::accept;
 use crate::config::TransportConfig;
 use crate::credentials;
@@ -86,45 +87,47 @@ impl Transport {
         Self::bind_with_verifier(config, sink, verifier).await
     }
 
-    pub(crate) async fn start(
+    pub(crate) fn start(
         mut config: TransportConfig,
         port: Option<(Port, PortUser)>,
         guarded: (Arc<dyn Sink>, Arc<dyn PeerVerifier>),
-    ) -> Result<Self, BindError> {
-        if guarded.1.credentials().is_none() && config.versions.newest == credentials::SINCE {
-            config.versions.newest -= 1;
-        }
-        config.check()?;
-        let refused = |source| BindError::Listen {
-            address: config.listen.clone(),
-            source,
-        };
-        let listener = match &port {
-            Some((port, user)) => port.listener(*user),
-            None => config
-                .network
-                .listen(&config.listen)
-                .await
-                .map_err(refused)?,
-        };
-        let address: Arc<str> = listener.address().map_err(refused)?.into();
-        let peers = config.peers.clone();
-        if config.advertise.is_empty() {
-            address.as_ref().clone_into(&mut config.advertise);
-            config.check_advertise()?;
-        }
-        let shared = Arc::new(Shared::new(config, port, guarded));
-        shared
-            .readers
-            .spawn(accept::run(Arc::clone(&shared), listener));
-        for (id, address) in peers {
-            shared.set_peer(id, address);
-        }
-        let killer = Arc::new(shared.killed.clone().drop_guard());
-        Ok(Self {
-            shared,
-            address,
-            _killer: killer,
+    ) -> BoxFuture<'static, Result<Self, BindError>> {
+        Box::pin(async move {
+            if guarded.1.credentials().is_none() && config.versions.newest == credentials::SINCE {
+                config.versions.newest -= 1;
+            }
+            config.check()?;
+            let refused = |source| BindError::Listen {
+                address: config.listen.clone(),
+                source,
+            };
+            let listener = match &port {
+                Some((port, user)) => port.listener(*user),
+                None => config
+                    .network
+                    .listen(&config.listen)
+                    .await
+                    .map_err(refused)?,
+            };
+            let address: Arc<str> = listener.address().map_err(refused)?.into();
+            let peers = config.peers.clone();
+            if config.advertise.is_empty() {
+                address.as_ref().clone_into(&mut config.advertise);
+                config.check_advertise()?;
+            }
+            let shared = Arc::new(Shared::new(config, port, guarded));
+            shared
+                .readers
+                .spawn(accept::run(Arc::clone(&shared), listener));
+            for (id, address) in peers {
+                shared.set_peer(id, address);
+            }
+            let killer = Arc::new(shared.killed.clone().drop_guard());
+            Ok(Self {
+                shared,
+                address,
+                _killer: killer,
+            })
         })
     }
 
