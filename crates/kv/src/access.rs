@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_kv::config::{Options, Settings};
 use quorate_kv::server::Users;
+use quorate_node::tasks::spawn;
 use quorate_transport::Network;
 use tokio::signal::unix::SignalKind;
 
@@ -42,7 +43,7 @@ pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Resul
         Signals::take(SignalKind::hangup())?,
         options.users.clone().zip(users),
     );
-    tokio::spawn(async move {
+    spawn(async move {
         while hangups.recv().await.is_some() {
             match file.as_ref().map(|(path, users)| reload(path, users)) {
                 None => tracing::info!("SIGHUP: there are no --users to read again"),

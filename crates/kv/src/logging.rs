@@ -6,12 +6,13 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal, Write, stderr};
 use std::panic::{self, PanicHookInfo};
-use std::sync::{OnceLock, mpsc};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
 use quorate_kv::config::with_flags;
-use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
+
 use tracing_subscriber::EnvFilter;
 
 use crate::End;
@@ -21,45 +22,55 @@ const LINES_MAX: usize = 4096;
 /// Time for which an exit waits for the queued lines, and again for the last line.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
 
-static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
 
 /// Running log output. Dropping it writes the lines that wait.
-pub(crate) struct Logging(Option<WorkerGuard>);
+pub(crate) struct Logging {
+    queue: Queue,
+    thread: Option<thread::JoinHandle<()>>,
+}
+
+/// Events on their way to the thread. `None` ends it.
+#[derive(Clone)]
+struct Queue(SyncSender<Option<Vec<u8>>>);
 
 impl Logging {
     /// Sends the events that pass `filter` to standard error, and so the messages of panics.
     pub(crate) fn start(filter: &str) -> Result<Self, End> {
         let filter = EnvFilter::try_new(filter)
             .map_err(|error| End::new(78, format_args!("--log {filter}: {error}")))?;
-        let builder = NonBlockingBuilder::default()
-            .buffered_lines_limit(LINES_MAX)
-            .thread_name("kv-log");
-        // The library panics if the system refuses its thread.
-        let (queue, guard) =
-            panic::catch_unwind(|| builder.finish(Output::default())).map_err(|_| {
-                End::new(
-                    71,
-                    "cannot start a thread for the log: raise the limit on threads",
-                )
-            })?;
-        DROPPED.get_or_init(|| queue.error_counter());
+        let (queue, events) = mpsc::sync_channel(LINES_MAX);
+        let queue = Queue(queue);
+        let thread = thread::Builder::new().name("kv-log".to_owned());
+        let thread = thread.spawn(move || print_events(&events)).map_err(|_| {
+            End::new(
+                71,
+                "cannot start a thread for the log: raise the limit on threads",
+            )
+        })?;
+        let (for_events, for_panics) = (queue.clone(), queue.clone());
         tracing_subscriber::fmt()
             .with_env_filter(filter)
-            .with_writer(queue.clone())
+            .with_writer(move || for_events.clone())
             .with_ansi(stderr().is_terminal())
             .init();
         panic::set_hook(Box::new(move |panic| {
-            let _ = queue.clone().write_all(describe(panic).as_bytes());
+            let _ = for_panics.clone().write_all(describe(panic).as_bytes());
         }));
-        Ok(Self(Some(guard)))
+        Ok(Self {
+            queue,
+            thread: Some(thread),
+        })
     }
 }
 
 impl Drop for Logging {
     fn drop(&mut self) {
-        // With a full queue, the guard prints to standard output, which may be the same full pipe.
-        let guard = self.0.take();
-        let _ = within_exit_wait(move || drop(guard));
+        let (queue, thread) = (self.queue.clone(), self.thread.take());
+        let _ = within_exit_wait(move || {
+            let _ = queue.0.send(None);
+            thread.map(thread::JoinHandle::join);
+        });
     }
 }
 
@@ -93,7 +104,7 @@ fn describe(panic: &PanicHookInfo<'_>) -> String {
 }
 
 fn dropped_lines() -> usize {
-    DROPPED.get().map_or(0, ErrorCounter::dropped_lines)
+    DROPPED.load(Ordering::Relaxed)
 }
 
 /// Returns the number of dropped lines in the text format of Prometheus.
@@ -108,30 +119,39 @@ pub(crate) fn metrics() -> String {
     )
 }
 
-/// Standard error, with the server's flags in place of the library's settings.
-#[derive(Default)]
-struct Output {
-    /// Number of the dropped lines that the log has mentioned.
-    reported: usize,
-}
-
-impl Write for Output {
-    /// Writes one whole event. If the output is closed, there is nobody to tell.
+impl Write for Queue {
+    /// Queues one whole event, or drops it.
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        let _ = stderr().write_all(with_flags(&String::from_utf8_lossy(event)).as_bytes());
+        if self.0.try_send(Some(event.to_vec())).is_err() {
+            DROPPED.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(event.len())
     }
 
-    /// Marks a gap in the log. The thread calls this whenever it has emptied the queue.
     fn flush(&mut self) -> io::Result<()> {
-        let count = dropped_lines() - self.reported;
+        Ok(())
+    }
+}
+
+/// Writes events to standard error, with the server's flags in place of the library's settings. If
+/// that is closed, there is nobody to tell.
+fn print_events(events: &Receiver<Option<Vec<u8>>>) {
+    let mut reported = 0;
+    let mut mark_gap = || {
+        let count = dropped_lines() - reported;
         if count > 0 {
-            self.reported += count;
+            reported += count;
             let _ = writeln!(
                 stderr(),
                 "quorate-kv: {count} log lines were dropped: read this output faster, or lower --log"
             );
         }
-        Ok(())
+    };
+    while let Ok(Some(event)) = events.try_recv().or_else(|_| {
+        mark_gap();
+        events.recv()
+    }) {
+        let _ = stderr().write_all(with_flags(&String::from_utf8_lossy(&event)).as_bytes());
     }
+    mark_gap();
 }

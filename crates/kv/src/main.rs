@@ -27,6 +27,7 @@ use quorate_kv::server::{
     raise_descriptor_limit,
 };
 use quorate_kv::store::keep_spare_memory;
+use quorate_node::tasks::spawn_blocking;
 use quorate_node::{ClusterEnd, Host, LogFailure, Node, StartError, StopReason};
 use rustix::process::Signal;
 use tokio::runtime::{Builder, Runtime};
@@ -378,6 +379,6 @@ async fn serve(
     let durability = settings.node.journal.durability;
     let line = format!("ready id={id} client={client} peer={peer} durability={durability}\n");
     // The output may be closed, or full.
-    tokio::task::spawn_blocking(move || stdout().write_all(line.as_bytes()));
+    spawn_blocking(move || stdout().write_all(line.as_bytes()));
     Ok(serving)
 }

@@ -3,6 +3,8 @@
 use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_kv::server::ServerMetrics;
+#[cfg(feature = "metrics")]
+use quorate_node::tasks::{spawn, spawn_blocking};
 use quorate_node::{Host, Node};
 #[cfg(feature = "metrics")]
 use tokio::net::TcpListener;
@@ -73,8 +75,7 @@ impl Endpoint {
                     let (node, server, options, certificates) = sources.clone();
                     let host = host.clone();
                     async move {
-                        let files =
-                            tokio::task::spawn_blocking(move || of_files(&options, &certificates));
+                        let files = spawn_blocking(move || of_files(&options, &certificates));
                         let text = server.text(&node).await + &files.await.unwrap_or_default();
                         let text = text + &crate::logging::metrics();
                         match host {
@@ -85,7 +86,7 @@ impl Endpoint {
                         }
                     }
                 };
-                tokio::spawn(quorate_node::serve_metrics_of_host(
+                spawn(quorate_node::serve_metrics_of_host(
                     node.clone(),
                     listener,
                     more,

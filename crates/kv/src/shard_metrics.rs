@@ -9,6 +9,7 @@ use quorate_core::StateMachine;
 use quorate_kv::KvStore;
 use quorate_kv::catalog::{Catalog, Change, ShardId, State};
 use quorate_kv::server::ServerMetrics;
+use quorate_node::tasks::spawn;
 use quorate_node::{Host, Node, Verdicts};
 use tokio::time::{Instant, timeout_at};
 
@@ -101,7 +102,7 @@ async fn of_stores(catalog: &Catalog, first: &Node<KvStore>, server: &ServerMetr
         };
         let size = |store: &KvStore, _| (store.dbsize(), store.snapshot_bytes().unwrap_or(0));
         // All are asked at once, so that one that is stuck hides no other.
-        let size = tokio::spawn(async move {
+        let size = spawn(async move {
             let size = timeout_at(deadline, node?.inspect(size)).await;
             size.ok()?.ok()
         });

@@ -95,22 +95,23 @@
 #![forbid(unsafe_code)]
 
 mod builder;
-/// Parts of a [`Cluster`] for a program that keeps the catalog within a state of its own.
-#[cfg(feature = "policy")]
-#[doc(hidden)]
-pub mod embedded {
-    pub use crate::cluster::{Asker, Driver, Format, OpenCopy, Program, open_copy, state_of};
-}
 #[cfg(feature = "policy")]
 mod cluster;
 mod config;
+#[cfg(feature = "embedded")]
+#[doc(hidden)]
+pub mod embedded;
 mod error;
 mod host;
 mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod offline;
-#[cfg(any(feature = "metrics", feature = "policy"))]
+#[cfg(any(feature = "metrics", feature = "embedded"))]
+#[cfg_attr(
+    not(any(feature = "metrics", feature = "policy")),
+    allow(dead_code, reason = "only its trait is needed")
+)]
 mod readiness;
 mod remote;
 mod repair;
@@ -118,12 +119,13 @@ mod runtime;
 
 pub use builder::NodeBuilder;
 #[cfg(feature = "policy")]
-pub use cluster::{
-    Cluster, ClusterConfig, ClusterEnd, ClusterError, DiskMachine, LogContext, TestCluster,
-};
+pub use cluster::{Cluster, ClusterConfig, ClusterError, DiskMachine, LogContext, TestCluster};
 #[allow(deprecated, reason = "former name")]
 pub use config::Pace;
 pub use config::{ConfigError, LinkConfig, NodeConfig};
+#[cfg(feature = "embedded")]
+#[doc(inline)]
+pub use embedded::ClusterEnd;
 #[doc(hidden)]
 pub use error::StopReason as Stopped;
 pub use error::{LogFailure, StartError, StopReason};
@@ -161,3 +163,5 @@ pub use remote::{
 };
 pub use repair::repair;
 pub use runtime::file_check::FileCheck;
+#[doc(hidden)]
+pub use runtime::tasks;

@@ -9,6 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_core::parts::SharedSort;
 use quorate_core::{
     Batch, ByteBudget, ClusterId, Committed, Configuration, Encoded, Epoch, Founders, Generation,
     Incarnation, Instant, Mark, NodeId, PersistedState, Position, ReplicatedLog, Restored,
@@ -373,11 +374,12 @@ pub fn create_from_state<L: ReplicatedLog, S: StateMachine>(
     let Some((epoch, record)) = L::first_record(log, position) else {
         return refuse("this log cannot begin with a restored state".to_owned());
     };
+    let digest = state.machine().digest().rotate_left(32) ^ position.get();
     create(
         dir,
         (cluster, id),
         (position, epoch),
-        state,
+        (digest, &mut state.into_new_cluster()),
         encode(&record),
     )
 }
@@ -388,15 +390,13 @@ fn refuse<T>(why: String) -> Result<T, StartError> {
 
 /// Writes the files of a founder: its state up to the entry at `position` of `epoch`, and the first
 /// record of its journal.
-fn create<S: StateMachine>(
+fn create(
     dir: &Path,
     (cluster, id): (ClusterId, NodeId),
     (position, epoch): (Position, Epoch),
-    state: Restored<S>,
+    (digest, stream): (u64, &mut dyn SnapshotSource),
     record: Encoded,
 ) -> Result<(), StartError> {
-    let digest = state.machine().digest().rotate_left(32) ^ position.get();
-    let mut stream = state.into_new_cluster();
     if let Err(error) = stream.prepare() {
         return refuse(error.to_string());
     }
@@ -411,7 +411,7 @@ fn create<S: StateMachine>(
     }
     let part = dir.join(UNFINISHED);
     clear(&part)?;
-    let disk = FileDisk::open(&part)?;
+    let disk = AnyDisk::new(FileDisk::open(&part)?);
     let identity = Identity {
         cluster,
         member: id,
@@ -441,7 +441,7 @@ fn create<S: StateMachine>(
 fn move_up(target: &FileDisk) -> std::io::Result<()> {
     let dir = target.dir();
     let mut names = FileDisk::read_only(dir.join(UNFINISHED)).list()?;
-    names.sort_by_key(|name| name == "head");
+    names.order_by_key(|name| name == "head");
     for name in names {
         target.sync_dir()?;
         target.rename(&format!("{UNFINISHED}/{name}"), &name)?;

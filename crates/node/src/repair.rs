@@ -5,6 +5,7 @@ use quorate_journal::{FileDisk, JournalError, Keep, MemDisk};
 
 use crate::config::NodeConfig;
 use crate::error::{StartError, StopReason};
+use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::system::environment;
 
 /// Prepares the directory of a stopped member that has lost confirmed data, so that its next start gets it back from the other members.
@@ -24,10 +25,11 @@ use crate::runtime::system::environment;
 /// only voter: nobody could send it anything, so its files stay as they are.
 pub fn repair(config: &NodeConfig, keep: Keep) -> Result<usize, JournalError> {
     let (settings, environment) = (config.settings(), environment());
-    if !config.is_persistent() {
-        return quorate_host::repair(&MemDisk::new(), &settings, environment, keep);
-    }
-    let disk = FileDisk::open(&config.data_dir)?;
+    let disk = if config.is_persistent() {
+        AnyDisk::new(FileDisk::open(&config.data_dir)?)
+    } else {
+        AnyDisk::new(MemDisk::new())
+    };
     quorate_host::repair(&disk, &settings, environment, keep)
 }
 

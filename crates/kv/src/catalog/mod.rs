@@ -18,6 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Policy, Position};
 use serde::{Deserialize, Serialize};
 
@@ -228,7 +229,7 @@ impl Catalog {
         let has = |shard: &Shard| shard.hosts.contains(&host) || shard.leaving.contains(&host);
         let mut logs: BTreeSet<_> = (self.shards.iter())
             .filter_map(|(id, shard)| has(shard).then_some(*id))
-            .collect();
+            .collect_tree();
         for (_, change) in self.open_changes() {
             if change.target.is_none() && change.goal.hosts.contains(&host) {
                 logs.insert(change.shard);
@@ -256,6 +257,6 @@ impl Shard {
 }
 
 pub(crate) fn sorted(hosts: &[NodeId]) -> Vec<NodeId> {
-    let hosts: BTreeSet<_> = hosts.iter().copied().collect();
+    let hosts: BTreeSet<_> = hosts.iter().copied().collect_tree();
     hosts.into_iter().collect()
 }

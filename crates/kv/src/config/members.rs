@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::parts::SharedSort;
 use quorate_core::{Founders, NodeId};
 use quorate_journal::recorded_founders;
 
@@ -28,7 +29,7 @@ impl InitialMembers {
     /// Returns all members, in ascending order.
     pub fn members(&self) -> Vec<NodeId> {
         let mut members = [&self.voters[..], &self.learners[..]].concat();
-        members.sort_unstable();
+        members.order();
         members
     }
 }

@@ -75,6 +75,7 @@ use quorate_cluster::MemberReport;
 use quorate_cluster::Opening;
 use quorate_core::{NodeId, Policy};
 use quorate_journal::SyncDelay;
+use quorate_node::tasks::boxed;
 use quorate_node::{Host, LogConfig, Node};
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
@@ -317,7 +318,7 @@ impl Server {
         if let Some((logs, address)) = self.shards.take().zip(address) {
             router.keeping.can_switch.get_or_init(|| logs.can_switch);
             let host = ShardHost::new(logs.host, logs.make_log, Arc::clone(&router), address);
-            shards.spawn(host.run(std::mem::take(&mut self.cluster), arrivals));
+            shards.spawn(boxed(host.run(std::mem::take(&mut self.cluster), arrivals)));
         }
         tokio::select! {
             never = cluster::first_log::keep_view(&router) => match never {},
@@ -420,15 +421,15 @@ async fn take_all<M: Member>(
         let connection =
             move |stream| Connection::new(stream, last_id, address, entrance, router, shared);
         let Some(tls) = tls.clone() else {
-            connections.spawn(connection(Stream::new(stream, None)).run());
+            connections.spawn(boxed(connection(Stream::new(stream, None)).run()));
             continue;
         };
-        connections.spawn(async move {
+        connections.spawn(boxed(async move {
             match encryption::accept(stream, &tls).await {
                 Ok(stream) => connection(stream).run().await,
                 Err(error) => on_tls_error(address, &error),
             }
-        });
+        }));
     }
     shared.clients.close();
     let finished = async { while connections.join_next().await.is_some() {} };

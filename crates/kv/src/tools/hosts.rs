@@ -5,6 +5,7 @@ use std::io;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use quorate_core::parts::{CollectTree, SharedSort};
 use quorate_core::{Policy, Protocol};
 use quorate_kv::catalog::ShardId;
 use quorate_kv::store::Slots;
@@ -39,7 +40,7 @@ pub(super) struct Shard {
 impl Shard {
     fn parse(row: &Fields) -> Option<Self> {
         let mut hosts: Vec<_> = get(row, "hosts").split(',').map(str::to_owned).collect();
-        hosts.sort_by_key(|id| id != get(row, "leader"));
+        hosts.order_by_key(|id| id != get(row, "leader"));
         let id = ShardId::new(get(row, "shard").parse().ok()?);
         Some(Self {
             id,
@@ -144,7 +145,7 @@ impl Cluster {
     }
 
     pub(super) fn databases(&self) -> BTreeSet<u16> {
-        self.view.shards.iter().map(|it| it.database).collect()
+        self.view.shards.iter().map(|it| it.database).collect_tree()
     }
 
     pub(super) fn data_set(&self, database: u16) -> Option<DataSet> {
@@ -170,7 +171,7 @@ impl Cluster {
     /// Returns the ids of all hosts. Those that are down come last.
     pub(super) fn hosts(&self) -> Vec<&str> {
         let mut members: Vec<_> = self.view.members.iter().collect();
-        members.sort_by_key(|it| get(it, "link") == "down");
+        members.order_by_key(|it| get(it, "link") == "down");
         members.into_iter().map(|it| get(it, "id")).collect()
     }
 
@@ -235,7 +236,7 @@ impl Cluster {
                 break;
             }
             // Of equal catalogs, that of another host wins, because the source may be cut off.
-            ids.sort_by_key(|id| id != self.view.id());
+            ids.order_by_key(|id| id != self.view.id());
             let this = &*self;
             let views: Vec<_> = thread::scope(|scope| {
                 let ask = |id| scope.spawn(move || this.connect(id).and_then(View::read));

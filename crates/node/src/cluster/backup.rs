@@ -10,19 +10,19 @@ use quorate_core::{MalformedSnapshot, Position, ReadLevel, StateMachine};
 use quorate_host::Restore;
 use quorate_switch::{SwitchableConfig, SwitchableLog};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 use super::factory::not_loaded;
-use super::files::{BackupFile, load_catalog};
-use super::folders::{self, Folders};
 use super::machine::Chunks;
-use super::program::Program;
 use super::typed::Typed;
 use super::{Cluster, ClusterError, DiskMachine, LogContext, Pending};
+use crate::embedded::files::{BackupFile, load_catalog};
+use crate::embedded::folders::{self, Folders};
+use crate::embedded::program::Program;
 use crate::log::retries::lock;
 use crate::remote::download::Download;
 use crate::remote::export::Pieces;
 use crate::runtime::system::random;
+use crate::runtime::tasks::spawn_blocking;
 use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
 
 impl Cluster {

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use quorate_cluster::{Catalog, HostRecord, Settings, Timing};
 use quorate_core::NodeId;
+use quorate_core::parts::CollectTree;
 use quorate_transport::check_loopback;
 use tokio::net::TcpListener;
 
 use super::ClusterError;
 use super::DiskMachine;
 use super::factory::Constructors;
-use super::files::load_catalog;
 use super::kind::{Kind, Kinds, LogContext};
+use crate::embedded::files::load_catalog;
 use crate::host::HostConfig;
 use crate::host::policy::{DEFAULT_TIMING, raft_config};
 use crate::remote::hosts::CLUSTER;
@@ -54,7 +55,7 @@ impl ClusterConfig {
         seeds: impl IntoIterator<Item = (NodeId, impl Into<String>)>,
     ) -> Self {
         let seeds = seeds.into_iter().map(|(id, address)| (id, address.into()));
-        let seeds: BTreeMap<_, String> = seeds.collect();
+        let seeds: BTreeMap<_, String> = seeds.collect_tree();
         let record = HostRecord::at(seeds.get(&id).map_or(NO_ADDRESS, String::as_str));
         let mut host = HostConfig::new(CLUSTER, id, dir)
             .peers(seeds.clone())

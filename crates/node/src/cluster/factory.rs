@@ -7,9 +7,9 @@ use std::sync::Arc;
 use quorate_core::{MalformedSnapshot, StateMachine};
 use quorate_host::KeptState;
 
-use super::folders::{Folder, Folders};
 use super::machine::{AnyMachine, Boxed, Chunks, Erased};
 use super::{DiskMachine, LogContext};
+use crate::embedded::folders::{Folder, Folders};
 use crate::log::machines::Machines;
 
 /// Functions that make the machines of one kind.

@@ -9,6 +9,7 @@ use super::{Cluster, ClusterError, Handle};
 use crate::metrics::http::{self, Answer, Route, Site};
 use crate::metrics::{ALIVE_MAX, page};
 use crate::runtime::BoxFuture;
+use crate::runtime::tasks::spawn_blocking;
 
 impl Cluster {
     /// Serves HTTP on `listener` until this host ends. The future does not keep the host running.
@@ -85,7 +86,7 @@ impl Certificates {
     /// Returns their expiries, with the name and the labels that the server gives them.
     pub(super) async fn metrics(&self) -> String {
         let Self(hosts, clients) = self.clone();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = spawn_blocking(move || {
             let mut all = Vec::new();
             if let Some(expiry) = clients.map(|tls| tls.expiry()) {
                 all.extend([("tls-cert", expiry.own), ("tls-ca", expiry.authorities)]);

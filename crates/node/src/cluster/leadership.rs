@@ -7,10 +7,11 @@ use quorate_core::{Epoch, Position, RoleKind};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
-use super::copy::touch;
 use super::machine::AnyMachine;
 use super::view::{READ_TIMEOUT, RETRY_AFTER, View};
 use super::{Cluster, ClusterError};
+use crate::embedded::copy::touch;
+use crate::runtime::tasks::spawn;
 use crate::{Leadership, Node};
 
 impl Cluster {
@@ -81,7 +82,7 @@ impl Fence {
 
 fn follow(views: watch::Receiver<View>, log: LogId) -> watch::Receiver<Option<Position>> {
     let (sender, receiver) = watch::channel(None);
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
             _ = publish(views, log, &sender) => {}

@@ -16,11 +16,11 @@ use quorate_core::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::factory::Factory;
-use super::folders::Folder;
+pub(super) use crate::embedded::files::Chunks;
+use crate::embedded::folders::Folder;
 use crate::remote::export::PIECE_BYTES;
 use crate::remote::machine::encode_answer;
 
-pub(super) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 type Batches<'a> = &'a mut dyn Iterator<Item = (ApplyContext, Batch)>;
 /// A machine of any type.
 pub(super) type Boxed = Box<dyn DynMachine>;

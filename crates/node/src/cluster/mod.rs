@@ -1,19 +1,15 @@
 //! Host of a cluster that places its logs, and replaces the copies that it loses.
 //!
-//! `quorate-cluster` makes all decisions. `driver.rs` carries them out on a [`Host`], for any
-//! `program.rs`. That of `typed.rs` publishes a `view.rs` for clients and for `orders.rs`.
+//! The driver in `embedded` runs the program of `typed.rs`, which publishes a `view.rs` for clients
+//! and for `orders.rs`.
 //!
 //! All logs run the one state machine of `machine.rs`. Public methods are thin shells around
 //! functions that return a [`Pending`], because an `async fn` is compiled again in each program.
 
 mod backup;
 mod config;
-mod copy;
-mod driver;
 mod error;
 mod factory;
-mod files;
-mod folders;
 #[cfg(feature = "metrics")]
 mod http;
 mod kind;
@@ -22,7 +18,6 @@ mod lookup;
 mod machine;
 mod on_disk;
 mod orders;
-mod program;
 mod ready;
 mod restore;
 mod testing;
@@ -39,21 +34,19 @@ use tokio::sync::watch;
 use tracing::Instrument;
 
 pub use self::config::ClusterConfig;
-pub use self::copy::{OpenCopy, open_copy, state_of};
-pub use self::driver::{Asker, Driver};
-pub use self::error::{ClusterEnd, ClusterError};
-pub use self::files::Format;
+pub use self::error::ClusterError;
 pub use self::kind::LogContext;
 pub use self::on_disk::DiskMachine;
-pub use self::program::Program;
 pub use self::testing::TestCluster;
 use self::typed::Typed;
 use self::view::{Front, View};
+use crate::embedded::{Asker, ClusterEnd, Driver, Program, folders};
 use crate::readiness::Readiness;
 use crate::remote::calls::Service;
 use crate::remote::hosts::Hosts;
 use crate::remote::logs::Logs;
 use crate::remote::port::{self, Listener};
+use crate::runtime::tasks::spawn;
 use crate::runtime::{BoxFuture, blocking};
 use crate::{Host, HostError, PortConfig, SessionConfig, StartError, StopReason};
 
@@ -176,8 +169,8 @@ impl Cluster {
         let ports = serve(service, listener, host.clone(), config.port);
         let run = run(driver, ports, stopping);
         // A task of its own, so that the logs are also stopped after its panic.
-        let running = tokio::spawn(run.in_current_span());
-        tokio::spawn(async move {
+        let running = spawn(run.in_current_span());
+        spawn(async move {
             let reason = running.await;
             host.stop().await;
             end.send_replace(Some(

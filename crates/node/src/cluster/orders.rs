@@ -14,7 +14,6 @@ use super::kind::MachineType;
 use super::view::{RETRY_AFTER, View};
 use super::{Cluster, ClusterError, Pending};
 use crate::Queryable;
-use crate::log::typed::encode;
 
 /// Longest wait for the turn that follows an order.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -344,7 +343,7 @@ impl Cluster {
                 .then_some(log)
         });
         let log = log.await?;
-        let applied = async { log.session.apply(0, encode::<Catalog>(&orders)?).await };
+        let applied = log.session.apply(0, quorate_core::encode_command(&orders));
         let outcomes = match applied.await {
             Ok(applied) => applied.reply.encode().unwrap_or_default(),
             Err(RequestError::Unknown) => return Err(ClusterError::Unknown),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use quorate_cluster::CopyId;
 use quorate_core::NodeId;
 
-use super::copy::AnyNode;
 use super::typed::Typed;
 use super::{Cluster, Driver};
+use crate::embedded::copy::AnyNode;
 use crate::readiness::Probed;
 
 /// Names of logs, with their copies if they are open.

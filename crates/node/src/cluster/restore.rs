@@ -7,17 +7,17 @@ use std::{fs, io};
 use quorate_cluster::{CopyId, Log, LogId, LogSpec, Order};
 use quorate_core::{Life, Position, Restored};
 use quorate_switch::{SwitchableConfig, SwitchableLog};
-use tokio::task::spawn_blocking;
 
-use super::files::{BackupFile, invalid};
 use super::kind::{Kind, MachineType};
 use super::machine::AnyMachine;
-use super::program::Program;
 use super::typed::Typed;
 use super::{Cluster, ClusterError, Pending};
+use crate::embedded::files::{BackupFile, invalid};
+use crate::embedded::program::Program;
 use crate::remote::hosts::CLUSTER;
 use crate::remote::{Members, is_later_state};
 use crate::runtime::system::random;
+use crate::runtime::tasks::{spawn, spawn_blocking};
 use crate::{Client, ClusterMachine, StartError, create_from_state};
 
 /// Folder in which the first copy of a restored log is made.
@@ -146,7 +146,7 @@ impl Cluster {
         let name = &restore.first_name();
         let replaces = restore.former.is_some();
         // In a task of its own, so that a caller that gives up leaves nothing half done.
-        let imported = tokio::spawn(async move {
+        let imported = spawn(async move {
             let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
             let imported = this.import(restore, &dir).await;
             let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;

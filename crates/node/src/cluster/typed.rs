@@ -8,20 +8,21 @@ use quorate_cluster::{
     Availability, Catalog, CopyId, LocalLog, LogId, LogState, Opening, Order, ServiceTracker,
     Standing, Timing,
 };
+use quorate_core::parts::CollectTree;
 use quorate_journal::JournalError;
 use tokio::sync::watch;
 
-use super::copy::{OpenCopy, open_copy};
-use super::driver::Driver;
 use super::factory::Constructors;
-use super::folders::{self, Folders};
 use super::kind::Kinds;
 use super::leadership::Fence;
 use super::machine::AnyMachine;
-use super::program::Program;
 use super::view::{CatalogLog, Serving, View};
+use crate::embedded::copy::{OpenCopy, open_copy};
+use crate::embedded::driver::Driver;
+use crate::embedded::folders::{self, Folders};
+use crate::embedded::program::Program;
 use crate::log::retries::Retrying;
-use crate::log::typed::encode;
+
 use crate::remote::calls::{Calls, Presence};
 use crate::remote::messages::Place;
 use crate::runtime::BoxFuture;
@@ -83,7 +84,7 @@ impl Program for Typed {
     }
 
     fn commands(&self, _: &Catalog, orders: Vec<Order>) -> Vec<Bytes> {
-        encode::<Catalog>(&orders).into_iter().collect()
+        vec![quorate_core::encode_command(&orders)]
     }
 
     fn open(&self, host: Host, id: CopyId, opening: Opening) -> Opened {
@@ -197,7 +198,7 @@ impl Program for Typed {
             log,
             is_leaderless: service.leaderless.contains(&LogId::CATALOG),
             is_outdated: keeper.has_older_catalog(),
-            hosts: hosts.collect(),
+            hosts: hosts.collect_tree(),
             serving,
         });
     }

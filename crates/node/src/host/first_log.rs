@@ -47,22 +47,24 @@ pub(super) struct Root {
 
 impl Root {
     /// Checks the config, and locks the directory if there is one.
-    pub(super) async fn open(config: &HostConfig) -> Result<Self, StartError> {
-        let (node, mut disk) = (&config.node, config.disk.clone());
-        node.check()?;
-        if disk.is_none() && node.is_persistent() {
-            let (dir, delay) = (node.data_dir.clone(), config.sync_delay.clone());
-            disk = Some(blocking(move || AnyDisk::of_directory(dir, delay)).await?);
-        }
-        let mut settings = node.settings();
-        (settings.repairs, settings.learns_cluster) = (config.repairs, config.learns_cluster);
-        Ok(Self {
-            disk,
-            settings,
-            has_seeds: config.has_seeds,
-            may_found: config.may_found,
-            bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
-            has_named: Arc::default(),
+    pub(super) fn open(config: &HostConfig) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (node, mut disk) = (&config.node, config.disk.clone());
+            node.check()?;
+            if disk.is_none() && node.is_persistent() {
+                let (dir, delay) = (node.data_dir.clone(), config.sync_delay.clone());
+                disk = Some(blocking(move || AnyDisk::of_directory(dir, delay)).await?);
+            }
+            let mut settings = node.settings();
+            (settings.repairs, settings.learns_cluster) = (config.repairs, config.learns_cluster);
+            Ok(Self {
+                disk,
+                settings,
+                has_seeds: config.has_seeds,
+                may_found: config.may_found,
+                bandwidth: Bandwidth::new(node.replica.snapshot_bytes_per_second),
+                has_named: Arc::default(),
+            })
         })
     }
 

@@ -44,6 +44,7 @@ impl Host {
     }
 
     /// Returns the connections on which other hosts call.
+    #[cfg_attr(not(feature = "policy"), expect(dead_code, reason = "for `Cluster`"))]
     pub(crate) fn calls(&self) -> mpsc::Receiver<IncomingCall> {
         self.state.port.calls()
     }

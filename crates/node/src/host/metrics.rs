@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use quorate_core::parts::SharedSort;
 use tokio::task::JoinSet;
 
 use crate::host::Host;
@@ -21,7 +22,7 @@ impl Host {
             });
         }
         let mut texts = asked.join_all().await;
-        texts.sort();
+        texts.order();
         let (mut own, status) = (Text::default(), self.status());
         own.one("host_logs", "gauge", "Logs that run", status.logs);
         own.one(

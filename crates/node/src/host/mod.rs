@@ -6,7 +6,7 @@
 mod config;
 mod first_log;
 mod log_config;
-#[cfg(feature = "policy")]
+#[cfg(feature = "embedded")]
 pub(crate) mod mailbox;
 #[cfg(feature = "metrics")]
 mod metrics;
@@ -41,6 +41,7 @@ use crate::log::life;
 use crate::log::node::Node;
 use crate::log::parts::Supervision;
 use crate::runtime::park::lock;
+use crate::runtime::tasks::spawn;
 
 /// Folder of the named logs.
 pub(crate) const LOGS: &str = "logs";
@@ -160,7 +161,7 @@ impl Host {
             log.supervision = Supervision::Process;
         }
         let span = tracing::info_span!("member", id = %config.node.id);
-        let state = Box::pin(State::new(config)).await?;
+        let state = State::new(config).await?;
         let opening = state.open(Self::FIRST_LOG, log, IfAbsent::Found);
         let first = match Box::pin(opening.instrument(span)).await {
             Ok(first) => first,
@@ -170,7 +171,7 @@ impl Host {
             }
         };
         state.follow_first_log(first.history().cluster);
-        let state = Box::pin(state.with_named_logs()).await?;
+        let state = state.with_named_logs().await?;
         Ok((Self { state }, first))
     }
 
@@ -381,7 +382,7 @@ impl Host {
     pub async fn stop(&self) {
         let state = Arc::clone(&self.state);
         // Fails only at the end of the runtime.
-        let _ = tokio::spawn(async move { state.stop().await }).await;
+        let _ = spawn(async move { state.stop().await }).await;
     }
 
     async fn start_log<S: StateMachine>(
@@ -413,7 +414,7 @@ impl Host {
             let _call = state.calls.read().await;
             work.await
         };
-        let done = tokio::spawn(call.instrument(span)).await;
+        let done = spawn(call.instrument(span)).await;
         done.map_err(|error| StartError::Panicked(error.to_string()))?
     }
 }

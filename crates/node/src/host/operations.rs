@@ -1,4 +1,7 @@
 //! State of a host, and the work behind its calls.
+//!
+//! Large calls return boxed futures, because an `async fn` is compiled again in each crate that
+//! awaits it.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,6 +26,7 @@ use crate::host::{Host, HostConfig, HostError, LOGS, LogConfig};
 use crate::log::life::{self, NotStarted};
 use crate::log::node::Node;
 use crate::log::parts::{LogParts, Supervision};
+use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::blocking;
 use crate::runtime::lane_limits::transport_config;
@@ -62,21 +66,23 @@ pub(super) enum IfAbsent {
 
 impl State {
     /// Locks the directory, and listens for other hosts.
-    pub(super) async fn new(config: HostConfig) -> Result<Self, StartError> {
-        let (root, node) = (Root::open(&config).await?, config.node);
-        Ok(Self {
-            port: Port::open(transport_config(&node), config.dialer).await?,
-            logs: Arc::default(),
-            memory: Gauge::new(node.replica.budget.total),
-            config: Mutex::new(node),
-            shared: Mutex::default(),
-            failure: Failure::default(),
-            root: Mutex::new(Some(root)),
-            logs_disk: Mutex::new(config.logs_disk),
-            sync_delay: config.sync_delay,
-            calls: RwLock::default(),
-            head: tokio::sync::Mutex::default(),
-            openings: Semaphore::new(OPENINGS_MAX),
+    pub(super) fn new(config: HostConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (root, node) = (Root::open(&config).await?, config.node);
+            Ok(Self {
+                port: Port::open(transport_config(&node), config.dialer).await?,
+                logs: Arc::default(),
+                memory: Gauge::new(node.replica.budget.total),
+                config: Mutex::new(node),
+                shared: Mutex::default(),
+                failure: Failure::default(),
+                root: Mutex::new(Some(root)),
+                logs_disk: Mutex::new(config.logs_disk),
+                sync_delay: config.sync_delay,
+                calls: RwLock::default(),
+                head: tokio::sync::Mutex::default(),
+                openings: Semaphore::new(OPENINGS_MAX),
+            })
         })
     }
 
@@ -107,54 +113,56 @@ impl State {
     }
 
     /// Returns the shared parts. Starts them if this is the first named log.
-    pub(super) async fn shared(&self) -> Result<Arc<SharedParts>, HostError> {
-        if let Some(parts) = lock(&self.shared).clone() {
-            return Ok(parts);
-        }
-        let _head = self.head.lock().await;
-        if let Some(parts) = lock(&self.shared).clone() {
-            return Ok(parts);
-        }
-        let root = self.root()?;
-        let (mut settings, first) = (root.settings, root.disk.clone());
-        let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
-        settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
-        root.has_named.store(true, Ordering::Release);
-        let bandwidth = root.bandwidth.clone();
-        let marked = match self.logs.get(Host::FIRST_LOG) {
-            Some(first) => first.mark_beside_logs().await,
-            None => None,
-        };
-        match marked {
-            Some(marked) => marked?,
-            None => blocking(move || root.mark()).await?,
-        }
-        let config = lock(&self.config).clone();
-        let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
-        let delay = self.sync_delay.clone();
-        let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
-        let starting = SharedParts::start(
-            open,
-            first,
-            (&config, settings),
-            &self.port,
-            self.failure.clone(),
-            bandwidth,
-        );
-        let parts = Arc::new(starting.await?);
-        for name in parts.journal.directory.logs()? {
-            self.logs.on_stored(name.as_str());
-        }
-        let present = lock(&self.config);
-        for (id, address) in present
-            .peers
-            .iter()
-            .filter(|(id, new)| config.peers.get(id) != Some(new))
-        {
-            parts.links.set_peer(*id, address.clone());
-        }
-        *lock(&self.shared) = Some(Arc::clone(&parts));
-        Ok(parts)
+    pub(super) fn shared(&self) -> BoxFuture<'_, Result<Arc<SharedParts>, HostError>> {
+        Box::pin(async move {
+            if let Some(parts) = lock(&self.shared).clone() {
+                return Ok(parts);
+            }
+            let _head = self.head.lock().await;
+            if let Some(parts) = lock(&self.shared).clone() {
+                return Ok(parts);
+            }
+            let root = self.root()?;
+            let (mut settings, first) = (root.settings, root.disk.clone());
+            let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
+            settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
+            root.has_named.store(true, Ordering::Release);
+            let bandwidth = root.bandwidth.clone();
+            let marked = match self.logs.get(Host::FIRST_LOG) {
+                Some(first) => first.mark_beside_logs().await,
+                None => None,
+            };
+            match marked {
+                Some(marked) => marked?,
+                None => blocking(move || root.mark()).await?,
+            }
+            let config = lock(&self.config).clone();
+            let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
+            let delay = self.sync_delay.clone();
+            let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
+            let starting = SharedParts::start(
+                open,
+                first,
+                (&config, settings),
+                &self.port,
+                self.failure.clone(),
+                bandwidth,
+            );
+            let parts = Arc::new(starting.await?);
+            for name in parts.journal.directory.logs()? {
+                self.logs.on_stored(name.as_str());
+            }
+            let present = lock(&self.config);
+            for (id, address) in present
+                .peers
+                .iter()
+                .filter(|(id, new)| config.peers.get(id) != Some(new))
+            {
+                parts.links.set_peer(*id, address.clone());
+            }
+            *lock(&self.shared) = Some(Arc::clone(&parts));
+            Ok(parts)
+        })
     }
 
     /// Returns the cluster of the first log once it has a history, or has met one. It may have learned the number since its start.
@@ -246,57 +254,60 @@ impl State {
         Ok(())
     }
 
-    pub(super) async fn open<S: StateMachine>(
-        &self,
-        name: &str,
+    #[inline(never)] // So a later crate uses the instance of an earlier one.
+    pub(super) fn open<'a, S: StateMachine>(
+        &'a self,
+        name: &'a str,
         log: LogConfig<S>,
         absent: IfAbsent,
-    ) -> Result<Node<S>, HostError> {
-        let named: Option<LogName> = (name != Host::FIRST_LOG)
-            .then(|| name.parse())
-            .transpose()?;
-        let claim = self.logs.claim(name)?.closed()?;
-        let supervision = log.supervision;
-        let (config, program) = log.apply(lock(&self.config).clone());
-        let _head = match named {
-            Some(_) => None,
-            None => Some(self.head.lock().await),
-        };
-        let is_new = matches!(&named, Some(name) if self.holder_of(name)?.is_none());
-        if let Some(name) = named
-            .clone()
-            .filter(|_| is_new && absent == IfAbsent::Found)
-        {
-            let moved = HostError::Moved(name.to_string());
-            if self
-                .in_directory(move |all| all.refuses_founding(&name))
-                .await?
+    ) -> BoxFuture<'a, Result<Node<S>, HostError>> {
+        Box::pin(async move {
+            let named: Option<LogName> = (name != Host::FIRST_LOG)
+                .then(|| name.parse())
+                .transpose()?;
+            let claim = self.logs.claim(name)?.closed()?;
+            let supervision = log.supervision;
+            let (config, program) = log.apply(lock(&self.config).clone());
+            let _head = match named {
+                Some(_) => None,
+                None => Some(self.head.lock().await),
+            };
+            let is_new = matches!(&named, Some(name) if self.holder_of(name)?.is_none());
+            if let Some(name) = named
+                .clone()
+                .filter(|_| is_new && absent == IfAbsent::Found)
             {
-                return Err(moved);
+                let moved = HostError::Moved(name.to_string());
+                if self
+                    .in_directory(move |all| all.refuses_founding(&name))
+                    .await?
+                {
+                    return Err(moved);
+                }
             }
-        }
-        self.check_opening(named.as_ref(), &config, absent)?;
-        let parts = self.parts(named.clone(), config, absent, supervision);
-        let parts = parts.await?;
-        let _permit = self.openings.acquire().await;
-        if is_new {
-            self.shared().await?.router.await_decisions().await;
-        }
+            self.check_opening(named.as_ref(), &config, absent)?;
+            let parts = self.parts(named.clone(), config, absent, supervision);
+            let parts = parts.await?;
+            let _permit = self.openings.acquire().await;
+            if is_new {
+                self.shared().await?.router.await_decisions().await;
+            }
 
-        let started = life::open(parts, program).await;
-        if let Some(name) = named.filter(|_| is_new && started.is_err()) {
-            // The first error says more. A log that stays is empty.
-            let _ = self.in_directory(move |all| all.remove(&name)).await;
-        }
-        let node = started.map_err(|NotStarted { error, failure }| {
-            if supervision == Supervision::Process && failure.unrepaired.is_some() {
-                HostError::Unrepaired(failure)
-            } else {
-                error.into()
+            let started = life::open(parts, program).await;
+            if let Some(name) = named.filter(|_| is_new && started.is_err()) {
+                // The first error says more. A log that stays is empty.
+                let _ = self.in_directory(move |all| all.remove(&name)).await;
             }
-        })?;
-        claim.set(Some(Arc::new(node.clone())));
-        Ok(node)
+            let node = started.map_err(|NotStarted { error, failure }| {
+                if supervision == Supervision::Process && failure.unrepaired.is_some() {
+                    HostError::Unrepaired(failure)
+                } else {
+                    error.into()
+                }
+            })?;
+            claim.set(Some(Arc::new(node.clone())));
+            Ok(node)
+        })
     }
 
     /// Fails if the log may not be opened with this config.
@@ -326,56 +337,60 @@ impl State {
     }
 
     /// Decides which parts a log has for itself, and which it shares.
-    async fn parts(
+    fn parts(
         &self,
         name: Option<LogName>,
         config: NodeConfig,
         absent: IfAbsent,
         supervision: Supervision,
-    ) -> Result<LogParts, HostError> {
-        let root = self.root()?;
-        let repairs = root.settings.repairs;
-        let mut parts = if let Some(name) = name {
-            let shared = self.shared().await?;
-            NamedLog::parts(shared, name, config, self.memory.add_log())
-        } else {
-            let mut first = root.first_log(config, Some(self.port.clone()), supervision);
-            if supervision == Supervision::Host {
-                (first.memory, first.shares) = (Some(self.memory.add_log()), Shares::Memory);
+    ) -> BoxFuture<'_, Result<LogParts, HostError>> {
+        Box::pin(async move {
+            let root = self.root()?;
+            let repairs = root.settings.repairs;
+            let mut parts = if let Some(name) = name {
+                let shared = self.shared().await?;
+                NamedLog::parts(shared, name, config, self.memory.add_log())
+            } else {
+                let mut first = root.first_log(config, Some(self.port.clone()), supervision);
+                if supervision == Supervision::Host {
+                    (first.memory, first.shares) = (Some(self.memory.add_log()), Shares::Memory);
+                }
+                first
+            };
+            if supervision == Supervision::Host && !parts.config.is_persistent() {
+                parts.records = Box::new(InMemory);
             }
-            first
-        };
-        if supervision == Supervision::Host && !parts.config.is_persistent() {
-            parts.records = Box::new(InMemory);
-        }
-        (parts.settings.repairs, parts.settings.joins) = (repairs, absent != IfAbsent::Found);
-        Ok(parts)
+            (parts.settings.repairs, parts.settings.joins) = (repairs, absent != IfAbsent::Found);
+            Ok(parts)
+        })
     }
 
-    pub(super) async fn remove(&self, name: LogName) -> Result<(), HostError> {
-        let claim = self.logs.claim(name.as_str())?;
-        let opened = self.logs.get(name.as_str());
-        if let Some(log) = claim.running() {
-            log.ask_to_stop();
-            log.until_ended().await;
-        }
-        let (exists, absent) = (self.holder_of(&name)?.is_some(), name.to_string());
-        // Its files may not tell that yet, and a log in memory has none.
-        let has_changed = opened.as_ref().is_some_and(|log| log.has_changed_members());
-        // Also if it does not exist: that completes a removal that has failed.
-        self.in_directory(move |all| {
-            if has_changed {
-                all.remove_and_mark(&name)
-            } else {
-                all.remove(&name)
+    pub(super) fn remove(&self, name: LogName) -> BoxFuture<'_, Result<(), HostError>> {
+        Box::pin(async move {
+            let claim = self.logs.claim(name.as_str())?;
+            let opened = self.logs.get(name.as_str());
+            if let Some(log) = claim.running() {
+                log.ask_to_stop();
+                log.until_ended().await;
             }
+            let (exists, absent) = (self.holder_of(&name)?.is_some(), name.to_string());
+            // Its files may not tell that yet, and a log in memory has none.
+            let has_changed = opened.as_ref().is_some_and(|log| log.has_changed_members());
+            // Also if it does not exist: that completes a removal that has failed.
+            self.in_directory(move |all| {
+                if has_changed {
+                    all.remove_and_mark(&name)
+                } else {
+                    all.remove(&name)
+                }
+            })
+            .await?;
+            claim.set(None);
+            if !exists && opened.is_none() {
+                return Err(HostError::NotFound(absent));
+            }
+            Ok(())
         })
-        .await?;
-        claim.set(None);
-        if !exists && opened.is_none() {
-            return Err(HostError::NotFound(absent));
-        }
-        Ok(())
     }
 
     pub(super) async fn clear_mark(&self, name: LogName) -> Result<(), HostError> {
@@ -383,50 +398,65 @@ impl State {
         self.in_directory(move |all| all.clear_mark(&name)).await
     }
 
-    pub(super) async fn import(&self, name: LogName, dir: PathBuf) -> Result<(), HostError> {
-        let _claim = self.logs.claim(name.as_str())?.closed()?;
-        if !dir.is_dir() {
-            return Err(JournalError::Config(format!("{} is no directory", dir.display())).into());
-        }
-        self.check_count()?;
-        let (mut settings, parts) = (self.root()?.settings, self.shared().await?);
-        settings.cluster = parts.cluster;
-        let (runtime, logs) = (tokio::runtime::Handle::current(), Arc::clone(&self.logs));
-        Ok(blocking(move || {
-            let journal = &parts.journal;
-            let mut store = |stream, records| {
-                journal.append((&name, stream), records);
-                runtime.block_on(journal.flushed(&name))
-            };
-            journal
-                .directory
-                .import(
+    pub(super) fn import(
+        &self,
+        name: LogName,
+        dir: PathBuf,
+    ) -> BoxFuture<'_, Result<(), HostError>> {
+        Box::pin(async move {
+            let _claim = self.logs.claim(name.as_str())?.closed()?;
+            if !dir.is_dir() {
+                return Err(
+                    JournalError::Config(format!("{} is no directory", dir.display())).into(),
+                );
+            }
+            self.check_count()?;
+            let (mut settings, parts) = (self.root()?.settings, self.shared().await?);
+            settings.cluster = parts.cluster;
+            let (runtime, logs) = (tokio::runtime::Handle::current(), Arc::clone(&self.logs));
+            Ok(blocking(move || {
+                let journal = &parts.journal;
+                let mut store = |stream, records| {
+                    journal.append((&name, stream), records);
+                    runtime.block_on(journal.flushed(&name))
+                };
+                journal
+                    .directory
+                    .import(
+                        &name,
+                        &AnyDisk::new(FileDisk::open(dir)?),
+                        (&settings, environment()),
+                        &mut store,
+                    )
+                    .inspect(|()| logs.on_stored(name.as_str()))
+            })
+            .await?)
+        })
+    }
+
+    pub(super) fn export(
+        &self,
+        name: LogName,
+        dir: PathBuf,
+    ) -> BoxFuture<'_, Result<(), HostError>> {
+        Box::pin(async move {
+            let _claim = self.logs.claim(name.as_str())?.closed()?;
+            let parts = self
+                .holder_of(&name)?
+                .ok_or_else(|| HostError::NotFound(name.to_string()))?;
+            parts.journal.flushed(&name).await?;
+            let (mut settings, directory) =
+                (self.root()?.settings, parts.journal.directory.clone());
+            settings.cluster = parts.cluster;
+            let export = move || {
+                directory.export(
                     &name,
                     &AnyDisk::new(FileDisk::open(dir)?),
                     (&settings, environment()),
-                    &mut store,
                 )
-                .inspect(|()| logs.on_stored(name.as_str()))
+            };
+            Ok(blocking(export).await?)
         })
-        .await?)
-    }
-
-    pub(super) async fn export(&self, name: LogName, dir: PathBuf) -> Result<(), HostError> {
-        let _claim = self.logs.claim(name.as_str())?.closed()?;
-        let parts = self
-            .holder_of(&name)?
-            .ok_or_else(|| HostError::NotFound(name.to_string()))?;
-        parts.journal.flushed(&name).await?;
-        let (mut settings, directory) = (self.root()?.settings, parts.journal.directory.clone());
-        settings.cluster = parts.cluster;
-        let export = move || {
-            directory.export(
-                &name,
-                &AnyDisk::new(FileDisk::open(dir)?),
-                (&settings, environment()),
-            )
-        };
-        Ok(blocking(export).await?)
     }
 
     pub(super) fn set_peer(&self, id: NodeId, address: String) {
@@ -437,31 +467,33 @@ impl State {
         }
     }
 
-    pub(super) async fn stop(&self) {
-        let _calls = self.calls.write().await;
-        let (root, logs) = (lock(&self.root).take(), self.logs.all());
-        for (_, log) in &logs {
-            log.ask_to_stop();
-        }
-        for (_, log) in &logs {
-            log.until_ended().await;
-        }
-        let (parts, grace) = (
-            lock(&self.shared).take(),
-            lock(&self.config).pace.stop_grace,
-        );
-        if let Some(mut parts) = parts {
-            // A call that only looks at the host holds them for a moment.
-            let parts = loop {
-                match Arc::try_unwrap(parts) {
-                    Ok(parts) => break parts,
-                    Err(held) => parts = held,
-                }
-                tokio::task::yield_now().await;
-            };
-            parts.stop(grace).await;
-        }
-        self.port.close().await;
-        drop((root, lock(&self.logs_disk).take()));
+    pub(super) fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _calls = self.calls.write().await;
+            let (root, logs) = (lock(&self.root).take(), self.logs.all());
+            for (_, log) in &logs {
+                log.ask_to_stop();
+            }
+            for (_, log) in &logs {
+                log.until_ended().await;
+            }
+            let (parts, grace) = (
+                lock(&self.shared).take(),
+                lock(&self.config).pace.stop_grace,
+            );
+            if let Some(mut parts) = parts {
+                // A call that only looks at the host holds them for a moment.
+                let parts = loop {
+                    match Arc::try_unwrap(parts) {
+                        Ok(parts) => break parts,
+                        Err(held) => parts = held,
+                    }
+                    tokio::task::yield_now().await;
+                };
+                parts.stop(grace).await;
+            }
+            self.port.close().await;
+            drop((root, lock(&self.logs_disk).take()));
+        })
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use quorate_core::Mark;
 use quorate_handoff::{Observer, watermark};
 use quorate_journal::{Journal, JournalError, JournalEvent, JournalRecord, JournalThread};
-use tokio::task::spawn_blocking;
 
 use crate::error::StopReason;
 use crate::log::parts::{Alert, Alerts, Writer};
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::tasks::spawn_blocking;
 
 pub(super) struct OwnJournal {
     thread: JournalThread,

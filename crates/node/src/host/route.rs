@@ -12,7 +12,6 @@ use quorate_core::{Life, NodeId};
 use quorate_host::{Greeting, LogFrame, LogName, LogPeers, Outcome};
 use quorate_transport::{CredentialVerifier, Frame, Lane, Received, Sink, Transport, Verdict};
 use tokio::sync::{Notify, Semaphore, mpsc};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, Span};
 
@@ -24,6 +23,7 @@ use crate::runtime::clock::Clocks;
 use crate::runtime::gather::Gather;
 use crate::runtime::memory::{Part, Share};
 use crate::runtime::park::lock;
+use crate::runtime::tasks::{spawn, spawn_blocking};
 
 /// Number of logs whose admissions may wait for the disk at once, each on a thread.
 const DECISIONS_MAX: usize = 4;
@@ -98,7 +98,7 @@ impl Router {
         let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
         routes.insert(name, Arc::clone(&route));
         let greeting = Arc::clone(&route).greet(Arc::clone(verifier), transport.clone(), clocks);
-        tokio::spawn(greeting.in_current_span());
+        spawn(greeting.in_current_span());
         RouteConnections { route, transport }
     }
 

@@ -12,7 +12,6 @@ use quorate_transport::{
     CredentialVerifier, Encounter, PeerRefused, PeerVerifier, Port, PortUser, Transport, Verdict,
 };
 use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use tracing::Instrument;
 
@@ -30,6 +29,7 @@ use crate::runtime::lane_limits::transport_config;
 use crate::runtime::links::Links;
 use crate::runtime::park::lock;
 use crate::runtime::system::environment;
+use crate::runtime::tasks::{Spawned, spawn, spawn_blocking};
 
 /// Time between two looks at the journal and the links, and that after a failure to copy records.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -49,7 +49,7 @@ pub(crate) struct SharedParts {
     pub(crate) links: Arc<Links>,
     pub(crate) repeater: Arc<Repeater>,
     pub(crate) bandwidth: Option<Arc<Bandwidth>>,
-    tending: (oneshot::Sender<()>, JoinHandle<()>),
+    tending: (oneshot::Sender<()>, Spawned<()>),
 }
 
 impl SharedParts {
@@ -112,7 +112,7 @@ impl SharedParts {
         };
         Ok(Self {
             journal_check: Arc::clone(&checker).add(AnyDisk::new(disk), on_damage),
-            tending: (stop, tokio::spawn(tending.in_current_span())),
+            tending: (stop, spawn(tending.in_current_span())),
             bandwidth,
             cluster,
             clocks,

@@ -11,7 +11,6 @@ use quorate_handoff::{Observer, Publisher, watermark};
 use quorate_host::{LogDirectory, LogName, OpenedLogs, SharedJournal};
 use quorate_journal::{JournalError, JournalEvent, JournalRecord, JournalThread, StreamId};
 use tokio::sync::{Notify, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::error::StopReason;
@@ -20,6 +19,7 @@ use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::gather::Gather;
 use crate::runtime::park::lock;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Time without progress on a full disk after which nobody waits for a record.
 const FULL_PATIENCE: Duration = Duration::from_secs(1);

@@ -1,11 +1,11 @@
 //! Connects the decisions of [`Admission`] to the transport, the event loop and the clock.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::parts::MemberMap;
 use quorate_core::{Incarnation, Instant, Life, NodeId, StateMachine};
 use quorate_host::{
     Admission, Credentials, Ending, FoundingError, HistoryStatus, OlderIntroduction, Outcome, View,
@@ -15,7 +15,6 @@ use quorate_transport::{
     CredentialVerifier, Encounter, Introduction, PeerRefused, PeerVerifier, Verdict,
 };
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{self, sleep_until, timeout};
 use tracing::Span;
 
@@ -23,8 +22,10 @@ use crate::error::StopReason;
 use crate::log::contacts::Contacts;
 use crate::log::node::Node;
 use crate::log::parts::{Alert, Alerts, Connections, LogParts};
+use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Time between two calls of [`Admission::tick`].
 const TICK: Duration = Duration::from_millis(100);
@@ -52,7 +53,7 @@ pub(crate) struct Verifier {
 /// it has changed.
 #[derive(Default)]
 struct ReplacedDisks {
-    met: Mutex<BTreeMap<NodeId, (Incarnation, bool)>>,
+    met: Mutex<MemberMap<(Incarnation, bool)>>,
     /// Set once any id has changed. Saves the lock until then.
     any: AtomicBool,
 }
@@ -181,13 +182,18 @@ impl Verifier {
     }
 
     /// Sends the credentials again.
-    pub(crate) async fn renew(self: &Arc<Self>, connections: &Arc<dyn Connections>) {
-        let renewed = self.decide(connections, |this| {
-            let mut outcome = Outcome::default();
-            outcome.changed = true;
-            (this.call(|_, _| Ok(outcome)), ())
-        });
-        renewed.await;
+    pub(crate) fn renew<'a>(
+        self: &'a Arc<Self>,
+        connections: &'a Arc<dyn Connections>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let renewed = self.decide(connections, |this| {
+                let mut outcome = Outcome::default();
+                outcome.changed = true;
+                (this.call(|_, _| Ok(outcome)), ())
+            });
+            renewed.await;
+        })
     }
 
     /// Passes time and new views to the admission, until the member ends.
@@ -226,26 +232,28 @@ impl Verifier {
     }
 
     /// Orders a founding with a majority, and waits for it.
-    async fn found(
-        self: &Arc<Self>,
-        connections: &Arc<dyn Connections>,
-    ) -> Result<(), FoundingError> {
-        let mut status = self.status.subscribe();
-        let ordered = self.decide(connections, |this| {
-            let mut ordered = Err(FoundingError::Undecided);
-            let verdict = this.call(|admission, now| {
-                let outcome = admission.order_founding(now)?;
-                ordered = outcome.clone().map(drop);
-                Ok(outcome.unwrap_or_default())
+    fn found<'a>(
+        self: &'a Arc<Self>,
+        connections: &'a Arc<dyn Connections>,
+    ) -> BoxFuture<'a, Result<(), FoundingError>> {
+        Box::pin(async move {
+            let mut status = self.status.subscribe();
+            let ordered = self.decide(connections, |this| {
+                let mut ordered = Err(FoundingError::Undecided);
+                let verdict = this.call(|admission, now| {
+                    let outcome = admission.order_founding(now)?;
+                    ordered = outcome.clone().map(drop);
+                    Ok(outcome.unwrap_or_default())
+                });
+                (verdict, ordered)
             });
-            (verdict, ordered)
-        });
-        ordered.await.unwrap_or(Err(FoundingError::Undecided))?;
-        let founded = status.wait_for(|status| status.id.is_some());
-        match timeout(FOUNDING_TIMEOUT, founded).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(FoundingError::Undecided),
-        }
+            ordered.await.unwrap_or(Err(FoundingError::Undecided))?;
+            let founded = status.wait_for(|status| status.id.is_some());
+            match timeout(FOUNDING_TIMEOUT, founded).await {
+                Ok(Ok(_)) => Ok(()),
+                _ => Err(FoundingError::Undecided),
+            }
+        })
     }
 
     /// Returns `true` if the member writes nothing to disk.
@@ -263,16 +271,18 @@ impl Verifier {
     }
 
     /// Records that the member has stopped with all its data synced.
-    pub(crate) async fn on_stopped(self: &Arc<Self>) {
-        let this = Arc::clone(self);
-        let record = |admission: &mut Admission<AnyDisk>, now| {
-            if let Err(error) = admission.tick(now).and_then(|_| admission.on_stopped()) {
-                tracing::warn!(%error, "cannot record the end of this run: the next start assumes that data was lost");
-            }
-            Ok(Outcome::default())
-        };
-        // If the runtime is shutting down, this fails. The next start then assumes an unclean end.
-        let _ = spawn_blocking(move || drop(this.call(record))).await;
+    pub(crate) fn on_stopped(self: &Arc<Self>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let record = |admission: &mut Admission<AnyDisk>, now| {
+                if let Err(error) = admission.tick(now).and_then(|_| admission.on_stopped()) {
+                    tracing::warn!(%error, "cannot record the end of this run: the next start assumes that data was lost");
+                }
+                Ok(Outcome::default())
+            };
+            // If the runtime is shutting down, this fails. The next start then assumes an unclean end.
+            let _ = spawn_blocking(move || drop(this.call(record))).await;
+        })
     }
 
     /// Returns `true` if `id` came back with another disk and this member writes nothing to disk.
@@ -288,7 +298,7 @@ impl Verifier {
     fn note_disk(&self, id: NodeId, disk: Incarnation) {
         let Some(all) = &self.replaced else { return };
         let mut met = all.met.lock().unwrap_or_else(PoisonError::into_inner);
-        let (first, changed) = met.entry(id).or_insert((disk, false));
+        let (first, changed) = met.get_or_insert_with(id, || (disk, false));
         if *first != disk {
             *changed = true;
             all.any.store(true, Ordering::Release);

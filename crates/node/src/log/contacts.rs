@@ -2,10 +2,10 @@
 //!
 //! It follows the member's credentials, so it needs neither a leader nor an entry of the log.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use quorate_core::parts::MemberMap;
 use quorate_core::{NodeId, StateMachine};
 
 use crate::log::node::Node;
@@ -22,7 +22,7 @@ pub(crate) struct Contacts(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     own: Contact,
-    peers: BTreeMap<NodeId, Contact>,
+    peers: MemberMap<Contact>,
 }
 
 /// Texts of one member. An empty one is not set.
@@ -155,7 +155,8 @@ mod tests {
             (b"\x01\x04a:1", "", ""),
         ] {
             contacts.hear(NodeId(2), fields);
-            let heard = &contacts.lock().peers[&NodeId(2)];
+            let known = contacts.lock();
+            let heard = known.peers.get(&NodeId(2)).expect("it was heard");
             assert_eq!([&heard.text, &heard.alias], [text, alias]);
         }
     }
@@ -169,6 +170,6 @@ mod tests {
         assert_eq!(fields, b"\x01\x01a\x03\x02\0\xff"[..]);
         contacts.hear(NodeId(2), &fields);
         let known = contacts.lock();
-        assert_eq!(known.peers[&NodeId(2)], known.own);
+        assert_eq!(known.peers.get(&NodeId(2)), Some(&known.own));
     }
 }

@@ -175,9 +175,10 @@ impl<L: ReplicatedLog + Send, S: StateMachine> TypedEngine<L, S> {
         publisher.publish_version(version);
         publisher.publish_burst(replica.burst_bytes());
         io.require_version(version, replica.has_switched());
-        let status = self.status(io);
-        publisher.publish(io.after_turn(status));
-        publisher.publish_storage(Storage {
+        let mut status = io.status(&self.status(io));
+        io.after_turn(&status);
+        publisher.publish(&mut status);
+        publisher.publish_storage(&Storage {
             space: replica.disk_space(now),
             fetch: replica.snapshot_fetch(),
             troubles: self.engine.troubles(),

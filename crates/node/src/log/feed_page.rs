@@ -6,6 +6,7 @@ use quorate_core::{
 use quorate_journal::{SnapshotError, SnapshotStore};
 
 use crate::runtime::any_disk::AnyDisk;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Bytes of the log that the reader of a feed gets at once.
 const PAGE_BYTES: u64 = 256 << 10;
@@ -45,7 +46,7 @@ impl FeedPage {
             Self::Disk(stored, store) => (stored, store),
         };
         let (first, upto) = (stored.first, stored.upto);
-        let read = tokio::task::spawn_blocking(move || store.read_entries(first, &upto));
+        let read = spawn_blocking(move || store.read_entries(first, &upto));
         match read.await.map_err(|_| RequestError::Stopped)? {
             Ok(page) => Ok(page.map(|page| stored.in_page(page))),
             Err(SnapshotError::Gone(_)) => Ok(None),

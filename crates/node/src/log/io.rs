@@ -328,8 +328,8 @@ impl LogIo {
         }
     }
 
-    /// Follows an iteration, and returns the status after it.
-    pub(crate) fn after_turn(&mut self, replica: ReplicaStatus) -> NodeStatus {
+    /// Follows an iteration, given the status after it.
+    pub(crate) fn after_turn(&mut self, status: &NodeStatus) {
         if !self.notes.has_forgotten_former_records
             && !self.verifier.0.is_repaired.load(Ordering::Relaxed)
         {
@@ -338,13 +338,12 @@ impl LogIo {
                 .as_ref()
                 .inspect(|writer| writer.forget_former());
         }
-        self.orders.on_snapshot(replica.snapshot);
-        let status = self.status(replica);
-        self.stages.note(&status);
-        status
+        self.orders.on_snapshot(status.snapshot);
+        self.stages.note(status);
     }
 
-    pub(crate) fn status(&self, replica: ReplicaStatus) -> NodeStatus {
+    #[inline]
+    pub(crate) fn status(&self, replica: &ReplicaStatus) -> NodeStatus {
         let (notes, (commands_open, command_bytes_open, reads_open)) = (&self.notes, replica.open);
         NodeStatus {
             id: self.identity.id,

@@ -54,7 +54,7 @@ pub(crate) async fn open<S: StateMachine>(
     let first = Box::pin(supervisor.start(None)).await?;
     let (log, io) = (&supervisor.log, &first.started.outputs.io);
     let replica = &log.parts.config.replica;
-    let status = io.status(first.started.engine.status(io));
+    let status = io.status(&first.started.engine.status(io));
     let publisher = StatusPublisher::new(status, first.comparison);
     let (clients, requests) = batch_queue(lane_limits::bytes(replica.budget.door));
     let (stop, stopping) = watermark(0);
@@ -102,7 +102,7 @@ pub(crate) async fn open<S: StateMachine>(
         log_end(&end, &failure, &run.borrow(), &halted);
         ended.send_replace(Some((end, failure)));
     };
-    tokio::spawn(life.in_current_span());
+    crate::tasks::spawn(life.in_current_span());
     Ok(node)
 }
 

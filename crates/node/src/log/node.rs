@@ -210,7 +210,7 @@ impl<S: StateMachine> Node<S> {
         if session == SessionId::ZERO {
             return Ok(session);
         }
-        match self.handle.run().history()? {
+        match self.handle.run.borrow().history()? {
             Some(history) => Ok(history
                 .session_in_log(session)
                 .ok_or(SessionError::Expired)?),

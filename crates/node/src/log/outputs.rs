@@ -1,6 +1,7 @@
 //! Driver of the engine: it takes the requests of clients and operators, and answers them.
 
 use bytes::Bytes;
+use quorate_core::parts::CollectTree;
 use quorate_core::{
     Clock, Position, Replica, ReplicatedLog, RequestError, SessionCall, StateMachine, Ticket,
 };
@@ -129,7 +130,7 @@ impl<S: StateMachine> Outputs<S> {
             }
             Request::Agreed { answer } => tell(answer, replica.agreed_upto()),
             Request::MemoryRoom { answer } => {
-                tell(answer, replica.memory_room(clock.now).collect());
+                tell(answer, replica.memory_room(clock.now).collect_tree());
             }
             Request::MarkBesideLogs { answer } => {
                 // This blocks for two syncs, once in the life of a directory.

@@ -1,12 +1,12 @@
 //! Queue for messages from other members. They are decoded by the tasks that read the sockets.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use quorate_core::parts::MemberMap;
 use quorate_core::{DecodeError, Message, NodeId, ReplicaMessage, SenderInfo};
 use quorate_handoff::{BatchReceiver, BatchSender, PushError, batch_queue};
 use quorate_host::engine::Arrival;
@@ -45,7 +45,7 @@ struct WaitingReaders {
     /// Set if there are any `wakers`. Saves the event loop the lock.
     any: AtomicBool,
     /// Waker of each peer's reader.
-    wakers: Mutex<BTreeMap<NodeId, Waker>>,
+    wakers: Mutex<MemberMap<Waker>>,
 }
 
 /// Creates both sides of an inbox with the given limits.
@@ -171,7 +171,7 @@ impl<M> LaneInbox<M> {
 }
 
 impl WaitingReaders {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Waker>> {
+    fn lock(&self) -> MutexGuard<'_, MemberMap<Waker>> {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -190,7 +190,9 @@ impl WaitingReaders {
             self.any.store(false, Ordering::Release);
             std::mem::take(&mut *wakers)
         };
-        woken.into_values().for_each(Waker::wake);
+        for (_, reader) in woken {
+            reader.wake();
+        }
     }
 }
 

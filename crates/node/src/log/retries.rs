@@ -1,6 +1,6 @@
 //! Requests that are repeated through one member after another, until their outcome is known.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -75,9 +75,10 @@ pub(crate) struct Retrying<E> {
 #[derive(Debug)]
 struct Numbers {
     session: SessionId,
-    next: u64,
-    /// Numbers of the commands without a known outcome.
-    open: BTreeSet<u64>,
+    /// Number up to which all outcomes are known.
+    settled: u64,
+    /// For each later number that was taken, `true` while its outcome is unknown.
+    open: VecDeque<bool>,
     /// One permit for each further number whose reply the members can keep beside the lowest open one.
     window: Arc<Semaphore>,
 }
@@ -140,9 +141,11 @@ impl<E: Endpoint> Retrying<E> {
         let mut attempts = self.attempts(Access::Write)?;
         let mut expired = UNOPENED;
         loop {
-            self.renew(expired, &mut attempts).await?;
-            let number = timeout_at(attempts.until, Numbers::take(&self.numbers)).await;
-            let number = number.map_err(|_| NO_ANSWER)?;
+            let number = match Numbers::try_take(&self.numbers, expired) {
+                Some(number) => number,
+                // Rare waits are boxed, because the future of each command is moved and allocated.
+                None => Box::pin(self.wait_for_number(expired, &mut attempts)).await?,
+            };
             match attempts.apply(&number, version, &command).await {
                 Err(RequestError::Session(SessionError::Expired)) => expired = number.session,
                 // The members dropped the replies up to this number to save memory, and will never apply it.
@@ -150,6 +153,17 @@ impl<E: Endpoint> Retrying<E> {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Waits for a session other than `expired`, and for a free number in it.
+    async fn wait_for_number(
+        &self,
+        expired: SessionId,
+        attempts: &mut Attempts<'_, E>,
+    ) -> Result<Number<'_>, RequestError> {
+        self.renew(expired, attempts).await?;
+        let number = timeout_at(attempts.until, Numbers::take(&self.numbers)).await;
+        number.map_err(|_| NO_ANSWER)
     }
 
     /// Repeats a request that changes nothing, and waits `timeout` for each member.
@@ -234,8 +248,9 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         loop {
             let received = lock(number.numbers).received(number.session);
             let place = (number.session, number.sequence, received);
-            let applying = self.member().apply(place, version, command.clone());
-            match self.wait_for(applying).await {
+            let apply = |member: &'a E| member.apply(place, version, command.clone());
+            let outcome = self.wait_for(apply).await;
+            match outcome {
                 Ok(applied) => return Ok(applied),
                 Err(failure) => {
                     self.maybe |= failure == RequestError::Unknown;
@@ -251,7 +266,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         F: Future<Output = Result<T, RequestError>>,
     {
         loop {
-            let failure = match self.wait_for(ask(self.member())).await {
+            let failure = match self.wait_for(&ask).await {
                 Ok(answer) => return Ok(answer),
                 Err(RequestError::Unknown) => NO_ANSWER,
                 Err(failure) => failure,
@@ -261,12 +276,12 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     }
 
     /// Waits for the answer of one member.
-    async fn wait_for<T>(
-        &self,
-        answer: impl Future<Output = Result<T, RequestError>>,
-    ) -> Result<T, RequestError> {
+    async fn wait_for<T, F>(&self, ask: impl FnOnce(&'a E) -> F) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, RequestError>>,
+    {
         let until = self.until.min(deadline_after(self.timeout));
-        let answer = timeout_at(until, answer).await;
+        let answer = timeout_at(until, ask(self.member())).await;
         let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
         self.of.preferred.store(self.next, Ordering::Relaxed);
         Ok(answer)
@@ -311,9 +326,29 @@ impl Numbers {
     fn of(session: SessionId) -> Self {
         Self {
             session,
-            next: 1,
-            open: BTreeSet::new(),
+            settled: 0,
+            open: VecDeque::new(),
             window: Arc::new(Semaphore::new(SessionLimits::default().replies)),
+        }
+    }
+
+    /// Takes a number if one is free, unless the session is the `expired` one.
+    fn try_take(numbers: &Mutex<Self>, expired: SessionId) -> Option<Number<'_>> {
+        let mut this = lock(numbers);
+        if this.session == expired {
+            return None;
+        }
+        this.window.try_acquire().ok()?.forget();
+        Some(this.assign(numbers))
+    }
+
+    /// Returns the next number. The caller has taken its permit.
+    fn assign<'a>(&mut self, numbers: &'a Mutex<Self>) -> Number<'a> {
+        self.open.push_back(true);
+        Number {
+            numbers,
+            session: self.session,
+            sequence: self.settled + self.open.len() as u64,
         }
     }
 
@@ -325,22 +360,18 @@ impl Numbers {
             // Otherwise, another session was opened meanwhile.
             if let Some(permit) = permit.ok().filter(|_| Arc::ptr_eq(&window, &this.window)) {
                 permit.forget();
-                let sequence = this.next;
-                this.next += 1;
-                this.open.insert(sequence);
-                return Number {
-                    numbers,
-                    session: this.session,
-                    sequence,
-                };
+                return this.assign(numbers);
             }
         }
     }
 
     /// Returns the highest number up to which this client needs no more replies of `session`.
     fn received(&self, session: SessionId) -> u64 {
-        let open = self.open.first().copied().unwrap_or(self.next);
-        if self.session == session { open - 1 } else { 0 }
+        if self.session == session {
+            self.settled
+        } else {
+            0
+        }
     }
 }
 
@@ -349,10 +380,15 @@ impl Drop for Number<'_> {
     fn drop(&mut self) {
         let mut numbers = lock(self.numbers);
         if numbers.session == self.session {
-            let before = numbers.received(self.session);
-            numbers.open.remove(&self.sequence);
-            let freed = numbers.received(self.session) - before;
-            numbers.window.add_permits(freed as usize);
+            // After lost entries, a later session may have the id of an earlier one.
+            let index = self.sequence.checked_sub(numbers.settled + 1);
+            if let Some(is_open) = index.and_then(|at| numbers.open.get_mut(at as usize)) {
+                *is_open = false;
+            }
+            let freed = numbers.open.iter().take_while(|is_open| !**is_open).count();
+            numbers.open.drain(..freed);
+            numbers.settled += freed as u64;
+            numbers.window.add_permits(freed);
         }
     }
 }

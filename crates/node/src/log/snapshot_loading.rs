@@ -16,6 +16,7 @@ const CHUNKS_AHEAD: usize = 64;
 
 /// Loads a snapshot as state, with those that it continues. Another thread reads and checks the
 /// chunks meanwhile.
+#[inline(never)] // So a later crate uses the instance of an earlier one.
 pub(crate) fn load<S: StateMachine>(
     store: &SnapshotStore<AnyDisk>,
     snapshot: SnapshotMeta,

@@ -103,6 +103,9 @@ impl Stages {
 
     /// Notes the state after an iteration of the event loop.
     pub(crate) fn note(&mut self, status: &NodeStatus) {
+        if !cfg!(feature = "metrics") {
+            return;
+        }
         let NodeStatus { log, journal, .. } = status;
         let (times, now) = (&self.times, (self.begun, Instant::now()));
         let disk = (journal.written.0, journal.durable.0);

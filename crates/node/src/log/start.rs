@@ -29,6 +29,7 @@ use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Alarm;
 use crate::runtime::file_check::LastCheck;
 use crate::runtime::heartbeats::Applying;
+use crate::runtime::tasks::spawn;
 use crate::runtime::{blocking, lane_limits};
 
 /// Everything of a log that is the same in all its runs.
@@ -180,7 +181,7 @@ impl Connected {
     /// Starts the task of the admission, and returns the run for the handles.
     fn begin(&self, verifier: &Arc<Verifier>, is_configured: bool, earlier: Option<&Run>) -> Run {
         let admitting = Arc::clone(verifier).run(Arc::clone(&self.connections));
-        tokio::spawn(admitting.in_current_span());
+        spawn(admitting.in_current_span());
         if !is_configured {
             self.links.dial_all();
         }

@@ -176,16 +176,17 @@ impl StatusPublisher {
         }
     }
 
-    pub(crate) fn publish_storage(&mut self, storage: Storage) {
-        if std::mem::replace(&mut self.last.1, storage) != storage {
-            self.storage.send_replace(storage);
+    pub(crate) fn publish_storage(&mut self, storage: &Storage) {
+        if self.last.1 != *storage {
+            self.last.1 = *storage;
+            self.storage.send_replace(*storage);
         }
     }
 
     /// Publishes and logs changes.
     pub(crate) fn publish_comparison(&mut self, present: StateComparison) {
-        let before = std::mem::replace(&mut self.last.2, present);
-        if present != before {
+        if present != self.last.2 {
+            let before = std::mem::replace(&mut self.last.2, present);
             self.comparison.send_replace(present);
             if present.differs_since.is_some() && before.differs_since.is_none() {
                 self.differences.fetch_add(1, Ordering::Relaxed);
@@ -202,8 +203,8 @@ impl StatusPublisher {
         self.version.store(version, Ordering::Relaxed);
     }
 
-    /// Publishes `status`. Watchers are woken only if it has changed.
-    pub(crate) fn publish(&mut self, mut status: NodeStatus) {
+    /// Publishes `status`, and leaves the former one in its place. Watchers are woken only if it has changed.
+    pub(crate) fn publish(&mut self, status: &mut NodeStatus) {
         let now = Leadership::of(&status.log);
         let before = std::mem::replace(&mut self.last.0, now);
         if before != now {
@@ -213,12 +214,9 @@ impl StatusPublisher {
         }
         status.leader_changes = self.leader_changes;
         self.status.send_if_modified(|current| {
-            let changed = *current != status;
-            if changed {
-                *current = status;
-            }
+            std::mem::swap(current, status);
             // The handle's own receiver never waits. A clone that is made after this count sees the new value.
-            changed && self.status.receiver_count() > 1
+            self.status.receiver_count() > 1 && current != status
         });
     }
 }

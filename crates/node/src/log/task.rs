@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_core::StateMachine;
 use quorate_handoff::BatchReceiver;
 use quorate_host::{KeptNote, KeptState};
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use crate::error::StopReason;
@@ -21,6 +21,7 @@ use crate::log::status::StatusPublisher;
 use crate::runtime::file_check::Checked;
 use crate::runtime::gather::let_others_run;
 use crate::runtime::heartbeats::has_other_threads;
+use crate::runtime::tasks::spawn_blocking;
 
 /// One run of a log.
 pub(crate) struct Task<S: StateMachine> {

@@ -20,7 +20,7 @@ use crate::runtime::any_disk::AnyDisk;
 #[derive(Debug)]
 pub struct StoppedLogs {
     dir: PathBuf,
-    logs: StoppedDirectory<FileDisk>,
+    logs: StoppedDirectory<AnyDisk>,
 }
 
 impl StoppedLogs {
@@ -33,7 +33,7 @@ impl StoppedLogs {
         if !dir.is_dir() {
             return Ok(None);
         }
-        let logs = StoppedDirectory::open(FileDisk::read_only(&dir))?;
+        let logs = StoppedDirectory::open(AnyDisk::new(FileDisk::read_only(&dir)))?;
         Ok(Some(Self { dir, logs }))
     }
 
@@ -87,7 +87,7 @@ impl StoppedLogs {
         Ok(Some(member))
     }
 
-    fn disk(&self, name: &str) -> Option<LogDisk<FileDisk>> {
+    fn disk(&self, name: &str) -> Option<LogDisk<AnyDisk>> {
         self.logs.disk(&name.parse().ok()?)
     }
 

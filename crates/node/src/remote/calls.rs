@@ -16,10 +16,10 @@ use super::messages::{
     write_commands, write_history, write_times,
 };
 use super::queries::Queries;
-use crate::log::retries::Endpoint;
+use crate::Node;
+use crate::log::request::WriteKind;
 use crate::runtime::BoxFuture;
 use crate::runtime::system::random;
-use crate::{Applied, Node};
 
 /// Longest time for which a feed waits for a command before it answers.
 const FEED_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -89,6 +89,21 @@ impl<S: StateMachine> Calls<S> {
     }
 
     pub(crate) async fn call(&self, call: Call, body: Bytes) -> Answer {
+        let Call::Apply { place, version } = call else {
+            // Boxed, so that the future of a command stays small.
+            return Box::pin(self.other_call(call, body)).await;
+        };
+        let command = (self.codec.command)(body)?;
+        let applied = self
+            .node
+            .propose_of(WriteKind::at(place), version, command)
+            .await?;
+        // The client cannot decode an empty body either, and knows that the command was applied.
+        let reply = (self.codec.reply)(&applied.reply).unwrap_or_default();
+        Ok((applied.position.get(), reply))
+    }
+
+    async fn other_call(&self, call: Call, body: Bytes) -> Answer {
         let node = &self.node;
         match call {
             Call::Hello { .. } | Call::To(_) | Call::Find => Err(RequestError::UNDECODABLE),
@@ -97,18 +112,10 @@ impl<S: StateMachine> Calls<S> {
                 node.close_session(session).await?;
                 Ok((0, Bytes::new()))
             }
-            Call::Apply { place, version } => {
-                let command = (self.codec.command)(body)?;
-                let Applied { position, reply } = node.apply(place, version, command).await?;
-                // The client cannot decode an empty body either, and knows that the command was applied.
-                Ok((
-                    position.get(),
-                    (self.codec.reply)(&reply).unwrap_or_default(),
-                ))
-            }
+            Call::Apply { .. } => unreachable!("`call` takes commands"),
             Call::Read { level, after } => self.read(level.after(after), body).await,
             Call::IsRunning => Ok((self.queries.is_running(&body).into(), Bytes::new())),
-            // Boxed, so that the future of a command stays small.
+            // Boxed, so that the future of a read stays small.
             Call::State { level, after } => Box::pin(self.state(level.after(after))).await,
             Call::Export { id, level, after } => self.export(id, level.after(after)).await,
             Call::Piece { id, number } => Ok((0, self.exports.piece(id, number).await?)),

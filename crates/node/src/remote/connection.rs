@@ -20,9 +20,11 @@ use super::messages::{
 };
 use super::{ClientConfig, ClientError};
 use crate::log::retries::{NO_ANSWER, lock};
+use crate::runtime::BoxFuture;
+use crate::runtime::tasks::boxed;
 
 /// Number of requests that wait for the socket. Further callers wait for them.
-const QUEUED_MAX: usize = 64;
+const QUEUED_MAX: usize = 256;
 
 /// Port of a member or a host.
 pub(crate) struct Remote {
@@ -32,7 +34,7 @@ pub(crate) struct Remote {
     config: Arc<ClientConfig>,
     /// History to which the client belongs. The first member that names one decides it.
     pub(super) history: Arc<OnceLock<HistoryId>>,
-    connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+    connection: Mutex<Option<Arc<Connection>>>,
     dialler: tokio::sync::Mutex<ChannelDialler>,
     /// Reason why the last attempt to connect failed. `None` if it did not.
     problem: Mutex<Option<io::Error>>,
@@ -74,7 +76,7 @@ impl Remote {
             local: None,
             config,
             history: Arc::default(),
-            connection: tokio::sync::Mutex::default(),
+            connection: Mutex::default(),
             dialler: ChannelDialler::new(caller).into(),
             problem: Mutex::default(),
             is_silent: AtomicBool::new(false),
@@ -93,11 +95,18 @@ impl Remote {
         problem.as_ref()?.get_ref()?.downcast_ref().cloned()
     }
 
-    pub(super) async fn call(&self, request: Request) -> Answer {
-        if let Some(local) = &self.local {
-            return local.answer(request).await;
+    pub(super) fn call(&self, request: Request) -> BoxFuture<'_, Answer> {
+        match &self.local {
+            Some(local) => local.answer(request),
+            None => Box::pin(self.send(request)),
         }
-        let connection = self.connection().await?;
+    }
+
+    async fn send(&self, request: Request) -> Answer {
+        let connection = match self.open_connection() {
+            Some(connection) => connection,
+            None => Box::pin(self.connect()).await?,
+        };
         let (bytes, limit) = (request.body.len() as u64, connection.limit);
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
@@ -105,28 +114,34 @@ impl Remote {
         connection.call(request).await
     }
 
-    async fn connection(&self) -> Result<Arc<Connection>, RequestError> {
-        let mut slot = self.connection.lock().await;
+    fn open_connection(&self) -> Option<Arc<Connection>> {
+        let mut slot = lock(&self.connection);
         slot.take_if(|connection| lock(&connection.pending).ended.is_some());
-        if let Some(connection) = &*slot {
-            return Ok(Arc::clone(connection));
+        slot.clone()
+    }
+
+    async fn connect(&self) -> Result<Arc<Connection>, RequestError> {
+        let mut dialler = self.dialler.lock().await;
+        if let Some(connection) = self.open_connection() {
+            return Ok(connection);
         }
         // The caller gives up after all of this time, and could not tell that nothing was sent.
         let patience = self.config.timeouts.patience / 4 * 3;
-        let dialled = timeout(patience, Box::pin(self.dial(patience))).await;
-        let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let outcome = timeout(patience, self.dial(&mut dialler, patience)).await;
+        let outcome = outcome.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let mut problem = lock(&self.problem);
         *problem = None;
-        match dialled.map_err(|error| problem.insert(error).kind()) {
-            Ok(connection) => Ok(Arc::clone(slot.insert(Arc::new(connection)))),
+        match outcome.map_err(|error| problem.insert(error).kind()) {
+            Ok(connection) => Ok(Arc::clone(
+                lock(&self.connection).insert(Arc::new(connection)),
+            )),
             // Waiting does not mend a wrong setting.
             Err(ErrorKind::InvalidData) => Err(RequestError::Stopped),
             Err(_) => Err(NO_ANSWER),
         }
     }
 
-    async fn dial(&self, limit: Duration) -> io::Result<Connection> {
-        let mut dialler = self.dialler.lock().await;
+    async fn dial(&self, dialler: &mut ChannelDialler, limit: Duration) -> io::Result<Connection> {
         let channel = dialler.dial(&self.address, limit, ANSWER_BYTES_MAX + HEAD_BYTES_MAX);
         let mut connection = Connection::new(channel.await?);
         let cluster = self.config.cluster;
@@ -173,7 +188,7 @@ impl Connection {
         let (frames, queue) = mpsc::channel(QUEUED_MAX);
         let pending = Arc::<Mutex<Pending>>::default();
         let (mut task, shared) = (JoinSet::new(), Arc::clone(&pending));
-        task.spawn(async move {
+        task.spawn(boxed(async move {
             let ended = tokio::select! {
                 biased;
                 ended = receive(reader, &shared) => ended,
@@ -182,7 +197,7 @@ impl Connection {
             let mut pending = lock(&shared);
             pending.ended = Some(ended.err().unwrap_or_else(|| ErrorKind::BrokenPipe.into()));
             pending.answers.clear();
-        });
+        }));
         Self {
             frames,
             pending,
@@ -205,8 +220,13 @@ impl Connection {
             Waiting(&self.pending, id)
         };
         // If the connection has ended, its task drops the sender of the answer.
-        let _ = self.frames.send(request.into_frame(waiting.1)).await;
-        answer.await.unwrap_or(Err(RequestError::Unknown))
+        if let Ok(slot) = self.frames.reserve().await {
+            slot.send(request.into_frame(waiting.1));
+        }
+        let answer = answer.await;
+        // Whoever had its sender has removed the request.
+        std::mem::forget(waiting);
+        answer.unwrap_or(Err(RequestError::Unknown))
     }
 }
 
@@ -215,7 +235,8 @@ async fn receive(mut reader: ChannelReader, pending: &Mutex<Pending>) -> io::Res
         let Some((id, Some((head, body)))) = split::<Result<u64, _>>(&reader.recv().await?) else {
             return Err(ErrorKind::InvalidData.into());
         };
-        if let Some(answer) = lock(pending).answers.remove(&id) {
+        let answer = lock(pending).answers.remove(&id);
+        if let Some(answer) = answer {
             // The caller may just have given up.
             let _ = answer.send(head.map(|number| (number, body)));
         }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use quorate_core::{EncodingError, RequestError, SnapshotSource};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::log::retries::{NO_ANSWER, lock};
+use crate::runtime::tasks::{spawn, spawn_blocking};
 
 /// Size of a piece, in bytes.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
@@ -115,7 +115,7 @@ impl Exports {
     ) {
         let (sender, mut requests) = mpsc::channel::<Wanted>(1);
         *lock(&self.open) = Some((id, sender));
-        tokio::spawn(async move {
+        spawn(async move {
             let _turn = turn;
             let mut pieces = prepare(snapshot, has_lengths).await;
             let (mut count, mut last) = (0, Bytes::new());

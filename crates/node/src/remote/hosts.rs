@@ -15,6 +15,7 @@ use super::member::Member;
 use super::messages::{Call, Found, Lookup};
 use super::{ClientConfig, ClientError, Members};
 use crate::log::retries::lock;
+use crate::runtime::tasks::spawn;
 
 /// Number that the hosts of all clusters give. The history of its catalog tells a cluster apart.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x636c_7573);
@@ -75,7 +76,7 @@ impl Hosts {
             known: Mutex::default(),
             home: OnceLock::new(),
         });
-        tokio::spawn(refresh(Arc::downgrade(&this)));
+        spawn(refresh(Arc::downgrade(&this)));
         this
     }
 

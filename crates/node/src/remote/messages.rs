@@ -212,8 +212,7 @@ pub(crate) type Answer = Result<(u64, Bytes), RequestError>;
 
 /// Encodes a message. `id` relates an answer to its request.
 pub(super) fn frame(id: u64, head: &impl Serialize, body: Bytes) -> Frame {
-    let head = postcard::to_extend(&(id, head), Vec::new());
-    Frame::new(Lane::Bulk, head.expect("these types always serialize")).with_body(body)
+    Frame::new(Lane::Bulk, quorate_core::encode_command(&(id, head))).with_body(body)
 }
 
 /// Decodes a message into id, head and body. The head is `None` if it is of a later version.

@@ -1,11 +1,15 @@
 //! Port on which a member accepts clients, and their connections.
 
+use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use quorate_core::RequestError;
 use quorate_transport::{ChannelReader, ChannelWriter, Frame, IncomingCall, channel};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,6 +22,7 @@ use super::limits::RateLimit;
 use super::machine::{ClusterMachine, Codec};
 use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, frame, split};
 use crate::Node;
+use crate::runtime::tasks::boxed;
 
 /// Largest number of unanswered requests on a connection. Beyond it, the connection is not read.
 const PENDING_MAX: usize = 1024;
@@ -131,13 +136,19 @@ pub(crate) async fn serve(
                 port: Arc::clone(&port),
                 memory: Arc::new(Semaphore::new(SHARE_BYTES as usize)),
             });
-            connections.spawn(async move {
+            connections.spawn(boxed(async move {
                 if let Err(error) = connection.serve(stream).await {
                     tracing::debug!(?client, %error, "connection of a client ended");
                 }
-            });
+            }));
         }
     }
+}
+
+/// Polls the futures until this one is dropped.
+async fn drive(futures: &mut FuturesUnordered<impl Future>) -> Infallible {
+    while futures.next().await.is_some() {}
+    std::future::pending().await
 }
 
 /// State that the connections of a port share.
@@ -234,10 +245,22 @@ impl Connection {
         timeout(HELLO_MAX, self.greet(&mut reader, &answers)).await??;
         let mut requests = JoinSet::new();
         let mut waiting = JoinSet::new();
+        // A command only waits for its log, which is not worth a task.
+        let mut commands = FuturesUnordered::new();
         loop {
-            let slot = answers.clone().reserve_owned().await;
-            let slot = slot.map_err(io::Error::other)?;
-            let payload = reader.recv().await?;
+            let next = async {
+                let slot = answers
+                    .clone()
+                    .reserve_owned()
+                    .await
+                    .map_err(io::Error::other)?;
+                io::Result::Ok((slot, reader.recv().await?))
+            };
+            let (slot, payload) = tokio::select! {
+                biased;
+                next = next => next?,
+                never = drive(&mut commands) => match never {},
+            };
             let (id, request) = split(&payload).ok_or(ErrorKind::InvalidData)?;
             let mut accepted = self.accept(request.and_then(Request::read));
             while requests
@@ -245,18 +268,25 @@ impl Connection {
                 .or_else(|| waiting.try_join_next())
                 .is_some()
             {}
-            if matches!(&accepted, Ok((request, _)) if matches!(request.call, Call::Feed { .. })) {
+            let call = accepted.as_ref().ok().map(|(request, _)| request.call);
+            if matches!(call, Some(Call::Feed { .. })) {
                 if waiting.len() < WAITING_MAX {
                     // While it waits, it leaves its place in the queue to commands.
                     let answers = slot.release();
                     let answer = Arc::clone(self).answer(id, accepted);
-                    waiting.spawn(async move { drop(answers.send(answer.await).await) });
+                    waiting.spawn(boxed(async move { drop(answers.send(answer.await).await) }));
                     continue;
                 }
                 accepted = Err(self.port.overloaded(Duration::ZERO));
             }
             let this = Arc::clone(self);
-            requests.spawn(async move { drop(slot.send(this.answer(id, accepted).await)) });
+            let answering = async move { drop(slot.send(this.answer(id, accepted).await)) };
+            if matches!(call, Some(Call::Apply { .. })) {
+                // As in a task, a panic of the program's decoding ends only this request.
+                commands.push(AssertUnwindSafe(answering).catch_unwind());
+            } else {
+                requests.spawn(answering);
+            }
         }
     }
 

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_core::{ReadLevel, ReadOptions, RequestError, StateMachine};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 
 use super::machine::{Query, Started};
 use super::messages::Answer;
 use crate::Node;
 use crate::log::retries::lock;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Largest number of views of one copy. Each has a thread, and keeps an old state alive.
 const VIEWS_MAX: usize = 8;

@@ -17,6 +17,7 @@ use super::connection::Remote;
 use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
 use crate::log::retries::{Access, NO_ANSWER, lock};
+use crate::runtime::tasks::spawn;
 
 /// Largest number of hosts that a client asks: a log's voters and readers, and the one in its process.
 pub(super) const STOPS_MAX: usize = 2 * Catalog::COPIES_MAX + 1;
@@ -212,7 +213,7 @@ impl Route {
     }
 
     fn begin_lookup(self: Arc<Self>) {
-        tokio::spawn(self.look_up());
+        spawn(self.look_up());
     }
 
     async fn look_up(self: Arc<Self>) {

@@ -10,6 +10,7 @@ use super::ClientError;
 use super::members::Members;
 use super::messages::{Call, WITHOUT_COMMANDS};
 use crate::log::retries::lock;
+use crate::runtime::tasks::spawn;
 
 type Outcome = Result<Position, ClientError>;
 
@@ -40,7 +41,7 @@ impl Members {
                 })
                 .subscribe();
             if let Some(asking) = asking {
-                tokio::spawn(asking.run());
+                spawn(asking.run());
             }
             // A task that found nobody waiting has ended without an outcome.
             if let Ok(Some(outcome)) = outcome.wait_for(Option::is_some).await.as_deref() {

@@ -15,6 +15,12 @@ use crate::runtime::park::lock;
 #[derive(Clone)]
 pub(crate) struct AnyDisk(Arc<Mutex<dyn Files + Send>>);
 
+impl std::fmt::Debug for AnyDisk {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AnyDisk")
+    }
+}
+
 /// An open file of any disk.
 pub(crate) struct AnyFile(Box<dyn DiskFile + Send>);
 

@@ -12,6 +12,7 @@ pub(crate) mod memory;
 pub(crate) mod on_demand;
 pub(crate) mod park;
 pub(crate) mod system;
+pub mod tasks;
 
 use std::pin::Pin;
 
@@ -30,16 +31,7 @@ pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
 where
     StartError: From<E>,
 {
-    // Boxed, so that tokio's task is compiled for each kind of result, and not for each call.
-    let (span, work): (_, Box<dyn FnOnce() -> Result<T, E> + Send>) =
-        (Span::current(), Box::new(work));
-    let done = spawn(span, work).await;
+    let span = Span::current();
+    let done = tasks::spawn_blocking(move || span.in_scope(work)).await;
     Ok(done.map_err(|error| StartError::Panicked(error.to_string()))??)
-}
-
-fn spawn<T: Send + 'static>(
-    span: Span,
-    work: Box<dyn FnOnce() -> T + Send>,
-) -> tokio::task::JoinHandle<T> {
-    tokio::task::spawn_blocking(move || span.in_scope(work))
 }

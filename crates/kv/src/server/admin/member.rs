@@ -3,7 +3,9 @@
 use std::future::Future;
 use std::time::Duration;
 
+use quorate_core::parts::SharedSort;
 use quorate_core::{NodeId, ReadLevel, RequestError};
+use quorate_node::tasks::spawn;
 use quorate_node::{Backup, FoundingError, Leadership, OrderError, Promoted};
 use quorate_transport::{LinkFault, TrafficDirection};
 use tokio::sync::watch;
@@ -133,7 +135,7 @@ impl Admin for Backing {
 
     fn peers(&self) -> Vec<NodeId> {
         let mut peers: Vec<_> = self.node.links().iter().map(|link| link.peer).collect();
-        peers.sort_unstable();
+        peers.order();
         peers.dedup();
         peers
     }
@@ -155,7 +157,7 @@ impl Admin for Backing {
                 let damaged = self
                     .node
                     .read(ReadLevel::Local, |store, _| store.damage_next());
-                tokio::spawn(damaged);
+                spawn(damaged);
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_cluster::Health;
+use quorate_core::parts::CollectTree;
 use quorate_core::{
     DiskSpace, LinkStatus, NodeId, Policy, Position, SnapshotFetch, StateMachine, Timestamp,
 };
@@ -101,7 +102,7 @@ impl Status {
             .map(|member| member.id);
         let addresses = ids.map(|id| (id, (peer_address(node, id), client_address(node, id))));
         Self {
-            addresses: addresses.collect(),
+            addresses: addresses.collect_tree(),
             node: status,
             shard: ShardId::FIRST,
             policy: Policy {
@@ -119,7 +120,10 @@ impl Status {
             is_halted: node.halted().is_some(),
             modes,
             lanes: node.links(),
-            progress: progress.into_iter().map(|peer| (peer.id, peer)).collect(),
+            progress: progress
+                .into_iter()
+                .map(|peer| (peer.id, peer))
+                .collect_tree(),
         }
     }
 

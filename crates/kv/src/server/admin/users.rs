@@ -9,8 +9,8 @@ use argon2::password_hash::rand_core::OsRng;
 use argon2::password_hash::{PasswordHash, SaltString};
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use bytes::Bytes;
+use quorate_node::tasks::spawn_blocking;
 use tokio::sync::{OnceCell, Semaphore};
-use tokio::task::spawn_blocking;
 
 use crate::server::support::lock;
 

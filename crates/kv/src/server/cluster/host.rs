@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog as Placement, CopyId, LogState, Opening, Order as Placing};
+use quorate_core::parts::CollectTree;
 use quorate_core::{NodeId, Position, RequestError, StateMachine};
 use quorate_node::embedded::{Asker, Driver, OpenCopy, Program, open_copy};
+use quorate_node::tasks::boxed;
 use quorate_node::{ClusterEnd, Host, HostError, Node};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -98,7 +100,7 @@ impl ShardHost {
         let client_maps = self.router.client_maps.keep_in(&dir);
         async move {
             let mut tasks = JoinSet::new();
-            tasks.spawn(client_maps);
+            tasks.spawn(boxed(client_maps));
             self.await_cluster(&options).await;
             let mut driver = loop {
                 let shards = Shards {
@@ -252,11 +254,11 @@ impl ShardHost {
             sample: Arc::default(),
         };
         let (this, own, mut task) = (Arc::clone(self), log.clone(), JoinSet::new());
-        task.spawn(async move {
+        task.spawn(boxed(async move {
             let _ = attached.await;
             this.serve(id, &own, joining).await;
             this.router.news().send_replace(());
-        });
+        }));
         (log, task)
     }
 
@@ -303,12 +305,12 @@ impl ShardHost {
                 self.router.news().clone(),
             ));
             let (own, router, mut task) = (state.clone(), self.router.clone(), JoinSet::new());
-            task.spawn(async move {
+            task.spawn(boxed(async move {
                 match own
                     .events
                     .deliver(|| router.map().is_leaderless(database))
                     .await {}
-            });
+            }));
             (state, task)
         });
         Arc::clone(state)
@@ -320,10 +322,12 @@ impl ShardHost {
         let node = &first.member.node;
         let members = node.status().borrow().configuration.clone();
         let members = members.members().iter().map(|member| member.id);
-        let hosts: Hosts = members.map(|id| (id, client_address(node, id))).collect();
+        let hosts: Hosts = members
+            .map(|id| (id, client_address(node, id)))
+            .collect_tree();
         let former = self.router.map();
         let open = others.iter().copied().chain([first]);
-        let open: BTreeMap<_, _> = open.map(|route| (route.id, &route.member)).collect();
+        let open: BTreeMap<_, _> = open.map(|route| (route.id, &route.member)).collect_tree();
         let knows_leader = |id| Some(open.get(&id)?.knows_leader());
         let view = &self.router.view;
         let service = view.service(&former.service, &catalog, knows_leader);
@@ -428,7 +432,7 @@ impl Program for Shards {
         let open = || driver.open_copies().filter(|it| is_present(&it.0));
         *lock(&keeping.open) = open()
             .map(|(id, it)| (id.log.into(), it.0.clone()))
-            .collect();
+            .collect_tree();
         let copies = known
             .placement
             .all_logs()
@@ -440,7 +444,7 @@ impl Program for Shards {
                 .and_then(|it| it.failure.as_deref());
             Some((id.log.into(), with_flags(failure.or(keeper.held_for(id))?)))
         };
-        *lock(&keeping.failures) = copies.filter_map(failure).collect();
+        *lock(&keeping.failures) = copies.filter_map(failure).collect_tree();
         *lock(&keeping.catalog) = Some(known.clone());
         let serving: Vec<_> = open()
             .filter(|it| keeper.serves(it.0))
@@ -482,10 +486,12 @@ pub(crate) async fn observe_each_start(
     node: &Node<KvStore>,
     observer: Arc<dyn Observer>,
 ) -> Infallible {
-    let (status, mut leadership) = (node.status(), node.leadership());
-    let mut known = status.borrow().life;
+    // While a receiver of the status is kept, each turn of the log has to notify it.
+    let life = || node.status().borrow().life;
+    let mut leadership = node.leadership();
+    let mut known = life();
     while leadership.changed().await.is_ok() {
-        let (life, own) = (status.borrow().life, Arc::clone(&observer));
+        let (life, own) = (life(), Arc::clone(&observer));
         if life != known && node.inspect(|store, _| store.observe(own)).await.is_ok() {
             known = life;
             observer.on_gap();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_cluster::{Keeper, Peer};
 use quorate_core::{Change, Instant, NodeId, Position, ReadLevel, RequestError, RoleKind};
+use quorate_node::tasks::spawn_blocking;
 use quorate_node::{Node, OrderError};
 use tokio::time::{sleep, timeout};
 
@@ -65,7 +66,7 @@ impl Logs for Arc<ShardHost> {
     }
 
     async fn compute<R: Send + 'static>(&self, work: impl FnOnce() -> R + Send + 'static) -> R {
-        match tokio::task::spawn_blocking(work)
+        match spawn_blocking(work)
             .await
             .map_err(tokio::task::JoinError::try_into_panic)
         {

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::parts::CollectTree;
+use quorate_node::tasks::boxed;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -36,7 +38,9 @@ pub(super) async fn keep_ports<M: Shard>(
             .data_sets
             .iter()
             .filter(|_| !router.refuses_clients());
-        let wanted: BTreeSet<_> = all.map(|(number, it)| (*number, it.port_offset)).collect();
+        let wanted: BTreeSet<_> = all
+            .map(|(number, it)| (*number, it.port_offset))
+            .collect_tree();
         ports.retain(|port, _| wanted.contains(port));
         let mut taken = BTreeMap::new();
         for (database, offset) in wanted {
@@ -70,14 +74,14 @@ async fn listen(
         TcpListener::bind((client_port.ip(), port)).await?,
         JoinSet::new(),
     );
-    task.spawn(async move {
+    task.spawn(boxed(async move {
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => drop(arrivals.send((stream, address, entrance)).await),
                 Err(error) => on_accept_error(&error).await,
             }
         }
-    });
+    }));
     Ok(task)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::{Position, ReadOptions, ReadStamp, RequestError, Timestamp};
 use quorate_node::Applied;
-use tokio::task::spawn_blocking;
+use quorate_node::tasks::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::Shared;

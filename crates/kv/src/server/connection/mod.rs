@@ -34,9 +34,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_node::Backup;
+use quorate_node::tasks::spawn_blocking;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::coop::consume_budget;
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use self::admission::AdmissionQueue;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::RequestError;
-use tokio::task::spawn_blocking;
+use quorate_node::tasks::spawn_blocking;
 
 use super::Connection;
 use super::calls::Calls;

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel, RequestError};
+use quorate_node::tasks::{spawn, spawn_blocking};
 use tokio::sync::{Notify, Semaphore, oneshot};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::turns::Writer;
@@ -186,7 +186,7 @@ impl Evaluator {
         if items.is_slow {
             let mut lane = Lane::new(self, shard.clone(), false);
             lane.jobs.push(job);
-            tokio::spawn(async move { while lane.step().await {} });
+            spawn(async move { while lane.step().await {} });
         } else {
             let mut waiting = lock(&self.waiting);
             while waiting.front().is_some_and(|job| !job.is_wanted()) {

@@ -6,10 +6,10 @@ use hyper::header::CONTENT_SECURITY_POLICY;
 use quorate_cluster::{Health, LogHealth, Standing};
 use quorate_core::NodeId;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::http::{Answer, content, unavailable};
 use crate::runtime::system::random;
+use crate::runtime::tasks::spawn_blocking;
 
 /// Returns the page. It holds no data, and asks for [`json`] by itself.
 pub(crate) fn html() -> Answer {

@@ -10,8 +10,10 @@ use quorate_core::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::machine::Chunks;
 use crate::remote::export::{PIECE_BYTES, chunks_of};
+
+/// Chunks of a snapshot.
+pub(crate) type Chunks<'a> = &'a mut dyn Iterator<Item = Bytes>;
 
 /// Name of the stored catalog in the directory of a host.
 const CATALOG: &str = "catalog";
@@ -22,7 +24,7 @@ const WITH_LENGTHS: u8 = 2;
 const HEAD_BYTES_MAX: u64 = 1024;
 
 /// Body of a file. An error ends the writing, and leaves the former file.
-pub(super) type Body<'a> = &'a mut dyn Iterator<Item = io::Result<Bytes>>;
+pub(crate) type Body<'a> = &'a mut dyn Iterator<Item = io::Result<Bytes>>;
 
 /// Kind of file: these magic bytes, the version, a head in postcard, a body, and the CRC-32C of all.
 #[derive(Debug)]
@@ -131,7 +133,7 @@ impl Format {
 
 const LATER: &str = "a later version has written it";
 
-pub(super) fn invalid(why: impl Into<String>) -> io::Error {
+pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
@@ -182,16 +184,16 @@ fn open_alone(path: &Path) -> io::Result<File> {
 }
 
 /// Stores the catalog of the cluster with this history.
-pub(super) fn save_catalog(dir: &Path, history: u64, catalog: &impl Serialize) -> io::Result<()> {
+pub(crate) fn save_catalog(dir: &Path, history: u64, catalog: &impl Serialize) -> io::Result<()> {
     STORED_CATALOG.write(&dir.join(CATALOG), &(history, catalog), &[])
 }
 
-pub(super) fn has_catalog(dir: &Path) -> bool {
+pub(crate) fn has_catalog(dir: &Path) -> bool {
     dir.join(CATALOG).exists()
 }
 
 /// Returns the stored catalog. One that cannot be read is left out, because its log has it, too.
-pub(super) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
+pub(crate) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> {
     match STORED_CATALOG.read(&dir.join(CATALOG)) {
         Ok((stored, _)) => Some(stored),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -205,15 +207,15 @@ pub(super) fn load_catalog<C: DeserializeOwned>(dir: &Path) -> Option<(u64, C)> 
 /// Head of the backup of a log. The body is a snapshot, as its
 /// [pieces](crate::remote::export::Pieces).
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct BackupFile {
-    pub(super) kind: String,
-    pub(super) position: Position,
-    pub(super) has_lengths: bool,
+pub(crate) struct BackupFile {
+    pub(crate) kind: String,
+    pub(crate) position: Position,
+    pub(crate) has_lengths: bool,
 }
 
 impl BackupFile {
     /// Replaces the file at `path`, if the backup still `is_wanted` once it is on the disk.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         path: &Path,
         body: Body<'_>,
@@ -228,7 +230,7 @@ impl BackupFile {
     }
 
     /// Passes the snapshot in a backup of this kind to `read`. Returns its last log index, too.
-    pub(super) fn read_chunks<T>(
+    pub(crate) fn read_chunks<T>(
         path: &Path,
         kind: &str,
         read: impl FnOnce(Chunks<'_>) -> io::Result<T>,
@@ -249,7 +251,7 @@ impl BackupFile {
     }
 
     /// Checks a file, and returns its head and its body.
-    pub(super) fn read(
+    pub(crate) fn read(
         path: &Path,
     ) -> io::Result<(Self, impl Iterator<Item = io::Result<Bytes>> + use<>)> {
         let mut reader = BACKUP.open(path)?;

@@ -12,10 +12,11 @@ use crate::log::request::Request;
 use crate::log::retries::lock;
 use crate::readiness::Probed;
 use crate::runtime::BoxFuture;
+use crate::runtime::tasks::spawn_blocking;
 use crate::{Host, HostError, LogConfig, Node, OrderError};
 
 /// A [`Node`] without its type.
-pub(super) trait AnyNode: Probed {
+pub(crate) trait AnyNode: Probed {
     /// Returns its state, without the peers.
     fn state(&self) -> LogState;
     fn has_ended(&self) -> bool;
@@ -121,7 +122,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
 }
 
 /// Commits and applies an entry without effect: it closes a session that does not exist.
-pub(super) async fn touch<S: StateMachine>(node: &Node<S>) -> Result<(), RequestError> {
+pub(crate) async fn touch<S: StateMachine>(node: &Node<S>) -> Result<(), RequestError> {
     match node.close_session(SessionId::ZERO).await {
         Err(RequestError::Session(_)) => Ok(()),
         outcome => outcome,
@@ -149,7 +150,7 @@ pub fn state_of<S: StateMachine>(node: &Node<S>) -> LogState {
 
 /// Copy that is open.
 pub struct OpenCopy<T> {
-    pub(super) node: Arc<dyn AnyNode>,
+    pub(crate) node: Arc<dyn AnyNode>,
     /// Part of the program.
     pub own: T,
 }
@@ -180,12 +181,12 @@ pub async fn open_copy<S: StateMachine>(
 }
 
 /// Stops and deletes a copy. No mark stays, because the catalog says who may found a log.
-pub(super) async fn remove(host: &Host, name: &str) -> Result<(), HostError> {
+pub(crate) async fn remove(host: &Host, name: &str) -> Result<(), HostError> {
     match host.remove(name).await {
         Ok(()) | Err(HostError::NotFound(_)) => {}
         Err(error) => return Err(error),
     }
     let state = folders::of_copy(&host.dir(), name);
-    let _ = tokio::task::spawn_blocking(move || folders::remove(&state)).await;
+    let _ = spawn_blocking(move || folders::remove(&state)).await;
     host.clear_mark(name).await
 }

@@ -15,7 +15,7 @@ use crate::{Host, HostError};
 
 /// Program for which a [`Driver`] keeps the logs of a host.
 ///
-/// [`Cluster`](crate::Cluster) is one. The key-value server is another, which has the catalog within
+/// `Cluster` is one. The key-value server is another, which has the catalog within
 /// the state of its first log.
 pub trait Program: Sized + Send + 'static {
     /// State machine of the log that has the catalog.

@@ -12,13 +12,14 @@ use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use quorate_core::Position;
+use quorate_core::parts::SharedSort;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::files::Format;
 use crate::log::retries::lock;
 use crate::runtime::system::random;
+use crate::runtime::tasks::spawn_blocking;
 
 const STATE: &str = "state";
 const NOTE: &str = "note";
@@ -27,12 +28,12 @@ const NOTE_FORMAT: Format = Format::new(b"QRTSTATE");
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 
 /// Returns the place for the folders of a copy, in the directory of its host.
-pub(super) fn of_copy(host: &Path, copy: &str) -> PathBuf {
+pub(crate) fn of_copy(host: &Path, copy: &str) -> PathBuf {
     host.join(STATE).join(copy)
 }
 
 /// Deletes the folders of all copies but these. Blocks.
-pub(super) fn remove_orphans(host: &Path, copies: &[String]) {
+pub(crate) fn remove_orphans(host: &Path, copies: &[String]) {
     remove_all_but(&host.join(STATE), &|path| {
         copies.iter().any(|copy| path.ends_with(copy))
     });
@@ -48,7 +49,7 @@ fn remove_all_but(dir: &Path, stays: &dyn Fn(&Path) -> bool) {
 }
 
 /// Deletes a folder if it exists. Blocks.
-pub(super) fn remove(path: &Path) {
+pub(crate) fn remove(path: &Path) {
     if let Err(error) = fs::remove_dir_all(path)
         && error.kind() != ErrorKind::NotFound
     {
@@ -57,8 +58,8 @@ pub(super) fn remove(path: &Path) {
 }
 
 /// Folder of one machine. It is deleted with the last handle, unless it is kept.
-pub(super) struct Folder {
-    pub(super) path: PathBuf,
+pub(crate) struct Folder {
+    pub(crate) path: PathBuf,
     is_kept: AtomicBool,
 }
 
@@ -102,12 +103,12 @@ fn list(folder: &Path) -> io::Result<Vec<Listed>> {
             });
         }
     }
-    files.sort();
+    files.order();
     Ok(files)
 }
 
 /// All folders of one copy.
-pub(super) struct Folders {
+pub(crate) struct Folders {
     root: PathBuf,
     /// Size of the state at the last measurement.
     bytes: AtomicU64,
@@ -116,7 +117,7 @@ pub(super) struct Folders {
 }
 
 impl Folders {
-    pub(super) fn new(root: PathBuf) -> Self {
+    pub(crate) fn new(root: PathBuf) -> Self {
         Self {
             root,
             bytes: AtomicU64::default(),
@@ -125,7 +126,7 @@ impl Folders {
     }
 
     /// Creates an empty folder.
-    pub(super) fn create(&self) -> io::Result<Arc<Folder>> {
+    pub(crate) fn create(&self) -> io::Result<Arc<Folder>> {
         let path = self.root.join(format!("{:016x}", random()));
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
@@ -138,7 +139,7 @@ impl Folders {
     }
 
     /// Keeps a folder whose machine is closed, with a note for the next start.
-    pub(super) fn keep(&self, folder: &Folder, note: &impl Serialize) -> io::Result<()> {
+    pub(crate) fn keep(&self, folder: &Folder, note: &impl Serialize) -> io::Result<()> {
         let files = list(&folder.path)?;
         // Directories need no sync: if a name is lost, the list no longer fits.
         for file in &files {
@@ -158,7 +159,7 @@ impl Folders {
     }
 
     /// Returns the folder that was kept and its note, if no file has changed. Deletes all others.
-    pub(super) fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
+    pub(crate) fn take_kept<N: DeserializeOwned>(&self) -> Option<(Arc<Folder>, N)> {
         let kept = self.take_note().ok().flatten();
         remove_all_but(&self.root, &|path| {
             kept.as_ref().is_some_and(|(kept, _)| kept == path)
@@ -187,7 +188,7 @@ impl Folders {
 
     /// Returns the size of all files at the last measurement, in bytes. Begins the next one if the
     /// machine has applied more since.
-    pub(super) fn bytes(self: &Arc<Self>, applied: Position) -> u64 {
+    pub(crate) fn bytes(self: &Arc<Self>, applied: Position) -> u64 {
         let mut measured = lock(&self.measured);
         if measured.is_none_or(|(at, then)| then != applied && at.elapsed() > MEASURE_EVERY) {
             *measured = Some((Instant::now(), applied));

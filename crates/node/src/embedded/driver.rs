@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_cluster::{Action, CopyId, CopyState, Keeper, Local, Opening, Order, Settings, Task};
+use quorate_core::parts::CollectTree;
 use quorate_core::{Durability, NodeId, Position, ReadLevel};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -19,6 +20,7 @@ use super::{ClusterEnd, files};
 use crate::host::mailbox::Mailbox;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
+use crate::runtime::tasks::boxed;
 use crate::{Host, HostError, Node, StartError, StopReason};
 
 /// Time for an order to a log. The keeper gives it again if it is still needed.
@@ -43,10 +45,10 @@ type Event<P> = Box<dyn FnOnce(&mut Driver<P>) + Send>;
 pub struct Driver<P: Program> {
     /// The program.
     pub program: P,
-    pub(super) id: NodeId,
+    pub(crate) id: NodeId,
     keeper: Keeper,
-    pub(super) local: Local,
-    pub(super) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
+    pub(crate) local: Local,
+    pub(crate) open: BTreeMap<CopyId, OpenCopy<P::Copy>>,
     /// Names of the logs whose copies were opened, for log lines after the catalog has dropped them.
     names: BTreeMap<CopyId, String>,
     host: Host,
@@ -220,11 +222,11 @@ impl<P: Program> Driver<P> {
         }
     }
 
-    pub(super) fn now(&self) -> quorate_core::Instant {
+    pub(crate) fn now(&self) -> quorate_core::Instant {
         self.mailbox.clocks.now()
     }
 
-    pub(super) fn transport(&self) -> quorate_transport::Transport {
+    pub(crate) fn transport(&self) -> quorate_transport::Transport {
         self.mailbox.transport.clone()
     }
 
@@ -271,7 +273,12 @@ impl<P: Program> Driver<P> {
     /// Takes messages and events until the next turn is due.
     async fn wait(&mut self) -> Result<(), StopReason> {
         let (began, seen) = (Instant::now(), self.seen.0);
-        let (status, news) = (self.log.as_ref().map(Node::status), self.news.clone());
+        let news = self.news.clone();
+        let status = self
+            .log
+            .as_ref()
+            .filter(|_| news.is_none())
+            .map(Node::status);
         let changed = async {
             match (news, status) {
                 (Some(mut news), _) => drop(news.changed().await),
@@ -343,7 +350,7 @@ impl<P: Program> Driver<P> {
         let of_catalog = self.log.iter().flat_map(Node::refusals);
         self.local.refusals = of_catalog
             .chain(self.mailbox.transport.refusals())
-            .collect();
+            .collect_tree();
         self.local.catalog = self.looked_at.as_ref().map(P::placement).cloned();
     }
 
@@ -357,7 +364,7 @@ impl<P: Program> Driver<P> {
             let result = work.await;
             Box::new(move |driver: &mut Self| done(driver, result)) as Event<P>
         };
-        self.tasks.spawn(task.in_current_span());
+        self.tasks.spawn(boxed(task).in_current_span());
     }
 
     fn carry_out(&mut self, action: Action) {

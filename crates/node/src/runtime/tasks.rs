@@ -1,0 +1,60 @@
+//! Tasks that share their machine code.
+//!
+//! Tokio's own functions are compiled to 4 kB for each closure, and twice that for each future.
+//! These cost two allocations instead, so they are for all tasks but those of each command.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::task::{JoinError, JoinHandle};
+
+use super::BoxFuture;
+
+type AnyOutput = Box<dyn Any + Send>;
+
+/// Handle of a task whose output is a `T`. The task goes on if this is dropped.
+pub struct Spawned<T> {
+    handle: JoinHandle<AnyOutput>,
+    output: PhantomData<fn() -> T>,
+}
+
+impl<T> Spawned<T> {
+    const fn of(handle: JoinHandle<AnyOutput>) -> Self {
+        let output = PhantomData;
+        Self { handle, output }
+    }
+}
+
+impl<T: 'static> Future for Spawned<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let output = Pin::new(&mut self.handle).poll(context);
+        output.map_ok(|output| *output.downcast().expect("the task was made for this type"))
+    }
+}
+
+/// Does what [`tokio::spawn`] does.
+pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Spawned<T> {
+    fn start(work: BoxFuture<'static, AnyOutput>) -> JoinHandle<AnyOutput> {
+        tokio::spawn(work)
+    }
+    // Within the block below, an unboxed future would take its space twice.
+    let work = boxed(work);
+    Spawned::of(start(Box::pin(async { Box::new(work.await) as AnyOutput })))
+}
+
+/// Does what [`tokio::task::spawn_blocking`] does.
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Spawned<T> {
+    fn start(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+        tokio::task::spawn_blocking(work)
+    }
+    Spawned::of(start(Box::new(|| Box::new(work()))))
+}
+
+/// Erases the type of a future, so that the tasks of a `JoinSet` share their code.
+pub fn boxed<'a, T>(work: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+    Box::pin(work)
+}
