@@ -8,8 +8,7 @@ use quorate_core::{NodeId, Policy, Position, Rng, RoleKind, Ticket};
 use quorate_host::engine::{Request, WriteKind};
 use quorate_kv::catalog::{Catalog, Goal, Order, Shard, ShardId};
 use quorate_kv::store::{Slots, slot_of};
-use quorate_raft::{Raft, RaftConfig};
-use quorate_replication::Linked;
+use quorate_switch::SwitchableLog;
 
 use crate::cluster::{ClientEvent, Cluster, id, index};
 use crate::condition::{Condition, MEASURED, RETRY, ROOM, WARM_UP};
@@ -136,7 +135,7 @@ fn run(catalog: &Catalog, hosts: usize) -> Size {
 /// Logs of the data set, and their clients.
 struct Shards<'a> {
     condition: &'a Condition,
-    cluster: Cluster<Linked<Raft>>,
+    cluster: Cluster<SwitchableLog>,
     /// Slots and hosts of each log, with its leader first.
     goals: Vec<Goal>,
     last_ticket: Ticket,
@@ -150,8 +149,14 @@ impl Shards<'_> {
         let mut planned = Vec::new();
         for (log, Goal { policy, hosts, .. }) in self.goals.iter().enumerate() {
             for id in hosts {
-                let (config, now) = (RaftConfig::new(*id, hosts), self.cluster.now);
-                let member = start::<Raft>(*policy, config, *id, hosts, Storage::empty(), now);
+                let member = start(
+                    *policy,
+                    *id,
+                    (hosts, &[]),
+                    0,
+                    Storage::empty(),
+                    self.cluster.now,
+                );
                 planned.push((self.cluster.start(log, *id, member), hosts[0]));
             }
         }

@@ -30,7 +30,7 @@ mod condition;
 pub mod growth;
 #[cfg(feature = "model")]
 mod link;
-#[cfg(feature = "program")]
+#[cfg(feature = "play")]
 pub mod live;
 #[cfg(feature = "model")]
 mod machine;

@@ -9,14 +9,11 @@ use quorate_core::{
     WriteAck,
 };
 use quorate_host::engine::Request;
-use quorate_paxos::Paxos;
-use quorate_primary_backup::PrimaryBackup;
-use quorate_raft::Raft;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Traffic;
 use crate::condition::Condition;
-use crate::run::{Run, Simulated, percentile};
+use crate::run::{Run, percentile};
 
 /// Time that one [`Sample`] covers.
 pub const SAMPLE: Duration = Duration::from_millis(250);
@@ -196,15 +193,11 @@ fn policy(protocol: Protocol, strategy: ReplicationMode, ack: WriteAck) -> Polic
 /// Starts a log as [`measure`](crate::measure()) does. Returns `None` if member 0 cannot become
 /// the leader.
 pub fn start(policy: Policy, condition: &Condition) -> Option<Box<dyn Live>> {
-    Some(match policy.protocol {
-        Protocol::Raft => Box::new(Watched::<Raft>::new(policy, condition)?),
-        Protocol::Paxos => Box::new(Watched::<Paxos>::new(policy, condition)?),
-        Protocol::PrimaryBackup => Box::new(Watched::<PrimaryBackup>::new(policy, condition)?),
-    })
+    Some(Box::new(Watched::new(policy, condition)?))
 }
 
-struct Watched<L: Simulated> {
-    run: Run<L>,
+struct Watched {
+    run: Run,
     /// Round trips of the condition, without delays.
     round_trips: Vec<Vec<Duration>>,
     links: Vec<LinkFaults>,
@@ -228,9 +221,9 @@ fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-impl<L: Simulated> Watched<L> {
+impl Watched {
     fn new(policy: Policy, condition: &Condition) -> Option<Self> {
-        let (run, count) = (Run::<L>::new(policy, condition)?, condition.members());
+        let (run, count) = (Run::new(policy, condition)?, condition.members());
         let began = run.cluster.now;
         let pairs = (0..count).flat_map(|a| (a + 1..count).map(move |b| [a, b]));
         let sound = |between| LinkFaults {
@@ -333,10 +326,7 @@ impl<L: Simulated> Watched<L> {
     }
 }
 
-impl<L: Simulated> Live for Watched<L>
-where
-    Self: Send,
-{
+impl Live for Watched {
     fn advance(&mut self, time: Duration) {
         let end = self.run.cluster.now + time;
         while self.next_sample <= end {

@@ -8,26 +8,33 @@
 //! | `play/` | `cargo xtask play` |
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "program")]
 mod advice;
+#[cfg(feature = "program")]
 mod chart;
+#[cfg(feature = "program")]
 mod page;
 mod play;
 mod ranking;
+#[cfg(feature = "program")]
 mod real;
-#[cfg(test)]
+#[cfg(all(test, feature = "program"))]
 mod tests;
 
 use std::io::Write as _;
+#[cfg(feature = "program")]
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+#[cfg(feature = "program")]
 use quorate_netsim::{Condition, growth};
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Command {
     /// Compares all policies on simulated networks, and prints a page in Markdown
+    #[cfg(feature = "program")]
     Networks {
         /// Conditions to measure [default: all]
         #[arg(value_name = "CONDITION", value_parser = Condition::named)]
@@ -37,12 +44,14 @@ enum Command {
         chart: Option<PathBuf>,
     },
     /// Simulates your network and load, and names the best policy and the place of the leader
+    #[cfg(feature = "program")]
     Advise(advice::Arguments),
     /// Opens a local page on which Raft, Multi-Paxos and primary-backup run side by side
     Play(play::Arguments),
 }
 
 /// Returns the whole page, and writes its chart if there is a path for it.
+#[cfg(feature = "program")]
 fn networks(chart: Option<&Path>) -> Result<String, String> {
     let sizes = growth::measure(&growth::HOSTS);
     if let Some(path) = chart {
@@ -54,15 +63,18 @@ fn networks(chart: Option<&Path>) -> Result<String, String> {
         };
         std::fs::write(path, chart::chart(&sizes)).map_err(explain)?;
     }
-    Ok(page::page(&Condition::all(), &sizes, page::SEEDS))
+    Ok(page::page(&Condition::all(), &sizes, ranking::SEEDS))
 }
 
 fn main() -> ExitCode {
-    let outcome = match Command::parse() {
+    let outcome: Result<String, String> = match Command::parse() {
+        #[cfg(feature = "program")]
         Command::Networks { conditions, chart } if conditions.is_empty() => {
             networks(chart.as_deref())
         }
-        Command::Networks { conditions, .. } => Ok(page::page(&conditions, &[], page::SEEDS)),
+        #[cfg(feature = "program")]
+        Command::Networks { conditions, .. } => Ok(page::page(&conditions, &[], ranking::SEEDS)),
+        #[cfg(feature = "program")]
         Command::Advise(arguments) => advice::advise(&arguments),
         Command::Play(arguments) => Err(play::serve(&arguments)),
     };

@@ -5,14 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use quorate_core::{Policy, Protocol, RoleKind};
-use quorate_paxos::Paxos;
-use quorate_primary_backup::PrimaryBackup;
-use quorate_raft::Raft;
+use quorate_core::{Policy, RoleKind};
 
 use crate::cluster::{Cluster, Work};
 use crate::condition::{Condition, FALLING_BEHIND, Failure, MEASURED, OUTAGE_MAX, RETRY, WARM_UP};
-use crate::run::{Run, Simulated, percentile};
+use crate::run::{Run, percentile};
 
 /// A measurement ends early after the first step by which [`ENOUGH`] requests are answered.
 const STEP: Duration = Duration::from_millis(250);
@@ -100,14 +97,10 @@ pub fn measure_all(policies: &[Policy], condition: &Condition, seeds: usize) -> 
 
 /// Measures a policy with the default settings of the server. Returns `None` if member 0 cannot become the leader.
 pub fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
-    match policy.protocol {
-        Protocol::Raft => Run::<Raft>::measure(policy, condition),
-        Protocol::Paxos => Run::<Paxos>::measure(policy, condition),
-        Protocol::PrimaryBackup => Run::<PrimaryBackup>::measure(policy, condition),
-    }
+    Run::measure(policy, condition)
 }
 
-impl<L: Simulated> Run<L> {
+impl Run {
     fn measure(policy: Policy, condition: &Condition) -> Option<Figures> {
         let mut run = Self::new(policy, condition)?;
         let figures = run.load();

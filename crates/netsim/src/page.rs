@@ -1,16 +1,13 @@
 //! The page that compares all policies.
 
 use quorate_core::{Policy, Protocol, ReplicationMode, WriteAck};
-use quorate_load::rounds::{Verdict, median};
+use quorate_load::rounds::Verdict;
 use quorate_load::table::{Columns, Table};
 use quorate_netsim::growth::{self, Size};
-use quorate_netsim::{Condition, Failure, Figures, Row, measure_all, safe_policies, short_name};
+use quorate_netsim::{Condition, Failure, Row, measure_all, safe_policies, short_name};
 
-use crate::ranking::{fastest, is_nearly_as_fast, lossy_policy, outage, rate, speed, with_speed};
+use crate::ranking::{fastest, is_nearly_as_fast, lossy_policy, rate, speed, table};
 use crate::real;
-
-/// Seeds for each policy under each condition, as the texts below say.
-pub(crate) const SEEDS: usize = 5;
 
 const INTRODUCTION: &str = "\
 # Policies on simulated networks
@@ -239,26 +236,4 @@ pub(crate) fn list(all: &[(&str, Vec<Verdict>)]) -> String {
         [winner] => format!("{winner} wins"),
         several => format!("tie: {}", several.join(", ")),
     }
-}
-
-/// Returns the figures of all policies under one condition.
-pub(crate) fn table(rows: &[Row]) -> Table {
-    type Count = fn(&Figures) -> u64;
-    let middle = |count: Count| {
-        move |row: &&Row| format!("{:.0}", median(&row.each(|run| count(run) as f64)))
-    };
-    let worst = |count: Count| move |row: &&Row| row.runs.iter().map(count).max().unwrap_or(0);
-    let name = |row: &&Row| {
-        let deposed = row.runs.iter().any(|run| run.deposed);
-        let remark = if deposed { " (the leader changed)" } else { "" };
-        format!("`{}`{remark}", short_name(row.policy))
-    };
-    with_speed(Columns::new().add("policy", name), |row| row, &rows[0])
-        .add("leader's bytes", middle(|run| run.leader_bytes))
-        .add("lag", middle(|run| run.lag))
-        .add("rejected", middle(|run| run.rejected))
-        .add("unknown", worst(|run| run.unknown))
-        .add("outage, ms", |row| outage(row))
-        .add("lost", worst(|run| run.lost as u64))
-        .table(rows)
 }

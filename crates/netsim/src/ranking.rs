@@ -1,11 +1,18 @@
-//! The best of many policies, and the columns that both commands print.
+//! The best of many policies, and the columns that the commands print.
+#![cfg_attr(
+    not(feature = "program"),
+    allow(dead_code, reason = "`play` needs only the table")
+)]
 
 use std::time::Duration;
 
 use quorate_core::{Policy, Protocol, ReadLevel, WriteAck};
 use quorate_load::rounds::{Ratio, median};
-use quorate_load::table::Columns;
-use quorate_netsim::{Figures, OUTAGE_MAX, Row};
+use quorate_load::table::{Columns, Table};
+use quorate_netsim::{Figures, OUTAGE_MAX, Row, short_name};
+
+/// Seeds for each policy under each condition, as the page says.
+pub(crate) const SEEDS: usize = 5;
 
 /// Returns the policy that acknowledges a write as soon as the primary has it.
 pub(crate) fn lossy_policy() -> Policy {
@@ -68,4 +75,26 @@ pub(crate) fn with_speed<'a, R: 'a>(
         .add("ratio", ratio)
         .add("p50, ms", move |it| millis(row(it), |run| run.p50))
         .add("p99, ms", move |it| millis(row(it), |run| run.p99))
+}
+
+/// Returns the figures of all policies under one condition.
+pub(crate) fn table(rows: &[Row]) -> Table {
+    type Count = fn(&Figures) -> u64;
+    let middle = |count: Count| {
+        move |row: &&Row| format!("{:.0}", median(&row.each(|run| count(run) as f64)))
+    };
+    let worst = |count: Count| move |row: &&Row| row.runs.iter().map(count).max().unwrap_or(0);
+    let name = |row: &&Row| {
+        let deposed = row.runs.iter().any(|run| run.deposed);
+        let remark = if deposed { " (the leader changed)" } else { "" };
+        format!("`{}`{remark}", short_name(row.policy))
+    };
+    with_speed(Columns::new().add("policy", name), |row| row, &rows[0])
+        .add("leader's bytes", middle(|run| run.leader_bytes))
+        .add("lag", middle(|run| run.lag))
+        .add("rejected", middle(|run| run.rejected))
+        .add("unknown", worst(|run| run.unknown))
+        .add("outage, ms", |row| outage(row))
+        .add("lost", worst(|run| run.lost as u64))
+        .table(rows)
 }

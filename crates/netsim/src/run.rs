@@ -8,10 +8,7 @@ use quorate_core::{
     RequestError, Rng, RoleKind, Ticket,
 };
 use quorate_host::engine::{Request, WriteKind};
-use quorate_paxos::{Paxos, PaxosConfig};
-use quorate_primary_backup::{PrimaryBackup, PrimaryBackupConfig};
-use quorate_raft::{Raft, RaftConfig};
-use quorate_replication::{Linked, LinkedConfig};
+use quorate_switch::{SwitchableConfig, SwitchableLog, SwitchableRecord};
 
 use crate::cluster::{Answer, ClientEvent, Cluster, id};
 use crate::condition::{Condition, RETRY};
@@ -25,62 +22,21 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(1700);
 /// Time between two requests of all clients together. It keeps clients from acting in step.
 const PACE: Duration = Duration::from_micros(25);
 
-/// Protocol that the model can run.
-pub(crate) trait Simulated: ReplicatedLog {
-    /// Returns the default settings of a member.
-    fn config(founding: Founding<'_>, policy: Policy) -> Self::Config;
-}
-
-/// Settings that all protocols take.
-#[derive(Clone, Copy)]
-pub(crate) struct Founding<'a> {
-    id: NodeId,
-    voters: &'a [NodeId],
-    learners: &'a [NodeId],
-    seed: u64,
-}
-
-impl Simulated for Raft {
-    fn config(founding: Founding<'_>, _: Policy) -> RaftConfig {
-        RaftConfig {
-            learners: founding.learners.to_vec(),
-            seed: founding.seed,
-            ..RaftConfig::new(founding.id, founding.voters)
-        }
-    }
-}
-
-impl Simulated for Paxos {
-    fn config(founding: Founding<'_>, _: Policy) -> PaxosConfig {
-        PaxosConfig {
-            learners: founding.learners.to_vec(),
-            seed: founding.seed,
-            ..PaxosConfig::new(founding.id, founding.voters)
-        }
-    }
-}
-
-impl Simulated for PrimaryBackup {
-    fn config(founding: Founding<'_>, policy: Policy) -> PrimaryBackupConfig {
-        PrimaryBackupConfig {
-            learners: founding.learners.to_vec(),
-            write_ack: policy.write_ack,
-            ..PrimaryBackupConfig::new(founding.id, founding.voters)
-        }
-    }
-}
-
 /// Starts a member from its storage, with the default settings of the server.
-pub(crate) fn start<L: ReplicatedLog>(
+pub(crate) fn start(
     policy: Policy,
-    config: L::Config,
     id: NodeId,
-    members: &[NodeId],
-    storage: Storage<<Linked<L> as ReplicatedLog>::Record>,
+    (voters, learners): (&[NodeId], &[NodeId]),
+    seed: u64,
+    storage: Storage<SwitchableRecord>,
     now: Instant,
-) -> Member<Linked<L>> {
-    let config = LinkedConfig::new(config, id, storage.life, members, policy.strategy);
-    let config = Linked::<L>::within(config, &ByteBudget::DEFAULT);
+) -> Member<SwitchableLog> {
+    let mut config =
+        SwitchableConfig::new(policy, voters, id, storage.life).with_learners(learners);
+    SwitchableLog::member_id(&mut config, id);
+    config.raft.log.seed = seed;
+    config.paxos.log.seed = seed;
+    let config = SwitchableLog::within(config, &ByteBudget::DEFAULT);
     let state = storage.state();
     let persisted = PersistedState {
         records: &mut storage.records.iter().cloned(),
@@ -88,7 +44,7 @@ pub(crate) fn start<L: ReplicatedLog>(
         snapshot: state.snapshot(),
         configuration: state.configuration().cloned(),
     };
-    let log = Linked::<L>::restore(config, now, persisted).expect("a log reads its own records");
+    let log = SwitchableLog::restore(config, now, persisted).expect("a log reads its own records");
     let config = ReplicaConfig {
         request_timeout: REQUEST_TIMEOUT,
         ..ReplicaConfig::new(id, storage.life)
@@ -105,10 +61,10 @@ pub(crate) fn percentile(times: &[Duration], percent: usize) -> Option<Duration>
 }
 
 /// Members of one log, one on each host, and their clients.
-pub(crate) struct Run<L: Simulated> {
+pub(crate) struct Run {
     /// Policy with which members start.
     pub(crate) policy: Policy,
-    pub(crate) cluster: Cluster<Linked<L>>,
+    pub(crate) cluster: Cluster<SwitchableLog>,
     promoter: Promoter,
     open: BTreeMap<Ticket, Pending>,
     /// Member that each client tries first.
@@ -142,7 +98,7 @@ struct Pending {
     is_write: bool,
 }
 
-impl<L: Simulated> Run<L> {
+impl Run {
     /// Starts the members, makes member 0 the leader, and starts the clients. Returns `None` if
     /// that member cannot become the leader.
     pub(crate) fn new(policy: Policy, condition: &Condition) -> Option<Self> {
@@ -173,23 +129,20 @@ impl<L: Simulated> Run<L> {
         Some(run)
     }
 
-    fn member(
-        &self,
-        host: usize,
-        storage: Storage<<Linked<L> as ReplicatedLog>::Record>,
-    ) -> Member<Linked<L>> {
+    fn member(&self, host: usize, storage: Storage<SwitchableRecord>) -> Member<SwitchableLog> {
         let Cluster { condition, now, .. } = &self.cluster;
         let members: Vec<_> = (0..condition.members()).map(id).collect();
         let (voters, learners) = members.split_at(members.len() - condition.learners);
-        let founding = Founding {
-            id: id(host),
-            voters,
-            learners,
-            // A protocol adds the id of the member, so neighbouring seeds would share timeouts.
-            seed: condition.seed << 16,
-        };
-        let config = L::config(founding, self.policy);
-        start::<L>(self.policy, config, id(host), &members, storage, *now)
+        // A protocol adds the id of the member, so neighbouring seeds would share timeouts.
+        let seed = condition.seed << 16;
+        start(
+            self.policy,
+            id(host),
+            (voters, learners),
+            seed,
+            storage,
+            *now,
+        )
     }
 
     /// Makes member 0 the leader.
@@ -244,7 +197,7 @@ impl<L: Simulated> Run<L> {
 
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.cluster.now + time;
-        while !L::ELECTS && self.promoter.due <= end {
+        while !self.policy.protocol.is_consensus() && self.promoter.due <= end {
             self.run_until(self.promoter.due);
             self.promoter
                 .check(&mut self.cluster, self.policy.write_ack);

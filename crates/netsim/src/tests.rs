@@ -259,7 +259,7 @@ fn ratios_of_the_readme_are_within_15_percent_of_real_servers() {
         ("narrow5", "raft/mixed"),
     ] {
         let (condition, policy) = (named(name), policy.parse().expect("a policy"));
-        let rows = measure_all(&[Policy::default(), policy], &condition, page::SEEDS);
+        let rows = measure_all(&[Policy::default(), policy], &condition, ranking::SEEDS);
         let simulated = ranking::speed(&rows[1], &rows[0]).value();
         let real = real::real_speed(&condition, &rows[1], &rows[0]).expect("it was measured");
         let share = simulated / real.value();
@@ -273,7 +273,7 @@ fn ratios_of_the_readme_are_within_15_percent_of_real_servers() {
 #[test]
 fn page_names_the_winners_and_is_the_same_every_time() {
     let conditions = [named("lost-messages")];
-    let page = page::page(&conditions, &[], page::SEEDS);
+    let page = page::page(&conditions, &[], ranking::SEEDS);
     assert!(
         page.contains("| paxos wins | all tie | `paxos/push` |"),
         "{page}"

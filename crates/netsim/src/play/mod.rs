@@ -27,7 +27,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::scene::{Choice, Playing, SCENES};
-use crate::page::{SEEDS, table};
+use crate::ranking::{SEEDS, table};
 
 /// Longest step of virtual time.
 const STEP_MAX: Duration = Duration::from_secs(1);
