@@ -5,11 +5,12 @@ use std::hint::black_box;
 use std::thread;
 use std::time::Duration;
 
-use quorate_core::{Durability, ReplicationMode};
+use quorate_core::{Durability, Policy, Protocol, ReplicationMode};
 use quorate_paxos::Paxos;
 use quorate_primary_backup::PrimaryBackup;
 use quorate_raft::Raft;
 use quorate_replication::Linked;
+use quorate_switch::{SwitchableConfig, SwitchableLog};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -167,6 +168,30 @@ impl Clusters {
         Linked<L>: Send,
     {
         MODES.into_iter().flatten().fold(self, Self::linked::<L>)
+    }
+
+    /// Adds a cluster for each protocol in each of [`MODES`]. They choose the protocol at run time, as
+    /// `Cluster` and the server do, so the node is compiled only once.
+    #[doc(hidden)]
+    #[inline] // Only a caller then compiles it.
+    pub fn with_each_policy(mut self) -> Self {
+        for protocol in Protocol::ALL {
+            for strategy in MODES.into_iter().flatten() {
+                let policy = Policy {
+                    protocol,
+                    strategy,
+                    ..Policy::default()
+                };
+                let start: Start = Box::new(move |(durability, links), runtime, dir| {
+                    let log = move |id, voters: &[_], life| {
+                        SwitchableConfig::new(policy, voters, id, life)
+                    };
+                    runtime.block_on(Nodes::with::<SwitchableLog>(3, durability, links, dir, log))
+                });
+                self.planned.push((format!("{protocol}/{strategy}"), start));
+            }
+        }
+        self
     }
 
     fn start_all(&self) -> Vec<Running> {

@@ -1,8 +1,9 @@
 //! The short comparison that `cargo bench` runs: three protocols in their replication modes, on
-//! this host and on simulated networks.
+//! this host and on simulated networks, and the ways into the library.
 //!
 //! Clusters write to the current directory, or to `QUORATE_BENCH_DIR`.
 
+mod library;
 mod simulated;
 #[path = "../suite/mod.rs"]
 mod suite;
@@ -13,9 +14,6 @@ use quorate_benches::cluster::Links;
 use quorate_benches::cores::Shape;
 use quorate_benches::workloads::{Clusters, MODES, cores};
 use quorate_core::Durability;
-use quorate_paxos::Paxos;
-use quorate_primary_backup::PrimaryBackup;
-use quorate_raft::Raft;
 
 use self::suite::Suite;
 
@@ -28,12 +26,7 @@ fn main() {
     // A round of the cores has enough of them to include a compaction.
     (suite.row_time, suite.turn, suite.turns) = (Duration::from_secs(1), SHORT, 8);
     suite.compare("cores in one thread", "batch 16", cores(shape, &MODES));
-    let clusters = |durability| {
-        Clusters::new(durability, Links::Sockets)
-            .in_each_mode::<Raft>()
-            .in_each_mode::<Paxos>()
-            .in_each_mode::<PrimaryBackup>()
-    };
+    let clusters = |durability| Clusters::new(durability, Links::Sockets).with_each_policy();
     let in_memory = clusters(Durability::Memory).in_one_thread();
     // In one thread, all clients are served in one batch, so the load is steady from the start.
     (suite.turns, suite.iterations_min) = (50, 3);
@@ -54,6 +47,8 @@ fn main() {
         with_fsync.workloads(64),
     );
     drop(with_fsync);
+
+    library::compare(&mut suite);
     simulated::compare(&mut suite);
     print!("{}", suite.finish().winners());
 }

@@ -96,7 +96,7 @@ impl Nodes {
         Self::with::<Linked<L>>(size, durability, links, dir, log).await
     }
 
-    async fn with<L: ReplicatedLog + Send + 'static>(
+    pub(crate) async fn with<L: ReplicatedLog + Send + 'static>(
         size: u64,
         durability: Durability,
         links: Links,
@@ -161,7 +161,8 @@ impl<S: StateMachine> Nodes<S> {
     }
 
     /// Waits until every member knows a leader.
-    pub(super) async fn led(members: Vec<Node<S>>) -> Self {
+    #[doc(hidden)]
+    pub async fn led(members: Vec<Node<S>>) -> Self {
         loop {
             let status = |member: &Node<S>| member.status().borrow().log;
             let known = members.iter().all(|member| status(member).leader.is_some());
