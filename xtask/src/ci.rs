@@ -141,7 +141,7 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
     // `--all-targets` would leave out the benchmarks that run only by name.
     const CLIPPY: &str = "clippy --workspace --lib --bins --tests --examples --bench * \
-        -F quorate-benches/kv,quorate-netsim/program --";
+        -F quorate-benches/kv,quorate-benches/counts,quorate-netsim/program --";
     // Each version of Rust has lints of its own. A user with another one only sees them.
     let linted = needs::CLIPPY
         .probe()
@@ -218,6 +218,12 @@ fn serial_checks() -> Vec<Step> {
     let bids = "xtask explore --log paxos --bids 1,2,3 --proposals 1 --crashes 0 --no-refusals";
     let mut steps = vec![
         step("loom", "xtask loom").slow(),
+        step("counts of a commit", "xtask counts")
+            .needs(&[needs::VALGRIND, needs::GUNGRAUN])
+            .slow(),
+        step("interface of the last release", "xtask semver")
+            .needs(&[needs::SEMVER, needs::RELEASES])
+            .slow(),
         step("every order of three bids", bids).slow(),
     ];
     for rule in [

@@ -36,6 +36,8 @@ Commands:
   wine      Run the tests of journal and node as Windows programs under Wine; arguments select others
   tidy      Check the repository's own shape
   loom      Run loom's exhaustive checks of quorate-handoff
+  counts    Count the instructions and allocations of a commit, and fail if they have grown
+  semver    Check that the libraries still offer all that the last release did
   sim       Run replicated logs in the simulator, seed by seed, or one seed again: `cargo xtask sim --help`
   explore   Walk through every order in which few things can happen: `cargo xtask explore --help`
   networks  Compare all policies on simulated networks: narrow, far, lossy, partitioned
@@ -50,6 +52,8 @@ const UPGRADE: &str =
 /// The hosts of these demos are programs on the library, which the lab does not link. Without
 /// optimisation, they would overload a small machine.
 const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
+const COUNTS: &str = "bench --package quorate-benches --features counts --bench counts";
+
 const OPTIONS: &str = "\nOptions:\n  -h, --help  Print help";
 
 fn main() -> ExitCode {
@@ -96,9 +100,11 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "demo" | "cluster" | "soak" | "compare" | "overload" => lab::go_on(words).map(|()| true)?,
         "sim" => run::sim(arguments)?,
         "explore" => run::example(&verb, arguments)?,
-        "networks" | "advise" => run::netsim(&["--release", "--quiet"], words)?,
+        "networks" | "advise" => {
+            run::netsim(&["--release", "--quiet", "--features=program"], words)?
+        }
         // This profile optimises the protocols enough to watch them, and builds sooner.
-        "play" => run::netsim(&["--profile", "dev"], words)?,
+        "play" => run::netsim(&["--profile=dev", "--features=play"], words)?,
         "mutants" => run::mutants(arguments)?,
         "wine"
             if arguments
@@ -111,13 +117,17 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "ci" if arguments.is_empty() || arguments == ["--all"] => {
             ci::run(!arguments.is_empty()).map(|()| true)?
         }
-        "ci" | "cross" | "wine" | "tidy" | "loom" | "upgrade" if !arguments.is_empty() => {
+        "ci" | "cross" | "wine" | "tidy" | "loom" | "upgrade" | "counts" | "semver"
+            if !arguments.is_empty() =>
+        {
             return Ok(explain(&verb, &arguments[0].to_string_lossy()));
         }
         "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
         "upgrade" => run::run(UPGRADE)?,
+        "counts" => run::run(COUNTS)?,
+        "semver" => run::semver()?,
         flag if flag.starts_with('-') => {
             return Ok(refuse(
                 &format!("unexpected argument '{flag}' found"),

@@ -36,6 +36,9 @@ pub(crate) const REDIS_CLI: Need = Need::new("redis-cli", "redis-cli --version")
 pub(crate) const SYSTEMD: Need = Need::new("systemd-analyze", "systemd-analyze --version");
 pub(crate) const PROMETHEUS: Need = Need::new("prometheus", "prometheus --version");
 pub(crate) const PROMTOOL: Need = Need::new("promtool", "promtool --version");
+pub(crate) const VALGRIND: Need = Need::new("valgrind", "valgrind --version");
+pub(crate) const GUNGRAUN: Need = Need::new("gungraun-runner", "gungraun-runner --version");
+pub(crate) const SEMVER: Need = Need::new("cargo-semver-checks", "cargo semver-checks --version");
 pub(crate) const TARGETS: Need = Need::new(
     "Rust's targets for other systems (docs/testing.md)",
     "xtask/cross.sh --probe",

@@ -35,13 +35,7 @@ pub(crate) fn sim(arguments: &[OsString]) -> Result<bool> {
 pub(crate) fn netsim(flags: &[&str], words: &[OsString]) -> Result<bool> {
     let mut command = cargo();
     command
-        .args([
-            "run",
-            "--package",
-            "quorate-netsim",
-            "--features",
-            "program",
-        ])
+        .args(["run", "--package", "quorate-netsim"])
         .args(flags)
         .arg("--")
         .args(words);
@@ -71,6 +65,20 @@ pub(crate) fn loom() -> Result<bool> {
         .args(["test", "--profile", "loom", "--package", "quorate-handoff"])
         .args(["--test", "loom_*"])
         .env("RUSTFLAGS", "--cfg loom");
+    succeeds(command)
+}
+
+/// Compares the published crates with those of the last release. Returns `true` if nothing is missing.
+pub(crate) fn semver() -> Result<bool> {
+    const LAST_RELEASE: &str = "1d9b9bef";
+    const NEW_CRATES: [&str; 2] = ["quorate-sqlite", "quorate-switch"];
+    let mut command = cargo();
+    command
+        .args(["semver-checks", "--workspace", "--release-type", "minor"])
+        .args(["--baseline-rev", LAST_RELEASE])
+        .args(NEW_CRATES.map(|name| format!("--exclude={name}")))
+        // Otherwise the dependencies are built twice for each crate.
+        .env("CARGO_BUILD_BUILD_DIR", root().join("target/semver-build"));
     succeeds(command)
 }
 
