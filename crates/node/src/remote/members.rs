@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Position, ReadLevel, ReadOptions, RequestError};
 use quorate_host::HistoryId;
+use tokio::time::Instant;
 
 use super::connection::Remote;
 use super::download::Download;
@@ -87,19 +88,27 @@ impl Members {
     }
 
     pub(super) fn read(&self, options: ReadOptions, query: Bytes) -> Pending<'_, Applied<Bytes>> {
+        Box::pin(async move { Ok(self.timed_read(options, &query).await?.0) })
+    }
+
+    /// Answers a query. Also returns the time of the last attempt, which leaves out any outage.
+    pub(super) async fn timed_read(
+        &self,
+        options: ReadOptions,
+        query: &Bytes,
+    ) -> Result<(Applied<Bytes>, Duration), ClientError> {
         let ReadOptions { level, after } = sendable(options);
         let SessionConfig {
             patience, deadline, ..
         } = *self.retrying.config();
-        Box::pin(async move {
-            let call = Call::Read { level, after };
-            let answer = self
-                .retrying
-                .read(deadline, |member| member.query(call, &query, patience));
-            let (position, reply) = answer.await.map_err(|error| self.explain(error))?;
+        let call = Call::Read { level, after };
+        let answer = self.retrying.read(deadline, |member| async move {
+            let began = Instant::now();
+            let (position, reply) = member.query(call, query, patience).await?;
             let position = Position(position);
-            Ok(Applied { position, reply })
-        })
+            Ok((Applied { position, reply }, began.elapsed()))
+        });
+        answer.await.map_err(|error| self.explain(error))
     }
 
     /// Closes the session, unless a cluster has given it to others, too.
@@ -238,4 +247,49 @@ pub(super) fn sendable(mut options: ReadOptions) -> ReadOptions {
         *bound = Duration::from_millis(u32::MAX.into()).min(*bound);
     }
     options
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use quorate_core::ClusterId;
+
+    use super::*;
+    use crate::log::retries::PAUSE;
+    use crate::remote::calls::Service;
+    use crate::remote::messages::Request;
+
+    /// Member that has a leader from the second request on.
+    struct Recovering(AtomicBool);
+
+    impl Service for Recovering {
+        fn hello(&self) -> (ClusterId, Bytes) {
+            unreachable!("it needs no connection")
+        }
+
+        fn retry_after(&self) -> Duration {
+            PAUSE
+        }
+
+        fn answer(&self, _: Request) -> BoxFuture<'_, Answer> {
+            let serves = self.0.swap(true, Ordering::Relaxed);
+            Box::pin(async move { serves.then(Default::default).ok_or(NO_ANSWER) })
+        }
+    }
+
+    #[tokio::test]
+    async fn an_outage_does_not_count_as_time_of_the_query() {
+        let config = Arc::new(ClientConfig::new(ClusterId(1), ["here"]));
+        let mut remote = Remote::new("here".into(), config.caller(), Arc::clone(&config));
+        remote.local = Some(Arc::new(Recovering(false.into())));
+        let member = Member::At(remote.into(), None);
+        let members = Members::new(vec![member], config.timeouts, Arc::default());
+        let began = Instant::now();
+        let read = members
+            .timed_read(ReadLevel::Local.into(), &Bytes::new())
+            .await;
+        let (_, took) = read.expect("the second attempt succeeds");
+        assert!(took + PAUSE <= began.elapsed());
+    }
 }

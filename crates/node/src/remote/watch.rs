@@ -96,9 +96,8 @@ async fn next_answer(
     last: Option<Seen>,
 ) -> Result<Seen, ClientError> {
     let read = async |options| {
-        let began = Instant::now();
-        let answer = members.read(options, query.clone()).await?;
-        Ok((answer, Instant::now() + QUERY_GAP.max(began.elapsed())))
+        let (answer, took) = members.timed_read(options, &query).await?;
+        Ok((answer, Instant::now() + QUERY_GAP.max(took)))
     };
     let Some((mut last, mut not_before)) = last else {
         return read(members.read_level().into()).await;
