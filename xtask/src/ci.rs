@@ -157,6 +157,8 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
         step("format", "fmt --all --check").needs(&[needs::RUSTFMT]),
         step("clippy", &format!("{CLIPPY} {deny}")).needs(&[needs::CLIPPY]),
         tests,
+        // In the workspace, other packages turn its features on.
+        step("the node without features", "check --package quorate-node"),
         step("tests of the modelled networks", NETSIM),
         step("processes as on macOS", PS).needs(&[needs::PS]),
         step("a simulated cluster grows", GROWTH).slow(),

@@ -78,6 +78,7 @@ pub(crate) struct Run {
     /// Set once this run has ended, and the host prepares the next one.
     pub(crate) is_restarting: AtomicBool,
     /// Mode that the keeper has set. The next run begins with that of the config again.
+    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
     pub(crate) mode: Mutex<Option<quorate_core::ReplicationMode>>,
 }
 

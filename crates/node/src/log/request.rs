@@ -137,7 +137,9 @@ pub(crate) enum Request<S: StateMachine> {
         outcome: Outcome<SnapshotMeta>,
     },
     Order(Order),
+    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
     Seal(u32),
+    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
     Succeed(Arc<Generation>),
 }
 

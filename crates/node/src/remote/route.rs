@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_cluster::Catalog;
 use quorate_core::{ErrorKind, ReadLevel, RequestError};
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +19,10 @@ use crate::log::retries::{Access, NO_ANSWER, lock};
 use crate::runtime::tasks::spawn;
 
 /// Largest number of hosts that a client asks: a log's voters and readers, and the one in its process.
-pub(super) const STOPS_MAX: usize = 2 * Catalog::COPIES_MAX + 1;
+pub(super) const STOPS_MAX: usize = 33;
+// Clients also exist without that crate.
+#[cfg(feature = "policy")]
+const _: () = assert!(STOPS_MAX == 2 * quorate_cluster::Catalog::COPIES_MAX + 1);
 /// Shortest time between two questions for the hosts of one log.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which calls begin elsewhere after a host has failed one.
