@@ -48,7 +48,10 @@ fn main() {
     );
     drop(with_fsync);
 
+        simulated::compare(&mut suite);
+    // Only protocols and modes compete, and the library's rows are neither.
+    let winners = suite.table.winners();
     library::compare(&mut suite);
-    simulated::compare(&mut suite);
-    print!("{}", suite.finish().winners());
+    suite.finish();
+    print!("{winners}");
 }
