@@ -48,7 +48,7 @@ fn main() {
     );
     drop(with_fsync);
 
-        simulated::compare(&mut suite);
+    simulated::compare(&mut suite);
     // Only protocols and modes compete, and the library's rows are neither.
     let winners = suite.table.winners();
     library::compare(&mut suite);

@@ -28,7 +28,7 @@ pub struct FileDisk {
 struct Lock {
     /// The directory itself. It stays open, so that syncing it needs no new file descriptor.
     dir: File,
-    _file: File,
+    _file: system::LockedFile,
 }
 
 impl FileDisk {

@@ -2,7 +2,7 @@
 //!
 //! | name | task |
 //! |---|---|
-//! | `lock` | opens a file and locks it, or returns `None` if somebody else has |
+//! | `lock`, `LockedFile` | opens a file and locks it, or returns `None` if somebody else has |
 //! | `create_dir`, `open_dir`, `open` | create and open, for the owner only where a mode can say so |
 //! | `allocate` | gives an empty file its length and its space |
 //! | `read_at`, `write_at` | read and write at an offset |

@@ -8,10 +8,21 @@ use std::path::Path;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-pub(crate) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<File>> {
+#[derive(Debug)]
+pub(crate) struct LockedFile(File);
+
+impl Drop for LockedFile {
+    /// Closing is not enough: a process that another thread is starting has a copy of each
+    /// descriptor for a moment, and the copy would hold the lock.
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+pub(crate) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<LockedFile>> {
     let file = options.open(path)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(LockedFile(file))),
         Err(Errno::WOULDBLOCK) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -34,4 +45,16 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
         Errno::from_io_error(error),
         Some(Errno::MFILE | Errno::NFILE)
     )
+}
+
+#[test]
+fn a_copy_of_the_descriptor_does_not_keep_the_lock() -> io::Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    let try_lock = || lock(file.path(), OpenOptions::new().write(true));
+    let locked = try_lock()?.expect("nobody has the lock");
+    let _inherited = locked.0.try_clone()?;
+    assert!(try_lock()?.is_none());
+    drop(locked);
+    assert!(try_lock()?.is_some());
+    Ok(())
 }

@@ -17,8 +17,11 @@ const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 const ERROR_TOO_MANY_OPEN_FILES: i32 = 4;
 const ERROR_SHARING_VIOLATION: i32 = 32;
 
+/// Closing it releases the lock.
+pub(crate) type LockedFile = File;
+
 /// Opens the file as its only writer. Others may still copy or remove the directory.
-pub(crate) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<File>> {
+pub(crate) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<LockedFile>> {
     let options = options.share_mode(FILE_SHARE_READ | FILE_SHARE_DELETE);
     match options.open(path) {
         Err(error) if error.raw_os_error() == Some(ERROR_SHARING_VIOLATION) => Ok(None),
