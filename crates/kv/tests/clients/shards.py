@@ -66,6 +66,11 @@ class Hosts:
             return False
         return all(client(port).execute_command("QUORATE", "SHARDS") == shards for port in self.ports.values())
 
+    def have_noticed_the_dead(self) -> bool:
+        """Returns whether each host that runs marks the others as failed. Until then, its map names them as replicas."""
+        dead = len(HOSTS) - len(self.ports)
+        return all(cli(port, "cluster", "nodes").count("disconnected") == dead for port in self.ports.values())
+
     def first_shard(self) -> dict[str, str]:
         return next(shard for shard in self.shards() if shard["slots"].startswith("0-"))
 
@@ -320,6 +325,8 @@ def main(stack: contextlib.ExitStack) -> None:
             writers += new
     written = [key for writer in writers for key in writer.acknowledged]
     with step(f"{len(written)} acknowledged writes are there, {sum(len(writer.errors) for writer in writers)} failed"):
+        # This client also reads at replicas, and gives up at one that refuses its connection.
+        until(hosts.have_noticed_the_dead)
         spread = RedisCluster("127.0.0.1", port, decode_responses=True, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN)
         assert resp2.mget_nonatomic(written) == spread.mget_nonatomic(written) == written
         for writer in writers:
