@@ -301,6 +301,12 @@ pub trait ReplicatedLog: Sized {
         Self::ELECTS
     }
 
+    /// Returns the size of the largest quorum, if the settings give sizes in place of majorities.
+    #[doc(hidden)]
+    fn largest_quorum(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns the decoders that drivers use. They can depend on a protocol that `config` names.
     #[doc(hidden)]
     fn decoders(config: &Self::Config) -> Decoders<Self::Message, Self::Record> {

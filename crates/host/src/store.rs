@@ -209,6 +209,7 @@ impl<D: Disk> Store<D> {
             founders,
             is_used,
             elects: replica.log().elects(),
+            largest_quorum: replica.log().largest_quorum(),
         };
         let mut admission = Admission::new(start, self.record, self.files, self.rng);
         replica.retain(now, admission.retention());

@@ -396,6 +396,11 @@ impl ReplicatedLog for Paxos {
         self.elector.on_round_trip(peer, trip);
     }
 
+    fn largest_quorum(&self) -> Option<usize> {
+        let sizes = self.config.quorums?;
+        Some(sizes.phase_1.max(sizes.phase_2))
+    }
+
     fn too_far(&self) -> Option<Duration> {
         self.elector.too_far
     }

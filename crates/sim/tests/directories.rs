@@ -1,7 +1,7 @@
 //! Runs with lost directories that the fixed seeds do not reach.
 
 use quorate_sim::Options;
-use quorate_sim::protocols::{AnyProtocol, RAFT_LINKED};
+use quorate_sim::protocols::{AnyProtocol, PAXOS_LINKED, RAFT_LINKED};
 
 /// A new directory has to start again with a higher number, and then loses the file `history`.
 #[test]
@@ -22,4 +22,11 @@ fn a_waiting_directory_does_not_pass_for_one_of_an_older_release() {
             .marks
             .contains("an outdated or damaged directory was repaired")
     );
+}
+
+/// An operator orders a founding while three of five members run, and a leader needs four votes.
+#[test]
+fn a_founding_waits_for_the_largest_quorum() {
+    let plan = PAXOS_LINKED.draw(771_231_257, &Options::default());
+    assert_eq!(PAXOS_LINKED.run(&plan, false).violation, None);
 }

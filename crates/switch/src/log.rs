@@ -440,6 +440,7 @@ impl ReplicatedLog for SwitchableLog {
         fn configuration(&self) -> &Configuration;
         fn last_configuration(&self) -> Option<Configuration>;
         fn write_ack(&self) -> WriteAck;
+        fn largest_quorum(&self) -> Option<usize>;
         fn chosen(&self, at: Position, bytes_max: u64) -> Option<Committed>;
         fn held(&self, at: Position, bytes_max: u64) -> Option<(Epoch, Batch)>;
         fn is_sound(&self) -> bool;

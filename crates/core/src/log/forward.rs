@@ -10,7 +10,7 @@ macro_rules! forward_log {
     ($log:tt) => {
         $crate::forward_log!($log: deadline, status, configuration, peers, lease, chosen, held, is_sound, links, on_round_trip,
             too_far, describe, on_sender, participate, disproves, disproved_by, write_ack, last_configuration,
-            expect_snapshot, keep_offer, on_in_transit, stored_with);
+            expect_snapshot, keep_offer, on_in_transit, stored_with, largest_quorum);
     };
     ($log:tt: $($method:ident),+ $(,)?) => {
         $($crate::forward_log!(@$method $log);)+
@@ -52,6 +52,11 @@ macro_rules! forward_log {
     (@peers $log:tt) => {
         fn peers(&self) -> Vec<$crate::PeerStatus> {
             $crate::ReplicatedLog::peers(&self.$log)
+        }
+    };
+    (@largest_quorum $log:tt) => {
+        fn largest_quorum(&self) -> Option<usize> {
+            $crate::ReplicatedLog::largest_quorum(&self.$log)
         }
     };
     (@write_ack $log:tt) => {

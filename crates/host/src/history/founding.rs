@@ -29,8 +29,8 @@ pub enum FoundingError {
     /// Another member has data, which a second cluster would leave behind.
     #[error("member {0} has data: wait for a quorum, or save it with `read_stopped_member`")]
     HasData(NodeId),
-    /// Too few empty founders answer.
-    #[error("no majority of the founders answers")]
+    /// The empty founders that answer are no majority, or too few for a larger quorum of the log.
+    #[error("too few founders answer for a quorum: start more of them")]
     NoMajority,
     /// The member has ended, or the founders did not agree in time. They may still do so.
     #[error("the founders have not agreed yet: look at `history` in the status")]
@@ -70,7 +70,7 @@ impl<D: Disk> Admission<D> {
             return Ok(Err(FoundingError::HasData(holder.id())));
         }
         let present = running.iter().filter(|theirs| self.is_cofounder(theirs));
-        if present.count() < self.own.view.configuration.voters().len() / 2 {
+        if present.count() + 1 < self.founders_needed() {
             return Ok(Err(FoundingError::NoMajority));
         }
         if self.own.view.configuration.voters().len() > 1 {
@@ -81,6 +81,15 @@ impl<D: Disk> Admission<D> {
         self.own.record.ballots.begin(before.member, before.disk);
         self.advance(now)?;
         self.commit(before).map(Ok)
+    }
+
+    /// Returns the least number of members that found a history.
+    ///
+    /// A founder that comes later may need a leader to admit it. So the first ones have to fill
+    /// every quorum by themselves, or the log would never serve.
+    fn founders_needed(&self) -> usize {
+        let majority = self.own.view.configuration.voters().len() / 2 + 1;
+        majority.max(self.start.largest_quorum.unwrap_or(0))
     }
 
     /// Returns `true` if `theirs` is an empty founder of the same cluster, with the same state.
@@ -108,7 +117,7 @@ impl<D: Disk> Admission<D> {
             present.retain(|one| one.founds == Founds::WithMajority);
         }
         let disks = present.iter().map(|one| (one.id(), one.record.disk));
-        (present.len() > founders / 2).then(|| disks.collect_tree())
+        (present.len() >= self.founders_needed()).then(|| disks.collect_tree())
     }
 
     /// Takes the next step of the founding. Returns what the member waits for, if it does.
@@ -186,7 +195,8 @@ impl<D: Disk> Admission<D> {
                 Founders::new(missing, &[])
             ),
             _ => format!(
-                "it waits for a majority of the founders, and lacks {}",
+                "it waits for {} of the founders, and lacks {}",
+                self.founders_needed(),
                 Founders::new(missing, &[])
             ),
         }

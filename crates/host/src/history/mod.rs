@@ -64,6 +64,8 @@ pub(crate) struct Start {
     /// `true` if the journal held more than a new or a restored directory does.
     pub(crate) is_used: bool,
     pub(crate) elects: bool,
+    /// Size of the log's largest quorum, unless its quorums are majorities.
+    pub(crate) largest_quorum: Option<usize>,
 }
 
 /// Decisions of one member about its history and its peers. Its methods block on the disk.

@@ -319,7 +319,8 @@ impl<S: StateMachine> Node<S> {
     }
 
     /// Founds the cluster with a majority of the founders, although members that
-    /// [repair](crate::NodeBuilder::repairs) wait for all of them.
+    /// [repair](crate::NodeBuilder::repairs) wait for all of them. If a quorum of the log is larger
+    /// than a majority, that many founders have to run.
     ///
     /// Call it only for a new cluster. If an absent founder has data, this founds a second one.
     ///

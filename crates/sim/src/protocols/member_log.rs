@@ -226,6 +226,10 @@ impl<L: ReplicatedLog> ReplicatedLog for MemberLog<L> {
         either!(self, log => log.write_ack())
     }
 
+    fn largest_quorum(&self) -> Option<usize> {
+        either!(self, log => log.largest_quorum())
+    }
+
     fn is_sound(&self) -> bool {
         either!(self, log => log.is_sound())
     }
