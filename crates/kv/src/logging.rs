@@ -48,7 +48,8 @@ impl Logging {
                 "cannot start a thread for the log: raise the limit on threads",
             )
         })?;
-        let (for_events, for_panics) = (queue.clone(), queue.clone());
+        let for_events = queue.clone();
+        let for_panics = queue.clone();
         tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(move || for_events.clone())
@@ -66,7 +67,8 @@ impl Logging {
 
 impl Drop for Logging {
     fn drop(&mut self) {
-        let (queue, thread) = (self.queue.clone(), self.thread.take());
+        let queue = self.queue.clone();
+        let thread = self.thread.take();
         let _ = within_exit_wait(move || {
             let _ = queue.0.send(None);
             thread.map(thread::JoinHandle::join);

@@ -223,7 +223,8 @@ fn millis(time: Duration) -> f64 {
 
 impl Watched {
     fn new(policy: Policy, condition: &Condition) -> Option<Self> {
-        let (run, count) = (Run::new(policy, condition)?, condition.members());
+        let run = Run::new(policy, condition)?;
+        let count = condition.members();
         let began = run.cluster.now;
         let pairs = (0..count).flat_map(|a| (a + 1..count).map(move |b| [a, b]));
         let sound = |between| LinkFaults {

@@ -49,14 +49,17 @@ impl Root {
     /// Checks the config, and locks the directory if there is one.
     pub(super) fn open(config: &HostConfig) -> BoxFuture<'_, Result<Self, StartError>> {
         Box::pin(async move {
-            let (node, mut disk) = (&config.node, config.disk.clone());
+            let node = &config.node;
+            let mut disk = config.disk.clone();
             node.check()?;
             if disk.is_none() && node.is_persistent() {
-                let (dir, delay) = (node.data_dir.clone(), config.sync_delay.clone());
+                let dir = node.data_dir.clone();
+                let delay = config.sync_delay.clone();
                 disk = Some(blocking(move || AnyDisk::of_directory(dir, delay)).await?);
             }
             let mut settings = node.settings();
-            (settings.repairs, settings.learns_cluster) = (config.repairs, config.learns_cluster);
+            settings.repairs = config.repairs;
+            settings.learns_cluster = config.learns_cluster;
             Ok(Self {
                 disk,
                 settings,

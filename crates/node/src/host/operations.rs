@@ -68,7 +68,8 @@ impl State {
     /// Locks the directory, and listens for other hosts.
     pub(super) fn new(config: HostConfig) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            let (root, node) = (Root::open(&config).await?, config.node);
+            let root = Root::open(&config).await?;
+            let node = config.node;
             Ok(Self {
                 port: Port::open(transport_config(&node), config.dialer).await?,
                 logs: Arc::default(),
@@ -123,7 +124,8 @@ impl State {
                 return Ok(parts);
             }
             let root = self.root()?;
-            let (mut settings, first) = (root.settings, root.disk.clone());
+            let mut settings = root.settings;
+            let first = root.disk.clone();
             let first = first.ok_or(HostError::Unsupported("a host needs a directory"))?;
             settings.cluster = self.learned_cluster().unwrap_or(settings.cluster);
             root.has_named.store(true, Ordering::Release);
@@ -137,7 +139,8 @@ impl State {
                 None => blocking(move || root.mark()).await?,
             }
             let config = lock(&self.config).clone();
-            let (given, dir) = (lock(&self.logs_disk).clone(), config.data_dir.join(LOGS));
+            let given = lock(&self.logs_disk).clone();
+            let dir = config.data_dir.join(LOGS);
             let delay = self.sync_delay.clone();
             let open = move || given.map_or_else(|| AnyDisk::of_directory(dir, delay), Ok);
             let starting = SharedParts::start(
@@ -353,14 +356,16 @@ impl State {
             } else {
                 let mut first = root.first_log(config, Some(self.port.clone()), supervision);
                 if supervision == Supervision::Host {
-                    (first.memory, first.shares) = (Some(self.memory.add_log()), Shares::Memory);
+                    first.memory = Some(self.memory.add_log());
+                    first.shares = Shares::Memory;
                 }
                 first
             };
             if supervision == Supervision::Host && !parts.config.is_persistent() {
                 parts.records = Box::new(InMemory);
             }
-            (parts.settings.repairs, parts.settings.joins) = (repairs, absent != IfAbsent::Found);
+            parts.settings.repairs = repairs;
+            parts.settings.joins = absent != IfAbsent::Found;
             Ok(parts)
         })
     }
@@ -373,7 +378,8 @@ impl State {
                 log.ask_to_stop();
                 log.until_ended().await;
             }
-            let (exists, absent) = (self.holder_of(&name)?.is_some(), name.to_string());
+            let exists = self.holder_of(&name)?.is_some();
+            let absent = name.to_string();
             // Its files may not tell that yet, and a log in memory has none.
             let has_changed = opened.as_ref().is_some_and(|log| log.has_changed_members());
             // Also if it does not exist: that completes a removal that has failed.
@@ -411,9 +417,11 @@ impl State {
                 );
             }
             self.check_count()?;
-            let (mut settings, parts) = (self.root()?.settings, self.shared().await?);
+            let mut settings = self.root()?.settings;
+            let parts = self.shared().await?;
             settings.cluster = parts.cluster;
-            let (runtime, logs) = (tokio::runtime::Handle::current(), Arc::clone(&self.logs));
+            let runtime = tokio::runtime::Handle::current();
+            let logs = Arc::clone(&self.logs);
             Ok(blocking(move || {
                 let journal = &parts.journal;
                 let mut store = |stream, records| {
@@ -470,7 +478,8 @@ impl State {
     pub(super) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _calls = self.calls.write().await;
-            let (root, logs) = (lock(&self.root).take(), self.logs.all());
+            let root = lock(&self.root).take();
+            let logs = self.logs.all();
             for (_, log) in &logs {
                 log.ask_to_stop();
             }

@@ -491,7 +491,8 @@ pub(crate) async fn observe_each_start(
     let mut leadership = node.leadership();
     let mut known = life();
     while leadership.changed().await.is_ok() {
-        let (life, own) = (life(), Arc::clone(&observer));
+        let life = life();
+        let own = Arc::clone(&observer);
         if life != known && node.inspect(|store, _| store.observe(own)).await.is_ok() {
             known = life;
             observer.on_gap();
