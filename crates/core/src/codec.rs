@@ -132,7 +132,7 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
         match *bytes {
             [a] => self.0.push(a),
             [a, b] => self.0.extend_from_slice(&[a, b]),
-
+            [a, b, c] => self.0.extend_from_slice(&[a, b, c]),
             _ => self.0.extend_from_slice(bytes),
         }
         Ok(())
@@ -145,28 +145,40 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
 
 /// Decodes a payload of [`encode`]. The bodies are slices of it.
 pub fn decode<T: DeserializeOwned + VisitBatches>(payload: Bytes) -> Result<T, DecodeError> {
-    decode_parts(payload, fields::skip).map(|(value, ())| value)
+    decode_parts(payload, fields::skip)
 }
 
 /// Decodes a payload of [`encode_with_info`] or of [`encode`], which has no facts about its sender.
 pub fn decode_with_info<T: DeserializeOwned + VisitBatches>(
     payload: Bytes,
 ) -> Result<(T, SenderInfo), DecodeError> {
-    decode_parts(payload, SenderInfo::read)
+    let mut info = SenderInfo::default();
+    let value = decode_into_info(payload, &mut info)?;
+    Ok((value, info))
+}
+
+/// Does the same, and writes the facts into an `info` that has none. They are too large to be
+/// passed from call to call.
+#[doc(hidden)]
+pub fn decode_into_info<T: DeserializeOwned + VisitBatches>(
+    payload: Bytes,
+    info: &mut SenderInfo,
+) -> Result<T, DecodeError> {
+    decode_parts(payload, |rest| info.read(rest))
 }
 
 /// Decodes a payload. `read_rest` decodes the rest of the header behind the value, or returns `None` if that is malformed.
-fn decode_parts<T: DeserializeOwned + VisitBatches, R>(
+fn decode_parts<T: DeserializeOwned + VisitBatches>(
     mut payload: Bytes,
-    read_rest: impl FnOnce(&[u8]) -> Option<R>,
-) -> Result<(T, R), DecodeError> {
+    read_rest: impl FnOnce(&[u8]) -> Option<()>,
+) -> Result<T, DecodeError> {
     let length = payload.first_chunk::<4>().ok_or(DecodeError::ShortHeader)?;
     let length = u32::from_le_bytes(*length) as usize;
     let header = payload.get(4..).and_then(|rest| rest.get(..length));
     let header = header.ok_or(DecodeError::ShortHeader)?;
     let (mut value, rest) =
         postcard::take_from_bytes::<T>(header).map_err(|_| DecodeError::Header)?;
-    let rest = read_rest(rest).ok_or(DecodeError::Header)?;
+    read_rest(rest).ok_or(DecodeError::Header)?;
     payload.advance(4 + length);
     let mut bodies = payload;
     let mut complete = true;
@@ -178,7 +190,7 @@ fn decode_parts<T: DeserializeOwned + VisitBatches, R>(
     value.batches(&mut |batch| hollow |= batch.is_hollow());
     assert!(!hollow, "Carry visits the same batches in both directions");
     if bodies.is_empty() {
-        Ok((value, rest))
+        Ok(value)
     } else {
         Err(DecodeError::Excess(bodies.len()))
     }

@@ -108,6 +108,8 @@ mod typed;
 pub use ack::{UnknownWriteAck, WriteAck};
 pub use batch::{Batch, BatchBuilder, BatchHeader, BatchKind, CommandId};
 pub use budget::{BudgetError, ByteBudget};
+#[doc(hidden)]
+pub use codec::decode_into_info;
 pub use codec::{
     DecodeError, Encoded, VisitBatches, decode, decode_with_info, encode, encode_with_info,
 };

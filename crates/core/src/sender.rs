@@ -169,68 +169,95 @@ impl SenderInfo {
         }
     }
 
-    /// Decodes facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
+    /// Adds the facts up to the end of `bytes`. Returns `None` if they are cut off, a known fact is no 64-bit number, or an unknown
     /// one must be understood.
-    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn read(&mut self, bytes: &[u8]) -> Option<()> {
         // Messages with entries have none.
         if bytes.is_empty() {
-            return Some(Self::default());
+            return Some(());
         }
-        let mut facts = [None; GENERATION as usize + 1];
+        let mut parts = Parts::default();
         fields::read(bytes, |tag, value| {
-            let Some(fact) = facts.get_mut(usize::from(tag)) else {
+            if tag > GENERATION {
                 return Some(false);
-            };
-            *fact = Some(fields::number(value)?);
+            }
+            self.set(tag, fields::number(value)?, &mut parts)?;
             Some(true)
         })?;
-        let fact = |tag: u8| facts[usize::from(tag)];
-        let digest = |tags: [u8; 3]| {
+        let digest = |[at, version, digest]: [Option<u64>; 3]| {
             Some(StateDigest {
-                at: Position(fact(tags[0])?),
-                version: fact(tags[1])?,
-                digest: fact(tags[2])?,
+                at: Position(at?),
+                version: version?,
+                digest: digest?,
             })
         };
-        let epoch = |tags: [u8; 2]| {
-            let (round, node) = (fact(tags[0])?, NodeId(fact(tags[1])?));
-            Some(Epoch { round, node })
+        let epoch = |[round, node]: [Option<u64>; 2]| {
+            Some(Epoch {
+                round: round?,
+                node: NodeId(node?),
+            })
         };
-        let holds = |tag| fact(tag).is_some_and(|fact| fact != 0);
-        // A version beyond the range is later than any that this program knows.
-        let version = |number| u16::try_from(number).unwrap_or(u16::MAX);
-        Some(Self {
-            wall: fact(WALL).map(Timestamp),
-            log_time: fact(LOG_TIME).map(Timestamp),
-            vote_hold: fact(VOTE_HOLD).map(Duration::from_micros),
-            returning: holds(RETURNING),
-            sent: fact(SENT).map(Duration::from_micros),
-            echo: fact(ECHO).map(Duration::from_micros),
-            life: fact(LIFE).map(Life),
-            met_former: holds(MET_FORMER),
-            commands: fact(COMMANDS).map(version),
-            durable: fact(DURABLE).map(Position),
-            state: digest(STATE),
-            agreed: digest(AGREED),
-            disputed: fact(DISPUTED).map(Position),
-            disproves: holds(DISPROVES),
-            reads_joined: holds(READS_JOINED),
-            copied: holds(COPIED),
-            confirmed: fact(CONFIRMED).map(Position),
-            overruled: holds(OVERRULED),
-            disk_full: holds(DISK_FULL),
-            quorum_full: holds(QUORUM_FULL),
-            disk_reserve: fact(DISK_RESERVE),
-            stored: epoch(STORED_IN).zip(fact(STORED).map(Position)),
-            commits_early: holds(COMMITS_EARLY),
-            follows: epoch(FOLLOWS),
-            rests: holds(RESTS),
-            memory_room: fact(MEMORY_ROOM),
-            voter_memory_full: holds(VOTER_MEMORY_FULL),
-            fetched: fact(FETCHED[0]).zip(fact(FETCHED[1])),
-            generation: fact(GENERATION).unwrap_or(0).try_into().ok()?,
-        })
+        self.state = digest(parts.state);
+        self.agreed = digest(parts.agreed);
+        self.stored = epoch(parts.stored_in).zip(parts.stored.map(Position));
+        self.follows = epoch(parts.follows);
+        self.fetched = parts.fetched[0].zip(parts.fetched[1]);
+        Some(())
     }
+
+    /// Sets the fact with this tag, or a part of one. Returns `None` if the number is too large.
+    fn set(&mut self, tag: u8, number: u64, parts: &mut Parts) -> Option<()> {
+        let holds = number != 0;
+        let among = |tags: &[u8]| (tags[0]..=tags[tags.len() - 1]).contains(&tag);
+        let part = |tags: &[u8]| usize::from(tag - tags[0]);
+        match tag {
+            WALL => self.wall = Some(Timestamp(number)),
+            LOG_TIME => self.log_time = Some(Timestamp(number)),
+            VOTE_HOLD => self.vote_hold = Some(Duration::from_micros(number)),
+            RETURNING => self.returning = holds,
+            SENT => self.sent = Some(Duration::from_micros(number)),
+            ECHO => self.echo = Some(Duration::from_micros(number)),
+            LIFE => self.life = Some(Life(number)),
+            MET_FORMER => self.met_former = holds,
+            // A version beyond the range is later than any that this program knows.
+            COMMANDS => self.commands = Some(u16::try_from(number).unwrap_or(u16::MAX)),
+            DURABLE => self.durable = Some(Position(number)),
+            DISPUTED => self.disputed = Some(Position(number)),
+            DISPROVES => self.disproves = holds,
+            READS_JOINED => self.reads_joined = holds,
+            COPIED => self.copied = holds,
+            CONFIRMED => self.confirmed = Some(Position(number)),
+            OVERRULED => self.overruled = holds,
+            DISK_FULL => self.disk_full = holds,
+            QUORUM_FULL => self.quorum_full = holds,
+            DISK_RESERVE => self.disk_reserve = Some(number),
+            STORED => parts.stored = Some(number),
+            COMMITS_EARLY => self.commits_early = holds,
+            RESTS => self.rests = holds,
+            MEMORY_ROOM => self.memory_room = Some(number),
+            VOTER_MEMORY_FULL => self.voter_memory_full = holds,
+            GENERATION => self.generation = number.try_into().ok()?,
+            _ if among(&STATE) => parts.state[part(&STATE)] = Some(number),
+            _ if among(&AGREED) => parts.agreed[part(&AGREED)] = Some(number),
+            _ if among(&STORED_IN) => parts.stored_in[part(&STORED_IN)] = Some(number),
+            _ if among(&FOLLOWS) => parts.follows[part(&FOLLOWS)] = Some(number),
+            _ if among(&FETCHED) => parts.fetched[part(&FETCHED)] = Some(number),
+            _ => {}
+        }
+        Some(())
+    }
+}
+
+/// Fields of the facts that consist of several, under consecutive tags. Such a fact counts only if
+/// all of them have arrived.
+#[derive(Default)]
+struct Parts {
+    state: [Option<u64>; 3],
+    agreed: [Option<u64>; 3],
+    stored: Option<u64>,
+    stored_in: [Option<u64>; 2],
+    follows: [Option<u64>; 2],
+    fetched: [Option<u64>; 2],
 }
 
 #[cfg(test)]
@@ -289,6 +316,11 @@ mod tests {
         bytes
     }
 
+    fn read(bytes: &[u8]) -> Option<SenderInfo> {
+        let mut info = SenderInfo::default();
+        info.read(bytes).map(|()| info)
+    }
+
     #[test]
     fn facts_have_these_bytes() {
         assert_eq!(bytes(&SenderInfo::default()), []);
@@ -326,21 +358,18 @@ mod tests {
     #[test]
     fn facts_are_read_back_and_unknown_ones_skipped() {
         let mut known = bytes(&all());
-        assert_eq!(SenderInfo::read(&known), Some(all()));
+        assert_eq!(read(&known), Some(all()));
         known.splice(0..0, [99, 3, 7, 7, 7]);
-        assert_eq!(SenderInfo::read(&known), Some(all()));
+        assert_eq!(read(&known), Some(all()));
         known.splice(0..0, [fields::REQUIRED, 1, 7]);
-        assert_eq!(SenderInfo::read(&known), None);
+        assert_eq!(read(&known), None);
     }
 
     #[test]
     fn malformed_facts_are_refused() {
         let whole = bytes(&all());
-        assert_eq!(SenderInfo::read(&whole[..whole.len() - 1]), None);
-        assert_eq!(SenderInfo::read(&[WALL]), None);
-        assert_eq!(
-            SenderInfo::read(&[WALL, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
-            None
-        );
+        assert_eq!(read(&whole[..whole.len() - 1]), None);
+        assert_eq!(read(&[WALL]), None);
+        assert_eq!(read(&[WALL, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0]), None);
     }
 }

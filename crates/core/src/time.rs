@@ -56,16 +56,45 @@ impl fmt::Display for Instant {
 /// Returns the earlier of two deadlines.
 #[inline]
 pub fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    earliest([one, other])
+    let mut earliest = Earliest::NONE;
+    earliest.add(one);
+    earliest.add(other);
+    earliest.get()
 }
 
 /// Returns the earliest of these deadlines.
+pub(crate) fn earliest(deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
+    let mut earliest = Earliest::NONE;
+    for deadline in deadlines {
+        earliest.add(deadline);
+    }
+    earliest.get()
+}
+
+/// Earliest of the deadlines that were added.
 ///
 /// It compares plain numbers. The minimum of options is compiled to thousands of instructions.
-pub(crate) fn earliest(deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
-    let deadlines = deadlines.into_iter();
-    let nanos = deadlines.map(|deadline| deadline.map_or(u64::MAX, |deadline| deadline.0));
-    nanos.min().filter(|nanos| *nanos < u64::MAX).map(Instant)
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Earliest(u64);
+
+impl Earliest {
+    /// Value before the first deadline.
+    pub const NONE: Self = Self(u64::MAX);
+
+    /// Adds a deadline, if there is one.
+    #[inline]
+    pub fn add(&mut self, deadline: Option<Instant>) {
+        if let Some(deadline) = deadline {
+            self.0 = self.0.min(deadline.0);
+        }
+    }
+
+    /// Returns the earliest deadline.
+    #[inline]
+    pub fn get(self) -> Option<Instant> {
+        (self.0 < u64::MAX).then_some(Instant(self.0))
+    }
 }
 
 /// Log time in milliseconds since the Unix epoch.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::parts::{ChainedLog, DiskCursor, MemberList, RoundTrips, VoteHold};
+use quorate_core::parts::{ChainedLog, DiskCursor, MemberList, RoundTrips, VoteHold, earlier};
 use quorate_core::{
     Batch, ByteBudget, Committed, Configuration, Epoch, Founders, Input, Instant, Mark, NodeId,
     Outbox, Output, Participation, PeerStatus, PersistedState, Position, Rejection, ReplicatedLog,
@@ -409,7 +409,7 @@ impl ReplicatedLog for Raft {
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => self.gives_up_at(),
         };
         let transfer = self.transfer.as_ref().map(|transfer| transfer.until);
-        own.into_iter().chain(transfer).min()
+        earlier(own, transfer)
     }
 
     #[inline]

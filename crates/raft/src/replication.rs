@@ -218,6 +218,9 @@ impl Raft {
         let Role::Leader(leader) = &self.role else {
             return;
         };
+        if self.log.committed() == self.log.last().position {
+            return;
+        }
         let own = self.log.durable();
         let quorum = self.members.quorum();
         let chosen = quorum.position(|id| leader.peer(id).map_or(own, |peer| peer.matched));

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use quorate_core::parts::{LeaderLease, PeerSlot, Proposals, ReadRounds};
+use quorate_core::parts::{LeaderLease, PeerSlot, Proposals, ReadRounds, earlier};
 use quorate_core::{Instant, NodeId, Position, Rng, Ticket};
 use smallvec::SmallVec;
 
@@ -129,8 +129,7 @@ impl Leader {
     /// neither.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let beat = (!self.peers.is_empty()).then_some(self.heartbeat_due);
-        let company = [self.proposals.due(), beat];
-        company.into_iter().flatten().min()
+        earlier(self.proposals.due(), beat)
     }
 
     /// Returns a peer. `None` for this member itself.

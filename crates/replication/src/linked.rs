@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorate_core::parts::{SharedSort, earlier};
+use quorate_core::parts::{Earliest, SharedSort};
 use quorate_core::{
     ByteBudget, Configuration, Epoch, Founders, Input, Instant, Life, LinkStatus, Mark, NodeId,
     Outbox, PersistedState, Position, ReplicatedLog, ReplicationMode, RestoreError, RoleKind,
@@ -414,15 +414,19 @@ impl<L: ReplicatedLog> ReplicatedLog for Linked<L> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let mut deadline = earlier(self.log.deadline(), self.watch.due);
+        let mut deadline = Earliest::NONE;
+        deadline.add(self.log.deadline());
+        deadline.add(self.watch.due);
         for peer in &self.peers {
-            deadline = earlier(deadline, peer.sender.deadline());
-            for waiting in &peer.receiver.queue {
-                deadline = earlier(deadline, waiting.deadline());
+            deadline.add(peer.sender.deadline());
+            if !peer.receiver.queue.is_empty() {
+                deadline.add(peer.receiver.deadline());
             }
         }
-        let requests = self.waiting.iter().map(|waiting| Some(waiting.until));
-        requests.fold(deadline, earlier)
+        for request in &self.waiting {
+            deadline.add(Some(request.until));
+        }
+        deadline.get()
     }
 
     forward_log!(log: status, configuration, peers, lease, chosen, held, is_sound, too_far, describe, on_sender,

@@ -2,7 +2,8 @@
 
 use alloc::collections::VecDeque;
 
-use quorate_core::{ActiveMode, Mark};
+use quorate_core::parts::earlier;
+use quorate_core::{ActiveMode, Instant, Mark, VisitBatches};
 
 use crate::LinkLimits;
 use crate::body_fetch::Waiting;
@@ -95,6 +96,15 @@ impl<M> Receiver<M> {
         let most = budget.window_max.max(budget.fetch_bytes).saturating_mul(2);
         self.arrivals.len() < budget.messages_max.saturating_mul(2)
             && (self.queue.is_empty() || self.queued.saturating_add(bytes) <= most)
+    }
+
+    /// Returns the next time at which a waiting message asks for a body again.
+    #[cold]
+    pub(crate) fn deadline(&self) -> Option<Instant>
+    where
+        M: VisitBatches,
+    {
+        self.queue.iter().map(Waiting::deadline).fold(None, earlier)
     }
 
     pub(crate) fn enqueue(&mut self, waiting: Waiting<M>) {

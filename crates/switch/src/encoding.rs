@@ -8,7 +8,7 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use quorate_core::{
     Appended, Batch, CommitInfo, DecodeError, Decoders, Message, Position, Record, ReplicaMessage,
-    SenderInfo, VisitBatches, decode, decode_with_info,
+    SenderInfo, VisitBatches, decode, decode_into_info, decode_with_info,
 };
 use quorate_replication::Frame;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -102,7 +102,8 @@ fn decode_message<First: Switchable>(
     {
         return decode_with_info(payload);
     }
-    let (message, info) = decode_with_info::<ReplicaMessage<_>>(payload)?;
+    let mut info = SenderInfo::default();
+    let message = decode_into_info::<ReplicaMessage<_>>(payload, &mut info)?;
     Ok((message.map(|frame| First::tag_message(0, frame)), info))
 }
 

@@ -43,4 +43,6 @@ pub use send_credit::SendCredit;
 pub use small_code::{CollectTree, SharedSort};
 pub use window::{Limit, Window};
 
+#[doc(hidden)]
+pub use crate::time::Earliest;
 pub use crate::time::earlier;

@@ -18,37 +18,50 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         (parcel, mut info): (ReplicaMessage<L::Message>, SenderInfo),
         out: &mut Effects<L, S>,
     ) {
+        self.receive_in_place(clock, from, parcel, &mut info, out);
+    }
+
+    /// Does the same without moving the facts, which are large. It may change them.
+    #[doc(hidden)]
+    pub fn receive_in_place(
+        &mut self,
+        clock: Clock,
+        from: NodeId,
+        parcel: ReplicaMessage<L::Message>,
+        info: &mut SenderInfo,
+        out: &mut Effects<L, S>,
+    ) {
         let now = clock.now;
         if info.generation != self.generation() && !parcel.is_bulk() {
-            return self.on_other_generation(clock, from, parcel, &info, out);
+            return self.on_other_generation(clock, from, parcel, info, out);
         }
-        self.rest_on_parcel(now, (from, &info), &parcel, out);
-        if !self.on_sender(now, from, &info, out) {
+        self.rest_on_parcel(now, (from, info), &parcel, out);
+        if !self.on_sender(now, from, info, out) {
             return;
         }
-        self.on_version(from, &parcel, &info);
-        self.on_digests(from, &info);
-        self.on_disks(now, from, &info);
-        self.on_receiver(now, from, &info);
+        self.on_version(from, &parcel, info);
+        self.on_digests(from, info);
+        self.on_disks(now, from, info);
+        self.on_receiver(now, from, info);
         if parcel.heartbeat_kind().is_some() {
-            self.early_commits.on_heartbeat(from, &info);
+            self.early_commits.on_heartbeat(from, info);
         }
         if info.stored.is_some() {
             // The log has got the fact, and commits in its next step.
             self.step_log(now, Input::Tick, out);
         }
         if self.log.configuration().member(from).is_some()
-            && let Some(trip) = self.health.echoes.on_sender(now, from, &info)
+            && let Some(trip) = self.health.echoes.on_sender(now, from, info)
         {
             self.log.on_round_trip(from, trip);
         }
         let is_answer = matches!(parcel, ReplicaMessage::ReadFrom { .. });
-        self.on_parcel(clock, (from, &info), parcel, out);
+        self.on_parcel(clock, (from, info), parcel, out);
         if is_answer {
             // With this message, the log time is that of the question, not of the answer.
             info.log_time = None;
         }
-        self.time.on_sender(now, from, &info);
+        self.time.on_sender(now, from, info);
     }
 
     /// Passes a message to its concern.

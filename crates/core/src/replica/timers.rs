@@ -3,7 +3,7 @@
 use super::event::{Effect, Effects};
 use super::snapshot::fetch_progress::Fetch;
 use super::{Replica, ReplicaMessage};
-use crate::time::{earlier, earliest};
+use crate::time::Earliest;
 use crate::{Input, Instant, ReplicatedLog, StateMachine};
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
@@ -11,29 +11,26 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     /// future.
     pub fn deadline(&self) -> Option<Instant> {
         let led = self.leading.status.leader.is_some();
-        let deadlines = [
-            earlier(
-                self.writes.deadline(self.leader_for_writes().is_some()),
-                self.reads.deadline(led),
-            ),
-            self.returning.deadline(),
-            self.log_deadline(),
-            self.notices.deadline(),
-            self.snapshots.fetch.as_ref().and_then(Fetch::deadline),
-            self.snapshots.seeking.as_ref().map(|one| one.until),
-            self.snapshots.deadline(),
-            self.serving.deadline(),
-            self.leading.orders.deadline(),
-            self.leading.advance,
-            self.comparison.deadline(),
-            self.promotions.deadline(),
-            self.version_deadline(),
-            self.is_generation_due().then_some(Instant::ZERO),
-            self.takeover_deadline(),
-            self.health.deadline(),
-            self.disks.deadline(self.throttle.deadline()),
-        ];
-        earliest(deadlines)
+        let mut first = Earliest::NONE;
+        first.add(self.writes.deadline(self.leader_for_writes().is_some()));
+        first.add(self.reads.deadline(led));
+        first.add(self.returning.deadline());
+        first.add(self.log_deadline());
+        first.add(self.notices.deadline());
+        first.add(self.snapshots.fetch.as_ref().and_then(Fetch::deadline));
+        first.add(self.snapshots.seeking.as_ref().map(|one| one.until));
+        first.add(self.snapshots.deadline());
+        first.add(self.serving.deadline());
+        first.add(self.leading.orders.deadline());
+        first.add(self.leading.advance);
+        first.add(self.comparison.deadline());
+        first.add(self.promotions.deadline());
+        first.add(self.version_deadline());
+        first.add(self.is_generation_due().then_some(Instant::ZERO));
+        first.add(self.takeover_deadline());
+        first.add(self.health.deadline());
+        first.add(self.disks.deadline(self.throttle.deadline()));
+        first.get()
     }
 
     pub(super) fn on_tick(&mut self, now: Instant, out: &mut Effects<L, S>) {

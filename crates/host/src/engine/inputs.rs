@@ -219,9 +219,9 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         if arrivals.is_empty() {
             return;
         }
-        for (from, message) in arrivals.drain(..) {
+        for (from, (message, mut info)) in arrivals.drain(..) {
             self.replica
-                .receive(clock, from, message, &mut self.effects);
+                .receive_in_place(clock, from, message, &mut info, &mut self.effects);
         }
     }
 

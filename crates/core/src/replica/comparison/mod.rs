@@ -23,6 +23,7 @@ use self::digests::Digests;
 pub use self::digests::StateDigest;
 use super::Replica;
 use super::event::{Clock, Effects};
+use crate::time::earlier;
 use crate::{
     Batch, Epoch, Instant, NodeId, Position, ReplicatedLog, SenderInfo, StateMachine, Timestamp,
 };
@@ -68,7 +69,7 @@ impl Comparison {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let lacks = self.lacks.map(|(_, at)| at);
-        self.again.into_iter().chain(lacks).min()
+        earlier(self.again, lacks)
     }
 
     /// Records that the entry at `at` has changed the state.

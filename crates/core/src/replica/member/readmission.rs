@@ -162,7 +162,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             self.take_part(clock.now, Participation::Full);
         }
         if self.returning.participation != Participation::Excluded {
-            if self.leading.status.leader.is_some() {
+            if self.leading.status.leader.is_some() && !self.returning.salvage.is_empty() {
                 self.returning.salvage = Salvage::default();
             }
             return;

@@ -20,6 +20,10 @@ struct Run {
 }
 
 impl Salvage {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn add(&mut self, Appended { mut after, runs }: Appended) {
         for (epoch, batch) in runs {
             let last = after.0.plus(batch.len());

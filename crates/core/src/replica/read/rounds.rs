@@ -476,6 +476,9 @@ impl Reads {
 
     /// Returns the time of the next timeout or retry. Without a leader there are no retries.
     pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
+        if self.rounds.is_empty() {
+            return self.awaited.deadline();
+        }
         let due = self.rounds.iter().map(|round| match round.state {
             State::Asked(_, again) if led => earlier(Some(again), round.refusal),
             State::New | State::Asked(..) => round.refusal,

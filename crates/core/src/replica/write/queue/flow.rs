@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{Intake, Pending, Size, Writes};
-use crate::time::{earlier, earliest};
+use crate::time::Earliest;
 use crate::{Batch, Instant};
 
 impl Writes {
@@ -70,21 +70,25 @@ impl Writes {
 
     /// Returns the time of the next expiry, batch or retry. Without a leader there are no retries.
     pub(crate) fn deadline(&self, led: bool) -> Option<Instant> {
-        let expiry = self.queue.front().map(|pending| pending.deadline);
+        let mut first = Earliest::NONE;
+        first.add(self.queue.front().map(|pending| pending.deadline));
         // Commands are applied after the flush, so those that have waited for them need another one at once.
-        let lingering = self.linger.deadline(self.queue.is_empty());
-        let released = self.held_since.filter(|_| {
-            let size = self
-                .queue
-                .get(self.handed)
-                .map_or(Size::Small, Pending::size);
-            self.handed_bytes.against(size) < self.slow_start.window()
-        });
-        let sending = earlier(self.again, released).filter(|_| led);
-        let forwards = self
-            .forwards
-            .deadline(|size| self.has_room_for_forwards(size));
-        earliest([expiry, lingering, self.held_until(), sending, forwards])
+        first.add(self.linger.deadline(self.queue.is_empty()));
+        first.add(self.held_until());
+        if led {
+            first.add(self.again);
+            first.add(self.held_since.filter(|_| self.has_room_for_next()));
+        }
+        let has_room = |size| self.has_room_for_forwards(size);
+        first.add(self.forwards.deadline(has_room));
+        first.get()
+    }
+
+    /// Returns `true` if the window has room for the first batch that was not sent.
+    fn has_room_for_next(&self) -> bool {
+        let next = self.queue.get(self.handed);
+        let size = next.map_or(Size::Small, Pending::size);
+        self.handed_bytes.against(size) < self.slow_start.window()
     }
 
     /// Returns the time at which batches that wait for the window are rejected.
