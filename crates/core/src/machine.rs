@@ -103,10 +103,28 @@ pub trait StateMachine: Sized + Send + 'static {
     #[doc(hidden)]
     fn apply_switch(&mut self, _at: ApplyContext, _version: u16) {}
 
-    /// Encodes a reply for the table of sessions. If that fails, a retry gets the error `Forgotten`.
+    /// Applies the command of a session, and stores its reply as [`Self::store_reply`] does. Returns
+    /// the reply only if it `is_awaited` on this member.
     #[doc(hidden)]
-    fn stored_reply(reply: &Self::Reply) -> Vec<u8> {
-        postcard::to_extend(reply, Vec::new()).unwrap_or_default()
+    fn apply_in_session(
+        &mut self,
+        at: ApplyContext,
+        command: &[u8],
+        stored: &mut Vec<u8>,
+        is_awaited: bool,
+    ) -> Option<Self::Reply> {
+        let reply = self.apply(at, command);
+        Self::store_reply(&reply, stored);
+        is_awaited.then_some(reply)
+    }
+
+    /// Encodes a reply for the table of sessions, into the empty vector `stored`. If that stays
+    /// empty, a retry gets the error `Forgotten`.
+    #[doc(hidden)]
+    fn store_reply(reply: &Self::Reply, stored: &mut Vec<u8>) {
+        if crate::codec::append(reply, stored).is_err() {
+            stored.clear();
+        }
     }
 
     /// Decodes a reply from the table of sessions.

@@ -293,7 +293,9 @@ impl<S: StateMachine> Reply for ReplyOf<S> {
     }
 
     fn stored(&self) -> Vec<u8> {
-        S::stored_reply(&self.0)
+        let mut stored = Vec::new();
+        S::store_reply(&self.0, &mut stored);
+        stored
     }
 }
 

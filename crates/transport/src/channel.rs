@@ -13,7 +13,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::codec::Decoder;
 
-use crate::codec::{Arrived, FrameDecoder, beat, frame_header};
+use crate::codec::{Arrived, FrameDecoder, beat, payload_header};
 use crate::frame::{Frame, Lane};
 use crate::wire::{ReadHalf, WriteHalf};
 
@@ -25,6 +25,10 @@ const BEAT_EVERY: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Bytes that are read or written at once.
 const CHUNK_BYTES: usize = 16 << 10;
+
+/// Function that returns the head and the bodies of an item. It may encode the head in the empty
+/// vector that it is given.
+type Parts<T> = for<'a> fn(&'a T, &'a mut Vec<u8>) -> (&'a [u8], &'a [Bytes]);
 
 /// Receiving half of a [`channel`].
 pub struct ChannelReader {
@@ -97,32 +101,50 @@ impl ChannelWriter {
     ///
     /// # Errors
     /// If the connection has ended.
-    pub async fn send_all<F: AsRef<Frame>>(
+    pub async fn send_all<F: AsRef<Frame>>(self, queue: mpsc::Receiver<F>) -> io::Result<()> {
+        self.send_parts(queue, |item, _| {
+            let frame = item.as_ref();
+            (&frame.head, &frame.bodies)
+        })
+        .await
+    }
+
+    /// Does the same for any items.
+    #[doc(hidden)]
+    pub async fn send_parts<T>(
         mut self,
-        mut queue: mpsc::Receiver<F>,
+        mut queue: mpsc::Receiver<T>,
+        parts: Parts<T>,
     ) -> io::Result<()> {
+        let mut scratch = Vec::new();
         // The first keepalive tells a side that expects TLS that there is none.
         self.write(&beat(VERSION, Lane::Bulk)).await?;
         loop {
             self.flush().await?;
-            match timeout(BEAT_EVERY, queue.recv()).await {
-                Ok(Some(item)) => self.write_frame(item.as_ref().clone()).await?,
+            let mut next = match timeout(BEAT_EVERY, queue.recv()).await {
+                Ok(Some(item)) => Some(item),
                 Ok(None) => return in_time(self.stream.shutdown()).await,
-                Err(_) => self.write(&beat(VERSION, Lane::Bulk)).await?,
-            }
+                Err(_) => {
+                    self.write(&beat(VERSION, Lane::Bulk)).await?;
+                    continue;
+                }
+            };
             // Tokio runs a woken task next, so each frame would get a system call of its own.
             yield_now().await;
-            while let Ok(item) = queue.try_recv() {
-                self.write_frame(item.as_ref().clone()).await?;
+            while let Some(item) = next {
+                scratch.clear();
+                let (head, bodies) = parts(&item, &mut scratch);
+                self.write_frame(head, bodies).await?;
+                next = queue.try_recv().ok();
             }
         }
     }
 
-    async fn write_frame(&mut self, mut frame: Frame) -> io::Result<()> {
-        frame.lane = Lane::Bulk;
-        self.write(&frame_header(VERSION, &frame)).await?;
-        self.write(&frame.head).await?;
-        for body in &frame.bodies {
+    async fn write_frame(&mut self, head: &[u8], bodies: &[Bytes]) -> io::Result<()> {
+        self.write(&payload_header(VERSION, Lane::Bulk, head, bodies))
+            .await?;
+        self.write(head).await?;
+        for body in bodies {
             self.write(body).await?;
         }
         Ok(())

@@ -190,17 +190,23 @@ fn header(length: u32, version: u8, lane: Lane, kind: u8, checksum: u32) -> [u8;
 
 /// Encodes the header of `frame`, whose payload must be within the limit of its lane.
 pub(crate) fn frame_header(version: u8, frame: &Frame) -> [u8; HEADER_BYTES] {
-    let mut checksum = crc32c::crc32c(&frame.head);
-    for body in &frame.bodies {
+    payload_header(version, frame.lane, &frame.head, &frame.bodies)
+}
+
+/// Does the same for the parts of a frame.
+pub(crate) fn payload_header(
+    version: u8,
+    lane: Lane,
+    head: &[u8],
+    bodies: &[Bytes],
+) -> [u8; HEADER_BYTES] {
+    let mut length = head.len();
+    let mut checksum = crc32c::crc32c(head);
+    for body in bodies {
+        length += body.len();
         checksum = crc32c::crc32c_append(checksum, body);
     }
-    header(
-        frame.payload_len() as u32,
-        version,
-        frame.lane,
-        KIND_PAYLOAD,
-        checksum,
-    )
+    header(length as u32, version, lane, KIND_PAYLOAD, checksum)
 }
 
 /// Encodes the header of a frame with these credentials.

@@ -129,6 +129,8 @@ pub struct Replica<L: ReplicatedLog, S: StateMachine> {
     sealing: seal::Sealing<L::Message>,
     former_entries: feed::FormerEntries,
     outbox: Outbox<L>,
+    /// Room in which the reply to a session's command is encoded.
+    reply_buffer: Vec<u8>,
 }
 
 /// The state of leadership, as this member knows it.
@@ -204,6 +206,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             sealing: seal::Sealing::default(),
             former_entries: feed::FormerEntries::default(),
             outbox: Outbox::new(),
+            reply_buffer: Vec::new(),
         }
     }
 

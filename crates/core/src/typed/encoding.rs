@@ -12,11 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::fingerprint::Fingerprint;
+use crate::codec::append;
 
 /// Marker before CBOR. postcard never writes its first five bytes for an enum or a `u32`.
 pub(super) const CBOR: &[u8; 8] = b"\xff\xff\xff\xff\xffQRC";
 /// Marker before the version to which a log entry switches.
 const SWITCH: &[u8; 8] = b"\xff\xff\xff\xff\xffQRS";
+/// Length that is enough for most commands and replies, so that their vector need not grow.
+const SHORT_BYTES: usize = 64;
 
 /// Encoding in which a [`TypedStateMachine`](crate::TypedStateMachine) writes commands and states.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,17 +79,30 @@ impl Encoding {
     where
         T: Serialize + DeserializeOwned,
     {
-        match self {
-            Self::Postcard => Self::encode_postcard(value),
-            Self::Cbor => checked_cbor(value).map_err(|cause| self.error::<T>(&cause)),
-        }
+        let mut bytes = Vec::with_capacity(SHORT_BYTES);
+        self.write(value, &mut bytes).map(|()| bytes)
     }
 
-    pub(super) fn encode_postcard<T>(value: &T) -> Result<Vec<u8>, EncodingError>
+    /// Does the same, and replaces the content of `bytes` by the result.
+    #[doc(hidden)]
+    pub fn write<T>(self, value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
     where
         T: Serialize + DeserializeOwned,
     {
-        checked_postcard(value).map_err(|cause| Self::Postcard.error::<T>(&cause))
+        match self {
+            Self::Postcard => Self::write_postcard(value, bytes),
+            Self::Cbor => {
+                *bytes = checked_cbor(value).map_err(|cause| self.error::<T>(&cause))?;
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) fn write_postcard<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        checked_postcard(value, bytes).map_err(|cause| Self::Postcard.error::<T>(&cause))
     }
 
     /// Returns the encoding that `bytes` claim to have.
@@ -105,8 +121,17 @@ impl Encoding {
     where
         T: Serialize + DeserializeOwned,
     {
-        let postcard = Self::Postcard.encode(value);
-        postcard.or_else(|_| Self::Cbor.encode(value))
+        let mut bytes = Vec::with_capacity(SHORT_BYTES);
+        Self::write_in_any(value, &mut bytes).map(|()| bytes)
+    }
+
+    /// Does the same, and replaces the content of `bytes` by the result.
+    #[doc(hidden)]
+    pub fn write_in_any<T>(value: &T, bytes: &mut Vec<u8>) -> Result<(), EncodingError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        Self::write_postcard(value, bytes).or_else(|_| Self::Cbor.write(value, bytes))
     }
 
     /// Returns the log entry that switches a typed machine to `version`.
@@ -157,13 +182,17 @@ impl Encoding {
 
 const CHANGED: &str = "it is read as another value";
 
-fn checked_postcard<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
-    let bytes = to_postcard(value).map_err(|error| error.to_string())?;
-    Encoding::Postcard.check(value, from_postcard(&bytes))?;
-    if marked_cbor::<T>(&bytes).is_some() || switch_in(&bytes).is_some() {
+fn checked_postcard<T: Serialize + DeserializeOwned>(
+    value: &T,
+    bytes: &mut Vec<u8>,
+) -> Result<(), String> {
+    bytes.clear();
+    append(value, bytes).map_err(|error| error.to_string())?;
+    Encoding::Postcard.check(value, from_postcard(bytes))?;
+    if marked_cbor::<T>(bytes).is_some() || switch_in(bytes).is_some() {
         return Err("its first bytes equal a marker of Quorate".into());
     }
-    Ok(bytes)
+    Ok(())
 }
 
 fn checked_cbor<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
@@ -174,12 +203,6 @@ fn checked_cbor<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, S
 
 fn is_same<T: Serialize>(one: &T, other: &T) -> bool {
     Fingerprint::of::<true, T>(one).hash == Fingerprint::of::<true, T>(other).hash
-}
-
-fn to_postcard<T: Serialize + ?Sized>(value: &T) -> postcard::Result<Vec<u8>> {
-    // Enough for most commands and replies, so that the vector need not grow.
-    let mut bytes = Vec::with_capacity(64);
-    crate::codec::append(value, &mut bytes).map(|()| bytes)
 }
 
 pub(super) fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
@@ -215,8 +238,9 @@ pub(crate) fn marked_cbor<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 /// # Panics
 /// If the type cannot be serialized by postcard, for example a sequence without a known length.
 pub fn encode_command<C: Serialize + ?Sized>(command: &C) -> Bytes {
-    let encoded = to_postcard(command);
-    encoded.expect("postcard can serialize this type").into()
+    let mut bytes = Vec::with_capacity(SHORT_BYTES);
+    append(command, &mut bytes).expect("postcard can serialize this type");
+    bytes.into()
 }
 
 /// Decodes a command or a state, in any [`Encoding`]. Returns `None` for bytes that are no value of

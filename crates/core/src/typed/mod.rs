@@ -219,19 +219,21 @@ impl<T: TypedStateMachine> StateMachine for T {
         );
     }
 
-    fn stored_reply(reply: &T::Reply) -> Vec<u8> {
+    fn store_reply(reply: &T::Reply, stored: &mut Vec<u8>) {
         // The bytes count for the digest, so they differ between encodings only where they must.
         let encoded = if const { matches!(T::ENCODING, Encoding::Cbor) } {
-            Encoding::encode_in_any(reply)
+            Encoding::write_in_any(reply, stored)
         } else {
-            Encoding::encode_postcard(reply)
+            Encoding::write_postcard(reply, stored)
         };
-        encoded.unwrap_or_else(|_| {
+        if encoded.is_err() {
             // Older programs keep these bytes, which is harmless unless they read as another reply.
-            let bytes = postcard::to_extend(reply, Vec::new()).unwrap_or_default();
-            let is_misread = postcard::from_bytes::<T::Reply>(&bytes).is_ok();
-            if is_misread { Vec::new() } else { bytes }
-        })
+            stored.clear();
+            let is_written = crate::codec::append(reply, stored).is_ok();
+            if !is_written || postcard::from_bytes::<T::Reply>(stored).is_ok() {
+                stored.clear();
+            }
+        }
     }
 
     fn advance(&mut self, time: Timestamp) {
@@ -441,7 +443,9 @@ mod tests {
         let (id, amount, note) = (None, 0, "\0".to_string());
         let receipt = Receipt { id, amount, note };
         decode_command::<Receipt>(&encode_command(&receipt)).expect("it fits");
-        assert_eq!(Receipt::stored_reply(&receipt), []);
+        let mut stored = Vec::new();
+        Receipt::store_reply(&receipt, &mut stored);
+        assert_eq!(stored, []);
     }
 
     #[test]

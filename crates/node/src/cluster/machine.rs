@@ -70,6 +70,13 @@ macro_rules! erase {
             $(fn $read(&self $(, $name: $type)*) $(-> $result)?;)*
             $(fn $write(&mut self $(, $argument: $of)*) $(-> $output)?;)*
             fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply;
+            fn apply_in_session(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                stored: &mut Vec<u8>,
+                is_awaited: bool,
+            ) -> Option<AnyReply>;
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply>;
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply>;
             fn snapshot(&self) -> Box<dyn SnapshotSource>;
@@ -88,6 +95,16 @@ macro_rules! erase {
 
             fn apply(&mut self, at: ApplyContext, command: &[u8]) -> AnyReply {
                 AnyReply::of::<S>(self.0.apply(at, command))
+            }
+
+            fn apply_in_session(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                stored: &mut Vec<u8>,
+                is_awaited: bool,
+            ) -> Option<AnyReply> {
+                self.0.apply_in_session(at, command, stored, is_awaited).map(AnyReply::of::<S>)
             }
 
             fn reject_above(&self, command: &[u8], common: u16) -> Option<AnyReply> {
@@ -132,8 +149,14 @@ macro_rules! erase {
                 self.inner.reject_above(command, common)
             }
 
-            fn stored_reply(reply: &AnyReply) -> Vec<u8> {
-                reply.0.stored()
+            fn apply_in_session(
+                &mut self,
+                at: ApplyContext,
+                command: &[u8],
+                stored: &mut Vec<u8>,
+                is_awaited: bool,
+            ) -> Option<AnyReply> {
+                self.inner.apply_in_session(at, command, stored, is_awaited)
             }
 
             fn read_stored_reply(&self, stored: &[u8]) -> Option<AnyReply> {
@@ -233,12 +256,11 @@ impl SnapshotSource for AnySnapshot {
     }
 }
 
-/// Reply of any machine. Only the host that has the client encodes it for sending.
+/// Reply of any machine. Only the host that has the client makes it, and encodes it for sending.
 pub(super) struct AnyReply(Box<dyn DynReply>);
 
 trait DynReply: Send {
     fn copy(&self) -> AnyReply;
-    fn stored(&self) -> Vec<u8>;
     fn encode(&self) -> Result<Bytes, RequestError>;
 }
 
@@ -247,10 +269,6 @@ struct ReplyOf<S: StateMachine>(S::Reply);
 impl<S: StateMachine> DynReply for ReplyOf<S> {
     fn copy(&self) -> AnyReply {
         AnyReply::of::<S>(self.0.clone())
-    }
-
-    fn stored(&self) -> Vec<u8> {
-        S::stored_reply(&self.0)
     }
 
     fn encode(&self) -> Result<Bytes, RequestError> {
@@ -283,7 +301,7 @@ impl fmt::Debug for AnyReply {
 // `StateMachine` asks for both only for the sake of defaults, which `AnyMachine` replaces.
 impl Serialize for AnyReply {
     fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
-        Err(ser::Error::custom("use `stored_reply`"))
+        Err(ser::Error::custom("use `apply_in_session`"))
     }
 }
 

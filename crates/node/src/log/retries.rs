@@ -88,6 +88,8 @@ struct Number<'a> {
     numbers: &'a Mutex<Numbers>,
     session: SessionId,
     sequence: u64,
+    /// Number up to which the client needed no more replies when it took this one.
+    received: u64,
 }
 
 /// Repeated attempts at one request, each through another member.
@@ -246,9 +248,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         command: &Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
         loop {
-            let received = lock(number.numbers).received(number.session);
-            let place = (number.session, number.sequence, received);
-            let apply = |member: &'a E| member.apply(place, version, command.clone());
+            let apply = |member: &'a E| member.apply(number.place(), version, command.clone());
             let outcome = self.wait_for(apply).await;
             match outcome {
                 Ok(applied) => return Ok(applied),
@@ -283,7 +283,10 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         let until = self.until.min(deadline_after(self.timeout));
         let answer = timeout_at(until, ask(self.member())).await;
         let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
-        self.of.preferred.store(self.next, Ordering::Relaxed);
+        // A needless store would take the cache line from all other processors.
+        if self.of.preferred.load(Ordering::Relaxed) != self.next {
+            self.of.preferred.store(self.next, Ordering::Relaxed);
+        }
         Ok(answer)
     }
 
@@ -349,6 +352,7 @@ impl Numbers {
             numbers,
             session: self.session,
             sequence: self.settled + self.open.len() as u64,
+            received: self.settled,
         }
     }
 
@@ -364,14 +368,11 @@ impl Numbers {
             }
         }
     }
+}
 
-    /// Returns the highest number up to which this client needs no more replies of `session`.
-    fn received(&self, session: SessionId) -> u64 {
-        if self.session == session {
-            self.settled
-        } else {
-            0
-        }
+impl Number<'_> {
+    const fn place(&self) -> (SessionId, u64, u64) {
+        (self.session, self.sequence, self.received)
     }
 }
 

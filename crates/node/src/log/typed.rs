@@ -8,18 +8,16 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::log::request::{Request, WriteKind};
+use crate::runtime::buffers;
 use crate::runtime::clock::deadline_after;
 use crate::{Applied, Node};
 
 /// Encodes a command, and logs the cause if that fails.
 pub(crate) fn encode<S: TypedStateMachine>(command: &S::Command) -> Result<Bytes, RequestError> {
-    S::ENCODING
-        .encode(command)
-        .map(Bytes::from)
-        .map_err(|error| {
-            tracing::error!(%error, "command not proposed");
-            RequestError::UNDECODABLE
-        })
+    buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes)).map_err(|error| {
+        tracing::error!(%error, "command not proposed");
+        RequestError::UNDECODABLE
+    })
 }
 
 impl<S: TypedStateMachine> Node<S> {

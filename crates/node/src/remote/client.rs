@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::feed::{Feed, FeedCursor};
 use super::{ClientError, ClusterMachine, Members, Watch};
+use crate::runtime::buffers;
 use crate::{Applied, SessionConfig};
 
 /// Addresses, timeouts and encryption of a [`Client`].
@@ -116,7 +117,7 @@ impl<S: StateMachine> Client<S> {
     where
         S: TypedStateMachine,
     {
-        let bytes = S::ENCODING.encode(command)?.into();
+        let bytes = buffers::short_lived(&|bytes| S::ENCODING.write(command, bytes))?;
         decode(&self.members.apply(S::version_of(command), bytes).await?)
     }
 

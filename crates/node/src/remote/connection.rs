@@ -1,15 +1,15 @@
 //! Connection of a client to one member. Concurrent requests share it, and it is dialled on demand.
 
-use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::RequestError;
+use futures_util::future::Either;
+use quorate_core::{RequestError, Ticket};
 use quorate_host::HistoryId;
-use quorate_transport::{Caller, ChannelDialler, ChannelReader, ChannelWriter, Frame};
+use quorate_transport::{Caller, ChannelDialler, ChannelReader, ChannelWriter};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -19,8 +19,8 @@ use super::messages::{
     ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, read_history, split,
 };
 use super::{ClientConfig, ClientError};
+use crate::log::pending::PendingRequests;
 use crate::log::retries::{NO_ANSWER, lock};
-use crate::runtime::BoxFuture;
 use crate::runtime::tasks::boxed;
 
 /// Number of requests that wait for the socket. Further callers wait for them.
@@ -43,7 +43,7 @@ pub(crate) struct Remote {
 }
 
 struct Connection {
-    frames: mpsc::Sender<Frame>,
+    requests: mpsc::Sender<(Ticket, Request)>,
     pending: Arc<Mutex<Pending>>,
     /// Largest body that the member accepts, in bytes.
     limit: u64,
@@ -52,20 +52,18 @@ struct Connection {
 }
 
 /// Requests that wait for an answer.
-#[derive(Default)]
 struct Pending {
-    last: u64,
-    answers: HashMap<u64, oneshot::Sender<Answer>>,
+    answers: PendingRequests<oneshot::Sender<Answer>>,
     /// Reason for the end of the connection.
     ended: Option<io::Error>,
 }
 
 /// Removes a request from [`Pending`] when its caller no longer waits.
-struct Waiting<'a>(&'a Mutex<Pending>, u64);
+struct Waiting<'a>(&'a Mutex<Pending>, Ticket);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        lock(self.0).answers.remove(&self.1);
+        lock(self.0).answers.take(self.1);
     }
 }
 
@@ -95,14 +93,14 @@ impl Remote {
         problem.as_ref()?.get_ref()?.downcast_ref().cloned()
     }
 
-    pub(super) fn call(&self, request: Request) -> BoxFuture<'_, Answer> {
+    pub(super) fn call(&self, request: Request) -> impl Future<Output = Answer> + Send {
         match &self.local {
-            Some(local) => local.answer(request),
-            None => Box::pin(self.send(request)),
+            Some(local) => Either::Left(local.answer(request)),
+            None => Either::Right(async move { self.send(&request).await }),
         }
     }
 
-    async fn send(&self, request: Request) -> Answer {
+    async fn send(&self, request: &Request) -> Answer {
         let connection = match self.open_connection() {
             Some(connection) => connection,
             None => Box::pin(self.connect()).await?,
@@ -116,7 +114,7 @@ impl Remote {
 
     fn open_connection(&self) -> Option<Arc<Connection>> {
         let mut slot = lock(&self.connection);
-        slot.take_if(|connection| lock(&connection.pending).ended.is_some());
+        slot.take_if(|connection| connection.requests.is_closed());
         slot.clone()
     }
 
@@ -150,7 +148,7 @@ impl Remote {
             call: Call::Hello { cluster },
             body: Bytes::new(),
         };
-        let Ok((limit, history)) = connection.call(hello).await else {
+        let Ok((limit, history)) = connection.call(&hello).await else {
             let ended = lock(&connection.pending).ended.take();
             return Err(ended.unwrap_or_else(|| ErrorKind::InvalidData.into()));
         };
@@ -185,43 +183,50 @@ fn describe(error: &io::Error) -> String {
 
 impl Connection {
     fn new((reader, writer): (ChannelReader, ChannelWriter)) -> Self {
-        let (frames, queue) = mpsc::channel(QUEUED_MAX);
-        let pending = Arc::<Mutex<Pending>>::default();
+        let (requests, queue) = mpsc::channel::<(Ticket, Request)>(QUEUED_MAX);
+        let pending = Arc::new(Mutex::new(Pending {
+            answers: PendingRequests::new(),
+            ended: None,
+        }));
         let (mut task, shared) = (JoinSet::new(), Arc::clone(&pending));
         task.spawn(boxed(async move {
+            let sending = writer.send_parts(queue, |(id, request), head| {
+                request.write_head(id.0, head);
+                (head, std::slice::from_ref(&request.body))
+            });
             let ended = tokio::select! {
                 biased;
                 ended = receive(reader, &shared) => ended,
-                ended = writer.send_all(queue) => ended,
+                ended = sending => ended,
             };
             let mut pending = lock(&shared);
             pending.ended = Some(ended.err().unwrap_or_else(|| ErrorKind::BrokenPipe.into()));
-            pending.answers.clear();
+            pending.answers = PendingRequests::new();
         }));
         Self {
-            frames,
+            requests,
             pending,
             limit: 0,
             _task: task,
         }
     }
 
-    async fn call(&self, request: Request) -> Answer {
+    async fn call(&self, request: &Request) -> Answer {
         let (sender, answer) = oneshot::channel();
         let waiting = {
             let mut pending = lock(&self.pending);
-            pending.last += 1;
-            let id = pending.last;
-            if pending.ended.is_none() {
-                pending.answers.insert(id, sender);
-            } else {
-                drop(sender);
+            if pending.ended.is_some() {
+                return Err(RequestError::Unknown);
             }
-            Waiting(&self.pending, id)
+            Waiting(&self.pending, pending.answers.insert(sender))
+        };
+        let slot = match self.requests.try_reserve() {
+            Ok(slot) => Ok(slot),
+            Err(_) => Box::pin(self.requests.reserve()).await,
         };
         // If the connection has ended, its task drops the sender of the answer.
-        if let Ok(slot) = self.frames.reserve().await {
-            slot.send(request.into_frame(waiting.1));
+        if let Ok(slot) = slot {
+            slot.send((waiting.1, request.clone()));
         }
         let answer = answer.await;
         // Whoever had its sender has removed the request.
@@ -235,7 +240,7 @@ async fn receive(mut reader: ChannelReader, pending: &Mutex<Pending>) -> io::Res
         let Some((id, Some((head, body)))) = split::<Result<u64, _>>(&reader.recv().await?) else {
             return Err(ErrorKind::InvalidData.into());
         };
-        let answer = lock(pending).answers.remove(&id);
+        let answer = lock(pending).answers.take(Ticket(id));
         if let Some(answer) = answer {
             // The caller may just have given up.
             let _ = answer.send(head.map(|number| (number, body)));

@@ -1,6 +1,7 @@
-//! Limit on the rate of requests that a port accepts.
+//! Limits on the rate and the memory of the requests that a port accepts.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -33,6 +34,25 @@ impl RateLimit {
         }
         *served_at = next;
         Ok(())
+    }
+}
+
+/// Number of bytes that are still free. Nobody waits for them.
+pub(super) struct Budget(AtomicU32);
+
+impl Budget {
+    pub(super) const fn new(bytes: u32) -> Self {
+        Self(AtomicU32::new(bytes))
+    }
+
+    /// Takes `bytes`, or returns `false` if fewer are free.
+    pub(super) fn take(&self, bytes: u32) -> bool {
+        let left = |free: u32| free.checked_sub(bytes);
+        self.0.fetch_update(Relaxed, Relaxed, left).is_ok()
+    }
+
+    pub(super) fn give_back(&self, bytes: u32) {
+        self.0.fetch_add(bytes, Relaxed);
     }
 }
 

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::nesting::is_too_deep;
+use crate::runtime::buffers;
 
 /// A typed state machine that answers the reads of a [`Client`](crate::Client), which cannot send a
 /// closure.
@@ -151,12 +152,10 @@ pub(crate) fn decode_query<M: 'static, S: ClusterMachine>(
 pub(crate) fn encode_answer<T: Serialize + DeserializeOwned>(
     value: &T,
 ) -> Result<Bytes, RequestError> {
-    Encoding::encode_in_any(value)
-        .map(Bytes::from)
-        .map_err(|error| {
-            tracing::error!(%error, "cannot send an answer to a client");
-            RequestError::UNDECODABLE
-        })
+    buffers::owned(&|bytes| Encoding::write_in_any(value, bytes)).map_err(|error| {
+        tracing::error!(%error, "cannot send an answer to a client");
+        RequestError::UNDECODABLE
+    })
 }
 
 /// Returns the name of a type without its modules, which differ between programs.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
+use futures_util::future::Either;
 use quorate_core::{Position, RequestError, SessionId};
 use tokio::time::{sleep, timeout_at};
 
@@ -65,18 +67,10 @@ impl Member {
         }
     }
 
-    pub(super) async fn call(&self, call: Call, body: Bytes) -> Answer {
-        match self {
-            Self::At(remote, to) => {
-                remote
-                    .call(Request {
-                        to: *to,
-                        call,
-                        body,
-                    })
-                    .await
-            }
-            Self::Of(route, place) => route.call(*place, call, body).await,
+    pub(super) fn call(&self, call: Call, body: Bytes) -> impl Future<Output = Answer> + Send {
+        match *self {
+            Self::At(ref remote, to) => Either::Left(remote.call(Request { to, call, body })),
+            Self::Of(ref route, place) => Either::Right(route.call(place, call, body)),
         }
     }
 }
@@ -105,14 +99,17 @@ impl Endpoint for Member {
         closed.map(drop)
     }
 
-    async fn apply(
+    fn apply(
         &self,
         place: (SessionId, u64, u64),
         version: u16,
         command: Bytes,
-    ) -> Result<Applied<Bytes>, RequestError> {
-        let (position, reply) = self.call(Call::Apply { place, version }, command).await?;
-        let position = Position(position);
-        Ok(Applied { position, reply })
+    ) -> impl Future<Output = Result<Applied<Bytes>, RequestError>> + Send {
+        // An `async fn` would hold its arguments twice, in the future of each command.
+        let answer = self.call(Call::Apply { place, version }, command);
+        answer.map_ok(|(position, reply)| Applied {
+            position: Position(position),
+            reply,
+        })
     }
 }

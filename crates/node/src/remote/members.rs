@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use quorate_core::{Position, ReadLevel, ReadOptions, RequestError};
 use quorate_host::HistoryId;
 use tokio::time::Instant;
@@ -81,10 +82,8 @@ impl Members {
     }
 
     pub(super) fn apply(&self, version: u16, command: Bytes) -> Pending<'_, Applied<Bytes>> {
-        Box::pin(async move {
-            let applied = self.retrying.apply(version, command).await;
-            applied.map_err(|error| self.explain(error))
-        })
+        let applied = self.retrying.apply(version, command);
+        Box::pin(applied.map_err(|error| self.explain(error)))
     }
 
     pub(super) fn read(&self, options: ReadOptions, query: Bytes) -> Pending<'_, Applied<Bytes>> {
@@ -276,6 +275,14 @@ mod tests {
             let serves = self.0.swap(true, Ordering::Relaxed);
             Box::pin(async move { serves.then(Default::default).ok_or(NO_ANSWER) })
         }
+    }
+
+    /// From 1 KiB on, glibc merges all its free blocks before each allocation.
+    #[test]
+    fn the_future_of_a_command_is_a_small_allocation() {
+        let members = Members::at(ClientConfig::new(ClusterId(1), ["nowhere"]));
+        let bytes = size_of_val(&*members.apply(0, Bytes::new()));
+        assert!(bytes <= 1000, "{bytes}");
     }
 
     #[tokio::test]

@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{ClusterId, NodeId, Position, ReadLevel, RequestError, SessionId, Timestamp};
 use quorate_host::HistoryId;
-use quorate_transport::{Frame, Lane};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -175,6 +174,7 @@ impl Found {
 }
 
 /// Request as a port has received it.
+#[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) to: Option<Target>,
     pub(crate) call: Call,
@@ -199,10 +199,11 @@ impl Request {
         })
     }
 
-    pub(super) fn into_frame(self, id: u64) -> Frame {
+    /// Appends the head of this request to `head`.
+    pub(super) fn write_head(&self, id: u64, head: &mut Vec<u8>) {
         match self.to {
-            Some(target) => frame(id, &(Call::To(target), self.call), self.body),
-            None => frame(id, &self.call, self.body),
+            Some(target) => write_head(id, &(Call::To(target), self.call), head),
+            None => write_head(id, &self.call, head),
         }
     }
 }
@@ -210,9 +211,10 @@ impl Request {
 /// Answer of a member: a number, whose meaning depends on the [`Call`], and a body.
 pub(crate) type Answer = Result<(u64, Bytes), RequestError>;
 
-/// Encodes a message. `id` relates an answer to its request.
-pub(super) fn frame(id: u64, head: &impl Serialize, body: Bytes) -> Frame {
-    Frame::new(Lane::Bulk, quorate_core::encode_command(&(id, head))).with_body(body)
+/// Appends the head of a message to `bytes`. `id` relates an answer to its request.
+pub(super) fn write_head(id: u64, head: &impl Serialize, bytes: &mut Vec<u8>) {
+    let written = postcard::to_extend(&(id, head), std::mem::take(bytes));
+    *bytes = written.expect("numbers always serialize");
 }
 
 /// Decodes a message into id, head and body. The head is `None` if it is of a later version.
@@ -280,6 +282,12 @@ fn read_commands(list: &Bytes) -> Option<Vec<(Position, Bytes)>> {
 mod tests {
     use super::*;
 
+    fn encoded(head: &impl Serialize) -> Bytes {
+        let mut bytes = Vec::new();
+        write_head(5, head, &mut bytes);
+        bytes.into()
+    }
+
     #[test]
     fn messages_of_a_cluster_have_these_bytes() -> postcard::Result<()> {
         let target = Target {
@@ -295,7 +303,9 @@ mod tests {
             (None, Call::Find, b"\x05\x08"),
         ] {
             let body = Bytes::new();
-            assert_eq!(Request { to, call, body }.into_frame(5).head, golden);
+            let mut head = Vec::new();
+            Request { to, call, body }.write_head(5, &mut head);
+            assert_eq!(head, golden);
             let read = split(&[golden, b"body"].concat().into());
             let read = read.and_then(|(_, request)| Request::read(request?));
             assert_eq!(
@@ -377,12 +387,12 @@ mod tests {
             ),
         ];
         for (call, golden) in calls {
-            assert_eq!(frame(5, &call, Bytes::new()).head, golden);
+            assert_eq!(encoded(&call), golden);
             let read = split(&[golden, b"body"].concat().into());
             assert_eq!(read, Some((5, Some((call, "body".into())))));
         }
         assert_eq!(split::<Call>(&"\x05\x7f".into()), Some((5, None)));
-        let answer = |head: Result<u64, RequestError>| frame(5, &head, Bytes::new()).head;
+        let answer = |head: Result<u64, RequestError>| encoded(&head);
         assert_eq!(answer(Ok(9)), "\x05\x00\x09");
         assert_eq!(answer(Err(RequestError::Unknown)), "\x05\x01\x04");
         let id = postcard::from_bytes(&[9]).ok();

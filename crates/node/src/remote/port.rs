@@ -11,16 +11,16 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorate_core::RequestError;
-use quorate_transport::{ChannelReader, ChannelWriter, Frame, IncomingCall, channel};
+use quorate_transport::{ChannelReader, ChannelWriter, IncomingCall, channel};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::{Calls, Service};
-use super::limits::RateLimit;
+use super::limits::{Budget, RateLimit};
 use super::machine::{ClusterMachine, Codec};
-use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, frame, split};
+use super::messages::{ANSWER_BYTES_MAX, Answer, Call, HEAD_BYTES_MAX, Request, split, write_head};
 use crate::Node;
 use crate::runtime::tasks::boxed;
 
@@ -121,7 +121,7 @@ pub(crate) async fn serve(
     let port = Arc::new(Port {
         service,
         rate: RateLimit::new(config.requests_per_second),
-        memory: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX as usize)),
+        memory: Budget::new(BUFFERED_BYTES_MAX),
         config,
     });
     let mut connections = JoinSet::new();
@@ -134,7 +134,7 @@ pub(crate) async fn serve(
         if connections.len() < port.config.connections_max {
             let connection = Arc::new(Connection {
                 port: Arc::clone(&port),
-                memory: Arc::new(Semaphore::new(SHARE_BYTES as usize)),
+                memory: Budget::new(SHARE_BYTES),
             });
             connections.spawn(boxed(async move {
                 if let Err(error) = connection.serve(stream).await {
@@ -156,8 +156,7 @@ struct Port {
     service: Arc<dyn Service>,
     config: PortConfig,
     rate: RateLimit,
-    /// One permit for each byte.
-    memory: Arc<Semaphore>,
+    memory: Budget,
 }
 
 impl Port {
@@ -168,35 +167,64 @@ impl Port {
     }
 }
 
-/// Memory of a message, in the budgets of the port and of its connection.
-type Memory = [OwnedSemaphorePermit; 2];
-
 /// One connection to a port.
 struct Connection {
     port: Arc<Port>,
-    /// One permit for each byte of its share.
-    memory: Arc<Semaphore>,
+    /// Its share of the port's memory.
+    memory: Budget,
+}
+
+/// Memory of a message, in the budgets of the port and of its connection.
+struct Memory {
+    connection: Arc<Connection>,
+    bytes: u32,
+}
+
+impl Memory {
+    fn take(connection: &Arc<Connection>, bytes: u32) -> Option<Self> {
+        if !connection.memory.take(Self::share(bytes)) {
+            return None;
+        }
+        if !connection.port.memory.take(bytes) {
+            connection.memory.give_back(Self::share(bytes));
+            return None;
+        }
+        let connection = Arc::clone(connection);
+        Some(Self { connection, bytes })
+    }
+
+    /// Returns the bytes that a message counts for in the budget of its connection.
+    fn share(bytes: u32) -> u32 {
+        bytes.min(SHARE_BYTES / 2)
+    }
+}
+
+impl Drop for Memory {
+    fn drop(&mut self) {
+        self.connection.memory.give_back(Self::share(self.bytes));
+        self.connection.port.memory.give_back(self.bytes);
+    }
 }
 
 /// Answer that waits for the socket, and holds its memory until then.
 struct Outgoing {
-    frame: Frame,
+    id: u64,
+    head: Result<u64, RequestError>,
+    body: Bytes,
     _memory: Option<Memory>,
-}
-
-impl AsRef<Frame> for Outgoing {
-    fn as_ref(&self) -> &Frame {
-        &self.frame
-    }
 }
 
 impl Connection {
     async fn serve(self: Arc<Self>, stream: Incoming) -> io::Result<()> {
         let (reader, writer) = timeout(HELLO_MAX, self.open(stream)).await??;
-        let (answers, queue) = mpsc::channel(PENDING_MAX);
+        let (answers, queue) = mpsc::channel::<Outgoing>(PENDING_MAX);
+        let sending = writer.send_parts(queue, |answer, head| {
+            write_head(answer.id, &answer.head, head);
+            (head, std::slice::from_ref(&answer.body))
+        });
         tokio::select! {
             biased;
-            ended = writer.send_all(queue) => ended,
+            ended = sending => ended,
             ended = self.receive(reader, answers) => ended,
         }
     }
@@ -217,7 +245,7 @@ impl Connection {
 
     /// Answers the first request. Fails for a client of another cluster.
     async fn greet(
-        &self,
+        self: &Arc<Self>,
         reader: &mut ChannelReader,
         answers: &mpsc::Sender<Outgoing>,
     ) -> io::Result<()> {
@@ -273,39 +301,46 @@ impl Connection {
                 if waiting.len() < WAITING_MAX {
                     // While it waits, it leaves its place in the queue to commands.
                     let answers = slot.release();
-                    let answer = Arc::clone(self).answer(id, accepted);
-                    waiting.spawn(boxed(async move { drop(answers.send(answer.await).await) }));
+                    let this = Arc::clone(self);
+                    waiting.spawn(boxed(async move {
+                        drop(answers.send(this.answer(id, accepted).await).await);
+                    }));
                     continue;
                 }
                 accepted = Err(self.port.overloaded(Duration::ZERO));
             }
-            let this = Arc::clone(self);
-            let answering = async move { drop(slot.send(this.answer(id, accepted).await)) };
             if matches!(call, Some(Call::Apply { .. })) {
+                let answering = self.answer(id, accepted).map(|it| drop(slot.send(it)));
                 // As in a task, a panic of the program's decoding ends only this request.
                 commands.push(AssertUnwindSafe(answering).catch_unwind());
             } else {
-                requests.spawn(answering);
+                let this = Arc::clone(self);
+                requests.spawn(async move { drop(slot.send(this.answer(id, accepted).await)) });
             }
         }
     }
 
-    async fn answer(
-        self: Arc<Self>,
+    fn answer(
+        self: &Arc<Self>,
         id: u64,
         accepted: Result<(Request, Memory), RequestError>,
-    ) -> Outgoing {
-        match accepted {
-            Ok((request, _memory)) => {
-                let call = Some(request.call);
-                self.outgoing(id, call, self.port.service.answer(request).await)
+    ) -> impl Future<Output = Outgoing> {
+        // The service takes the request at once, so that this future stays small.
+        let begun = accepted
+            .map(|(request, memory)| (request.call, self.port.service.answer(request), memory));
+        async move {
+            match begun {
+                Ok((call, answer, _memory)) => self.outgoing(id, Some(call), answer.await),
+                Err(error) => self.outgoing(id, None, Err(error)),
             }
-            Err(error) => self.outgoing(id, None, Err(error)),
         }
     }
 
     /// Checks the limits, and reserves the memory of a request.
-    fn accept(&self, request: Option<Request>) -> Result<(Request, Memory), RequestError> {
+    fn accept(
+        self: &Arc<Self>,
+        request: Option<Request>,
+    ) -> Result<(Request, Memory), RequestError> {
         let accepted = self.port.rate.accept(Instant::now());
         accepted.map_err(|wait| self.port.overloaded(wait))?;
         let request = request.ok_or(RequestError::UNDECODABLE)?;
@@ -313,20 +348,15 @@ impl Connection {
         Ok((request, memory))
     }
 
-    fn reserve(&self, body: &Bytes, limit: u32) -> Result<Memory, RequestError> {
+    fn reserve(self: &Arc<Self>, body: &Bytes, limit: u32) -> Result<Memory, RequestError> {
         let (bytes, limit) = (body.len() as u64, limit.into());
         if bytes > limit {
             return Err(RequestError::TooLarge { bytes, limit });
         }
-        let take = |budget: &Arc<Semaphore>, bytes| {
-            let permit = Arc::clone(budget).try_acquire_many_owned(bytes);
-            permit.map_err(|_| self.port.overloaded(Duration::ZERO))
-        };
-        let own = take(&self.memory, (bytes as u32).min(SHARE_BYTES / 2))?;
-        Ok([own, take(&self.port.memory, bytes as u32)?])
+        Memory::take(self, bytes as u32).ok_or_else(|| self.port.overloaded(Duration::ZERO))
     }
 
-    fn outgoing(&self, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {
+    fn outgoing(self: &Arc<Self>, id: u64, call: Option<Call>, answer: Answer) -> Outgoing {
         let reserved = answer.and_then(|(number, body)| {
             match self.reserve(&body, ANSWER_BYTES_MAX) {
                 Ok(memory) => Ok((number, body, Some(memory))),
@@ -342,7 +372,9 @@ impl Connection {
             Err(error) => (Err(error), Bytes::new(), None),
         };
         Outgoing {
-            frame: frame(id, &head, body),
+            id,
+            head,
+            body,
             _memory: memory,
         }
     }

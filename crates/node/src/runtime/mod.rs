@@ -2,6 +2,7 @@
 
 pub(crate) mod any_disk;
 mod background;
+pub(crate) mod buffers;
 pub(crate) mod clock;
 pub(crate) mod file_check;
 pub(crate) mod gather;

@@ -7,6 +7,8 @@
 mod reply;
 pub(crate) mod table;
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
 use self::table::Admission;
@@ -16,6 +18,9 @@ use crate::{
     ApplyContext, Position, ReplicatedLog, SessionCall, SessionError, SessionId, StateMachine,
     Ticket,
 };
+
+/// Largest buffer for replies that a replica keeps. A host may have thousands of replicas.
+const REPLY_BUFFER_BYTES_MAX: usize = 1 << 10;
 
 /// Result of an applied call.
 enum Outcome<R> {
@@ -70,12 +75,14 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         ticket: Option<Ticket>,
         out: &mut Effects<L, S>,
     ) {
-        let outcome = self.carry_out(at, whole);
+        let outcome = self.carry_out(at, whole, ticket.is_some());
         if self.state.machine.halted().is_some() {
             self.condition.on_machine_halt(at.position);
             return;
         }
-        let Some(ticket) = ticket else { return };
+        let (Some(ticket), Some(outcome)) = (ticket, outcome) else {
+            return;
+        };
         out.push(match outcome {
             Outcome::Opened(session) => Effect::Opened { ticket, session },
             Outcome::Closed => Effect::Closed { ticket },
@@ -84,10 +91,16 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         });
     }
 
-    fn carry_out(&mut self, at: ApplyContext, whole: &[u8]) -> Outcome<S::Reply> {
+    /// Applies a call. May leave out the outcome unless it `is_awaited`.
+    fn carry_out(
+        &mut self,
+        at: ApplyContext,
+        whole: &[u8],
+        is_awaited: bool,
+    ) -> Option<Outcome<S::Reply>> {
         let sessions = &mut self.state.bookkeeping.sessions;
         let failed = |error: SessionError| Outcome::Failed(error.into());
-        match SessionCall::split(whole) {
+        Some(match SessionCall::split(whole) {
             Some((SessionCall::Open { ttl_millis }, drawn)) => {
                 let id = SessionId(drawn.try_into().map_or(at.position.0, u64::from_le_bytes));
                 let opened = sessions.open(id, at.time, ttl_millis);
@@ -110,10 +123,15 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             )) => {
                 let outcome = match sessions.admit(at.time, (session, sequence, received)) {
                     Admission::Fresh => {
-                        let reply = self.state.machine.apply(at, command);
-                        let stored = S::stored_reply(&reply).into();
-                        sessions.keep(session, sequence, at.position, stored);
-                        return Outcome::Reply(at.position, reply);
+                        let stored = &mut self.reply_buffer;
+                        stored.clear();
+                        let machine = &mut self.state.machine;
+                        let reply = machine.apply_in_session(at, command, stored, is_awaited);
+                        sessions.keep(session, sequence, at.position, stored[..].into());
+                        if stored.capacity() > REPLY_BUFFER_BYTES_MAX {
+                            *stored = Vec::new();
+                        }
+                        return reply.map(|reply| Outcome::Reply(at.position, reply));
                     }
                     Admission::Seen(first, reply) => {
                         match self.state.machine.read_stored_reply(&reply) {
@@ -128,6 +146,6 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             }
             // No member writes a malformed header. If there is one, all members ignore the call alike.
             None => failed(SessionError::Expired),
-        }
+        })
     }
 }

@@ -20,13 +20,13 @@ pub(crate) enum StoredReply {
     Long(Arc<[u8]>),
 }
 
-impl From<Vec<u8>> for StoredReply {
-    fn from(reply: Vec<u8>) -> Self {
+impl From<&[u8]> for StoredReply {
+    fn from(reply: &[u8]) -> Self {
         let mut bytes = [0; SHORT_BYTES];
         let Some(front) = bytes.get_mut(..reply.len()) else {
             return Self::Long(reply.into());
         };
-        front.copy_from_slice(&reply);
+        front.copy_from_slice(reply);
         let length = reply.len() as u8;
         Self::Short { length, bytes }
     }
@@ -51,7 +51,7 @@ impl Serialize for StoredReply {
 
 impl<'de> Deserialize<'de> for StoredReply {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::deserialize(deserializer).map(Self::from)
+        Vec::deserialize(deserializer).map(|bytes| Self::from(&bytes[..]))
     }
 }
 
@@ -59,7 +59,7 @@ impl<'de> Deserialize<'de> for StoredReply {
 fn short_and_long_replies_are_stored_as_their_bytes() {
     for length in 0..2 * SHORT_BYTES as u8 {
         let bytes: Vec<_> = (1..=length).collect();
-        let reply = StoredReply::from(bytes.clone());
+        let reply = StoredReply::from(&bytes[..]);
         let stored = crate::encode_command(&reply);
         assert_eq!(stored, [&[length], &bytes[..]].concat());
         assert_eq!(crate::decode_command(&stored), Some(reply));

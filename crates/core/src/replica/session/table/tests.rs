@@ -43,7 +43,7 @@ fn apply(
     match sessions.admit(at.time, call) {
         Admission::Fresh => {
             let reply = at.position.0.to_le_bytes();
-            sessions.keep(call.0, call.1, at.position, reply.to_vec().into());
+            sessions.keep(call.0, call.1, at.position, reply[..].into());
             Ok((true, at.position.0))
         }
         Admission::Seen(first, reply) => {
@@ -136,7 +136,7 @@ fn what_was_received_or_is_too_much_is_forgotten_and_never_applied_again() {
 fn replies_are_bounded_over_all_sessions_and_the_oldest_go() {
     let mut sessions = Sessions::default();
     let ids = [1, 2].map(|position| open(&mut sessions, at(position, 0), 100).expect("few"));
-    let large: StoredReply = vec![7; 20 << 20].into();
+    let large: StoredReply = vec![7; 20 << 20][..].into();
     for (position, id) in (3..).zip(ids.into_iter().cycle()).take(4) {
         assert_eq!(
             sessions.admit(Timestamp(0), (id, position, 0)),
