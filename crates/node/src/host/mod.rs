@@ -195,7 +195,7 @@ impl Host {
     /// Opens the log `name`. If the host does not have it, it becomes one of its founders: the voters that `log` names.
     ///
     /// A name has 1 to 64 of the characters `a-z`, `0-9`, `-` and `_`. This returns at once. The log serves when all founders
-    /// have made this call, or a majority has and one of them calls [`Node::found`]. If the log runs elsewhere already, this host gets
+    /// have made this call, or a quorum has and one of them calls [`Node::found`]. If the log runs elsewhere already, this host gets
     /// its data before it votes. So a program can make the same call at every start.
     ///
     /// With [`HostConfig::repair`], a sole founder first listens for 5 s, because the log may have grown before its disk was lost.

@@ -247,14 +247,18 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         version: u16,
         command: &Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
+        let mut received = number.received;
         loop {
-            let apply = |member: &'a E| member.apply(number.place(), version, command.clone());
+            let place = (number.session, number.sequence, received);
+            let apply = |member: &'a E| member.apply(place, version, command.clone());
             let outcome = self.wait_for(apply).await;
             match outcome {
                 Ok(applied) => return Ok(applied),
                 Err(failure) => {
                     self.maybe |= failure == RequestError::Unknown;
                     self.after(failure).await?;
+                    // A later session may have this id by now, and must not lose its numbers.
+                    received = lock(number.numbers).received(number.session);
                 }
             }
         }
@@ -368,11 +372,14 @@ impl Numbers {
             }
         }
     }
-}
 
-impl Number<'_> {
-    const fn place(&self) -> (SessionId, u64, u64) {
-        (self.session, self.sequence, self.received)
+    /// Returns the highest number up to which this client needs no more replies of `session`.
+    fn received(&self, session: SessionId) -> u64 {
+        if self.session == session {
+            self.settled
+        } else {
+            0
+        }
     }
 }
 

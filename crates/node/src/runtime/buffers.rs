@@ -1,6 +1,7 @@
 //! Buffers of a thread, which spare small commands and replies most of their allocations.
 
 use std::cell::Cell;
+use std::thread::LocalKey;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::EncodingError;
@@ -26,27 +27,36 @@ pub(crate) fn owned(write: Write<'_>) -> Result<Bytes, EncodingError> {
 /// Returns the written bytes, which may share an allocation with others and keep all of it alive.
 pub(crate) fn short_lived(write: Write<'_>) -> Result<Bytes, EncodingError> {
     through_scratch(write, |small| {
-        let mut chunk = CHUNK.take();
+        let mut chunk = take(&CHUNK);
         if chunk.capacity() < small.len() {
             chunk.reserve(CHUNK_BYTES);
         }
         chunk.extend_from_slice(small);
         let bytes = chunk.split().freeze();
-        CHUNK.set(chunk);
+        put_back(&CHUNK, chunk);
         bytes
     })
 }
 
 fn through_scratch(write: Write<'_>, copy: fn(&[u8]) -> Bytes) -> Result<Bytes, EncodingError> {
     // Taken and not borrowed, because `write` runs code of the program, which may get here again.
-    let mut scratch = SCRATCH.take();
+    let mut scratch = take(&SCRATCH);
     write(&mut scratch)?;
     if scratch.len() > SMALL_BYTES {
         return Ok(scratch.into());
     }
     let bytes = copy(&scratch);
-    SCRATCH.set(scratch);
+    put_back(&SCRATCH, scratch);
     Ok(bytes)
+}
+
+/// Takes a buffer of this thread. Once the thread has dropped it at its end, returns a new one.
+fn take<T: Default>(buffer: &'static LocalKey<Cell<T>>) -> T {
+    buffer.try_with(Cell::take).unwrap_or_default()
+}
+
+fn put_back<T>(buffer: &'static LocalKey<Cell<T>>, value: T) {
+    let _ = buffer.try_with(|cell| cell.set(value));
 }
 
 #[cfg(test)]
@@ -70,6 +80,26 @@ mod tests {
         }
         let is_apart = |pair: &&[Bytes]| pair[0].as_ptr_range().end != pair[1].as_ptr();
         assert!(values.windows(2).filter(is_apart).count() <= 4);
+    }
+
+    #[test]
+    fn a_value_can_be_written_while_its_thread_ends() {
+        struct LastWords(std::sync::mpsc::Sender<Bytes>);
+
+        impl Drop for LastWords {
+            fn drop(&mut self) {
+                self.0.send(filled(2, 3)).expect("the test waits");
+            }
+        }
+
+        thread_local!(static LAST: Cell<Option<LastWords>> = const { Cell::new(None) });
+        let (sender, receiver) = std::sync::mpsc::channel();
+        std::thread::spawn(|| {
+            // Values that a thread has used first are dropped last.
+            LAST.set(Some(LastWords(sender)));
+            filled(1, 3);
+        });
+        assert_eq!(receiver.recv().as_deref(), Ok(&[2; 3][..]));
     }
 
     #[test]
