@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::needs::{self, Need};
 use crate::process;
-use crate::workspace::{cargo, root, target};
+use crate::workspace::{cargo, command, root, target};
 
 /// A command that has to succeed.
 struct Step {
@@ -511,8 +511,8 @@ impl Step {
     fn command(&self) -> Result<Command> {
         let mut command = match self.program {
             Program::Cargo => cargo(),
-            Program::Built(path) => Command::new(target()?.join("debug").join(path)),
-            Program::Script(path) => Command::new(root().join(path)),
+            Program::Built(path) => command(target()?.join("debug").join(path)),
+            Program::Script(path) => command(root().join(path)),
         };
         command
             .current_dir(root())

@@ -2,12 +2,11 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
 use crate::process;
-use crate::workspace::{cargo, target};
+use crate::workspace::{cargo, command, target};
 
 /// The programs that a command line needs.
 #[derive(Debug, PartialEq, Eq)]
@@ -89,7 +88,7 @@ pub(crate) fn go_on(words: &[OsString]) -> Result<()> {
         bail!("the build failed ({status})");
     }
     let lab = target.join(profile).join("quorate-lab");
-    let error = Command::new(&lab).args(words).exec();
+    let error = command(&lab).args(words).exec();
     Err(error).with_context(|| format!("cannot start {}", lab.display()))
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::process;
-use crate::workspace::{cargo, root};
+use crate::workspace::{cargo, command, root};
 
 /// Runs an example of the simulator's crate, optimised. Returns `true` if it succeeded.
 pub(crate) fn example(name: &str, arguments: &[OsString]) -> Result<bool> {
@@ -92,7 +92,7 @@ pub(crate) fn run(line: &str) -> Result<bool> {
 /// Runs a script of this package. Returns `true` if it succeeds.
 pub(crate) fn script(name: &str, arguments: &[OsString]) -> Result<bool> {
     let path = root().join(format!("xtask/{name}.sh"));
-    let mut command = Command::new(&path);
+    let mut command = command(&path);
     command.args(arguments);
     let status = process::run(command);
     let status = status.with_context(|| format!("cannot start {}", path.display()))?;
