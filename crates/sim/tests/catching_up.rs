@@ -42,3 +42,11 @@ macro_rules! catching_up {
 }
 
 each_log!(catching_up);
+
+/// The operator of this seed would force a promotion every few seconds, sooner than a fetch ends.
+#[test]
+fn members_catch_up_after_forced_promotions() {
+    let protocol = quorate_sim::protocols::PRIMARY_BACKUP_LEVELS;
+    let plan = protocol.draw(3_647_860_150, &Options::default());
+    assert_eq!(protocol.run(&plan, false).violation, None);
+}

@@ -195,6 +195,9 @@ impl World<'_> {
         let mut kinds = self.extra.iter().map(|fault| &fault.kind);
         let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
         let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
+        // A forced promotion can void every fetch, so it is a fault. None may come while members
+        // are given their time to catch up.
+        let force = force && !self.large_state.is_some_and(|large| large.is_awaited());
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;

@@ -43,6 +43,11 @@ impl LargeState {
         })
     }
 
+    /// Returns `true` from the last fault until all members have caught up.
+    pub(in crate::world) const fn is_awaited(&self) -> bool {
+        matches!(self.goal, Goal::Open(..))
+    }
+
     pub(in crate::world) const fn is_met(&self) -> bool {
         matches!(self.goal, Goal::Met)
     }
