@@ -43,10 +43,13 @@ macro_rules! catching_up {
 
 each_log!(catching_up);
 
-/// The operator of this seed would force a promotion every few seconds, sooner than a fetch ends.
+/// The operator of the first seed would force promotions sooner than a fetch ends. That of the second
+/// has forced one that the backups refuse to follow.
 #[test]
 fn members_catch_up_after_forced_promotions() {
     let protocol = quorate_sim::protocols::PRIMARY_BACKUP_LEVELS;
-    let plan = protocol.draw(3_647_860_150, &Options::default());
-    assert_eq!(protocol.run(&plan, false).violation, None);
+    for seed in [3_647_860_150, 3_647_860_286] {
+        let plan = protocol.draw(seed, &Options::default());
+        assert_eq!(protocol.run(&plan, false).violation, None, "seed {seed}");
+    }
 }

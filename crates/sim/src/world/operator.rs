@@ -168,6 +168,15 @@ fn is_led(shown: &[Sight<'_>]) -> bool {
     })
 }
 
+/// Returns `true` if a leader lacks entries that another member has committed.
+fn has_lacking_leader(shown: &[Sight<'_>]) -> bool {
+    let committed = shown.iter().map(|one| one.status.committed).max();
+    let lacks = |one: &Sight<'_>| Some(one.status.last) < committed;
+    shown
+        .iter()
+        .any(|one| one.status.role == RoleKind::Leader && lacks(one))
+}
+
 impl World<'_> {
     pub(super) fn order_promotion(&mut self, at: At, force: bool) {
         self.after(Duration::ZERO, Event::Promote { at, force });
@@ -178,6 +187,10 @@ impl World<'_> {
         let shown = self.in_sight(history);
         let led = is_led(&shown) || !self.needs_promotions(self.histories[history].log);
         let voting = voting(&shown);
+        // A forced promotion can void every fetch, so it is a fault. None comes while members are
+        // given their time to catch up, unless it may undo an earlier one.
+        let is_calm =
+            self.large_state.is_some_and(|large| large.is_awaited()) && !has_lacking_leader(&shown);
         let (sight, places): (Vec<usize>, Vec<At>) =
             shown.iter().map(|one| (one.member, one.at)).unzip();
         let (in_need, one) = (self.phase != Phase::Faults, &mut self.histories[history]);
@@ -195,9 +208,7 @@ impl World<'_> {
         let mut kinds = self.extra.iter().map(|fault| &fault.kind);
         let damages = kinds.any(|kind| *kind == ExtraFaultKind::DamageSnapshots);
         let force = force && !(damages && operator.guarantee == Guarantee::LostByForce);
-        // A forced promotion can void every fetch, so it is a fault. None may come while members
-        // are given their time to catch up.
-        let force = force && !self.large_state.is_some_and(|large| large.is_awaited());
+        let force = force && !is_calm;
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
