@@ -15,6 +15,8 @@ use crate::{Applied, SessionConfig};
 
 /// Id of a session that is not open yet. Real ones begin at 1.
 const UNOPENED: SessionId = SessionId(0);
+/// [`Numbers::serial`] before the first session is open.
+const NO_SERIAL: u64 = 0;
 /// Error of a request that got no answer, and has had no effect that matters.
 pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
     leader: None,
@@ -75,6 +77,9 @@ pub(crate) struct Retrying<E> {
 #[derive(Debug)]
 struct Numbers {
     session: SessionId,
+    /// Counts the sessions that this client has opened. Their ids do not tell them apart, because a
+    /// log that has lost entries can give out an id again.
+    serial: u64,
     /// Number up to which all outcomes are known.
     settled: u64,
     /// For each later number that was taken, `true` while its outcome is unknown.
@@ -87,6 +92,8 @@ struct Numbers {
 struct Number<'a> {
     numbers: &'a Mutex<Numbers>,
     session: SessionId,
+    /// [`Numbers::serial`] of that session.
+    serial: u64,
     sequence: u64,
     /// Number up to which the client needed no more replies when it took this one.
     received: u64,
@@ -112,7 +119,7 @@ impl<E: Endpoint> Retrying<E> {
             members,
             config,
             preferred: AtomicUsize::new(0),
-            numbers: Mutex::new(Numbers::of(UNOPENED)),
+            numbers: Mutex::new(Numbers::of(UNOPENED, NO_SERIAL)),
             opening: tokio::sync::Mutex::new(()),
         }
     }
@@ -130,7 +137,7 @@ impl<E: Endpoint> Retrying<E> {
     }
 
     pub(crate) async fn open(&self) -> Result<(), RequestError> {
-        self.renew(UNOPENED, &mut self.attempts(Access::Write)?)
+        self.renew(NO_SERIAL, &mut self.attempts(Access::Write)?)
             .await
     }
 
@@ -141,7 +148,7 @@ impl<E: Endpoint> Retrying<E> {
         command: Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
         let mut attempts = self.attempts(Access::Write)?;
-        let mut expired = UNOPENED;
+        let mut expired = NO_SERIAL;
         loop {
             let number = match Numbers::try_take(&self.numbers, expired) {
                 Some(number) => number,
@@ -149,7 +156,7 @@ impl<E: Endpoint> Retrying<E> {
                 None => Box::pin(self.wait_for_number(expired, &mut attempts)).await?,
             };
             match attempts.apply(&number, version, &command).await {
-                Err(RequestError::Session(SessionError::Expired)) => expired = number.session,
+                Err(RequestError::Session(SessionError::Expired)) => expired = number.serial,
                 // The members dropped the replies up to this number to save memory, and will never apply it.
                 Err(RequestError::Session(SessionError::Forgotten)) => {}
                 outcome => return outcome,
@@ -157,10 +164,10 @@ impl<E: Endpoint> Retrying<E> {
         }
     }
 
-    /// Waits for a session other than `expired`, and for a free number in it.
+    /// Waits for a session with a later serial than `expired`, and for a free number in it.
     async fn wait_for_number(
         &self,
-        expired: SessionId,
+        expired: u64,
         attempts: &mut Attempts<'_, E>,
     ) -> Result<Number<'_>, RequestError> {
         self.renew(expired, attempts).await?;
@@ -197,22 +204,24 @@ impl<E: Endpoint> Retrying<E> {
         }
     }
 
-    /// Opens a new session in place of `expired`, unless another task has done so.
+    /// Opens a new session in place of that with the serial `expired`, unless another task has done so.
     async fn renew(
         &self,
-        expired: SessionId,
+        expired: u64,
         attempts: &mut Attempts<'_, E>,
     ) -> Result<(), RequestError> {
-        if self.session() != expired {
+        let is_due = || lock(&self.numbers).serial == expired;
+        if !is_due() {
             return Ok(());
         }
         let _opening = self.opening.lock().await;
-        if self.session() == expired {
+        if is_due() {
             // If an attempt opens a session without an answer, that one expires.
             let session = attempts
                 .repeat(|member| member.open(self.config.ttl))
                 .await?;
-            let former = std::mem::replace(&mut *lock(&self.numbers), Numbers::of(session));
+            let numbers = Numbers::of(session, expired + 1);
+            let former = std::mem::replace(&mut *lock(&self.numbers), numbers);
             former.window.close();
         }
         Ok(())
@@ -247,9 +256,8 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         version: u16,
         command: &Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
-        let mut received = number.received;
+        let place = (number.session, number.sequence, number.received);
         loop {
-            let place = (number.session, number.sequence, received);
             let apply = |member: &'a E| member.apply(place, version, command.clone());
             let outcome = self.wait_for(apply).await;
             match outcome {
@@ -257,8 +265,10 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 Err(failure) => {
                     self.maybe |= failure == RequestError::Unknown;
                     self.after(failure).await?;
-                    // A later session may have this id by now, and must not lose its numbers.
-                    received = lock(number.numbers).received(number.session);
+                    // If the next session has the same id, this number belongs to another command.
+                    if lock(number.numbers).serial != number.serial {
+                        return Err(self.final_error(RequestError::Session(SessionError::Expired)));
+                    }
                 }
             }
         }
@@ -316,33 +326,39 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
             }
         };
         let Some(wait) = wait.filter(|wait| deadline_after(*wait) < self.until) else {
-            return Err(if self.maybe {
-                RequestError::Unknown
-            } else {
-                failure
-            });
+            return Err(self.final_error(failure));
         };
         let mut later = (self.next + 1..members.len()).chain(0..=self.next);
         self.next = later.find(|at| members[*at].is_present()).unwrap_or(0);
         sleep(wait).await;
         Ok(())
     }
+
+    /// Returns the error of a request whose last attempt has ended with `failure`.
+    const fn final_error(&self, failure: RequestError) -> RequestError {
+        if self.maybe {
+            RequestError::Unknown
+        } else {
+            failure
+        }
+    }
 }
 
 impl Numbers {
-    fn of(session: SessionId) -> Self {
+    fn of(session: SessionId, serial: u64) -> Self {
         Self {
             session,
+            serial,
             settled: 0,
             open: VecDeque::new(),
             window: Arc::new(Semaphore::new(SessionLimits::default().replies)),
         }
     }
 
-    /// Takes a number if one is free, unless the session is the `expired` one.
-    fn try_take(numbers: &Mutex<Self>, expired: SessionId) -> Option<Number<'_>> {
+    /// Takes a number if one is free, unless the session has the serial `expired`.
+    fn try_take(numbers: &Mutex<Self>, expired: u64) -> Option<Number<'_>> {
         let mut this = lock(numbers);
-        if this.session == expired {
+        if this.serial == expired {
             return None;
         }
         this.window.try_acquire().ok()?.forget();
@@ -355,6 +371,7 @@ impl Numbers {
         Number {
             numbers,
             session: self.session,
+            serial: self.serial,
             sequence: self.settled + self.open.len() as u64,
             received: self.settled,
         }
@@ -372,27 +389,15 @@ impl Numbers {
             }
         }
     }
-
-    /// Returns the highest number up to which this client needs no more replies of `session`.
-    fn received(&self, session: SessionId) -> u64 {
-        if self.session == session {
-            self.settled
-        } else {
-            0
-        }
-    }
 }
 
 impl Drop for Number<'_> {
     /// Releases the number: its outcome is known, or the client no longer waits for it.
     fn drop(&mut self) {
         let mut numbers = lock(self.numbers);
-        if numbers.session == self.session {
-            // After lost entries, a later session may have the id of an earlier one.
-            let index = self.sequence.checked_sub(numbers.settled + 1);
-            if let Some(is_open) = index.and_then(|at| numbers.open.get_mut(at as usize)) {
-                *is_open = false;
-            }
+        if numbers.serial == self.serial {
+            let index = self.sequence - (numbers.settled + 1);
+            numbers.open[index as usize] = false;
             let freed = numbers.open.iter().take_while(|is_open| !**is_open).count();
             numbers.open.drain(..freed);
             numbers.settled += freed as u64;
@@ -410,11 +415,13 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
+    use quorate_core::Position;
+
     use super::*;
 
     #[test]
     fn a_number_waits_until_the_members_could_keep_its_reply() {
-        let numbers = Mutex::new(Numbers::of(SessionId(1)));
+        let numbers = Mutex::new(Numbers::of(SessionId(1), 1));
         let take =
             || match pin!(Numbers::take(&numbers)).poll(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(number) => Some(number),
@@ -425,5 +432,67 @@ mod tests {
         drop(first);
         let next: Vec<_> = std::iter::from_fn(take).take(5000).collect();
         assert_eq!((next.len(), next[0].sequence), (1024, 1025));
+    }
+
+    /// A log that always gives out the same session id. A command names how its first attempt ends.
+    #[derive(Default)]
+    struct Forgetful {
+        /// Each command that has arrived, with its number and the floor of the received replies.
+        calls: Mutex<Vec<(Bytes, u64, u64)>>,
+    }
+
+    impl Endpoint for Forgetful {
+        type Reply = ();
+
+        async fn open(&self, _: Duration) -> Result<SessionId, RequestError> {
+            Ok(SessionId(1))
+        }
+
+        async fn close(&self, _: SessionId) -> Result<(), RequestError> {
+            Ok(())
+        }
+
+        async fn apply(
+            &self,
+            (_, sequence, received): (SessionId, u64, u64),
+            _: u16,
+            command: Bytes,
+        ) -> Result<Applied<()>, RequestError> {
+            let is_first = !lock(&self.calls).iter().any(|call| call.0 == command);
+            lock(&self.calls).push((command.clone(), sequence, received));
+            match (&command[..], is_first) {
+                (b"unknown", true) => Err(RequestError::Unknown),
+                (b"refused", true) => Err(NO_ANSWER),
+                (b"expires", true) => Err(RequestError::Session(SessionError::Expired)),
+                _ => Ok(Applied {
+                    position: Position::ZERO,
+                    reply: (),
+                }),
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_number_is_not_repeated_in_a_later_session_with_the_same_id() {
+        let client = Retrying::new(vec![Forgetful::default()], SessionConfig::default());
+        let apply = |command: &'static str| client.apply(0, command.into());
+        let (unknown, refused, expires) =
+            tokio::join!(biased; apply("unknown"), apply("refused"), apply("expires"));
+        assert_eq!(unknown.err(), Some(RequestError::Unknown));
+        assert!(refused.is_ok() && expires.is_ok());
+        let calls = lock(&client.members[0].calls);
+        let again = [("expires".into(), 1, 0), ("refused".into(), 2, 1)];
+        assert_eq!(calls[3..], again);
+    }
+
+    #[test]
+    fn a_number_frees_none_of_a_later_session_with_the_same_id() {
+        let numbers = Mutex::new(Numbers::of(SessionId(1), 1));
+        let take = || Numbers::try_take(&numbers, NO_SERIAL).expect("a free number");
+        let former = take();
+        *lock(&numbers) = Numbers::of(SessionId(1), 2);
+        let _open = take();
+        drop(former);
+        assert_eq!(take().received, 0);
     }
 }

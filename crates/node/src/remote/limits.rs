@@ -70,4 +70,15 @@ mod tests {
         assert_eq!(accepted(now + Duration::from_millis(350)), 3);
         assert_eq!(accepted(now + Duration::from_secs(60)), 10);
     }
+
+    #[test]
+    fn a_budget_gives_all_of_the_bytes_or_none() {
+        let budget = Budget::new(10);
+        assert!(budget.take(7));
+        assert!(!budget.take(4));
+        assert!(budget.take(3));
+        budget.give_back(7);
+        assert!(!budget.take(8));
+        assert!(budget.take(7));
+    }
 }
