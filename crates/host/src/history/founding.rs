@@ -54,7 +54,7 @@ impl Progress {
 }
 
 impl<D: Disk> Admission<D> {
-    /// Lets a majority of the founders found the cluster, by order of an operator.
+    /// Lets enough founders for every quorum found the cluster, by order of an operator.
     ///
     /// # Errors
     /// [`JournalError`] if the disk failed. The member has to end.
@@ -74,7 +74,7 @@ impl<D: Disk> Admission<D> {
             return Ok(Err(FoundingError::NoMajority));
         }
         if self.own.view.configuration.voters().len() > 1 {
-            tracing::warn!("founding a cluster with a majority of the founders, as ordered");
+            tracing::warn!("founding a cluster with a quorum of the founders, as ordered");
         }
         let before = self.own.record.clone();
         self.founding.ordered_until = now + ORDER_TIMEOUT;
@@ -191,8 +191,9 @@ impl<D: Disk> Admission<D> {
             ([], _) => "it founds a new cluster, unless a member with data answers".to_owned(),
             (_, Founds::WithAll) => format!(
                 "its directory is empty, which may be a lost disk, so it waits for {}. If the \
-                 cluster is new, `Node::found` goes on with a majority",
-                Founders::new(missing, &[])
+                 cluster is new, `Node::found` goes on with {} of the founders",
+                Founders::new(missing, &[]),
+                self.founders_needed()
             ),
             _ => format!(
                 "it waits for {} of the founders, and lacks {}",

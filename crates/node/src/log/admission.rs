@@ -231,7 +231,7 @@ impl Verifier {
         }
     }
 
-    /// Orders a founding with a majority, and waits for it.
+    /// Orders a founding with a quorum, and waits for it.
     fn found<'a>(
         self: &'a Arc<Self>,
         connections: &'a Arc<dyn Connections>,
