@@ -157,8 +157,8 @@ pub(crate) struct Sealing {
 pub(crate) enum SealStep {
     /// Its program has only one protocol, or its epochs are used up.
     Impossible,
-    /// It writes its whole state. A seal would wait for that, and with it the clients.
-    WritesState,
+    /// It writes a snapshot. A seal would wait for that, and with it the clients.
+    WritesSnapshot,
     Ready,
     /// It knows that a seal is committed.
     Storing,

@@ -97,8 +97,9 @@ pub struct SealStatus {
     pub is_stored: bool,
     /// Its start number.
     pub life: Life,
-    /// `true` while it writes a snapshot of its whole state, which a seal would have to wait for.
-    pub is_writing_state: bool,
+    /// `true` while it writes a snapshot, which a seal would have to wait for. Even an incremental one
+    /// can be large: it holds all that was applied while the previous one was written.
+    pub is_writing_snapshot: bool,
 }
 
 impl SealStatus {
@@ -112,6 +113,6 @@ impl SealStatus {
         seal: None,
         is_stored: false,
         life: Life(0),
-        is_writing_state: false,
+        is_writing_snapshot: false,
     };
 }

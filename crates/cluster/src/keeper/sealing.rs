@@ -45,7 +45,7 @@ impl Keeper {
             Some(_) => SealStep::Storing,
             None if self.catalog.log_of(id)?.wanted_policy.is_none() => return None,
             None if !status.is_possible || round > Succession::ROUND_MAX => SealStep::Impossible,
-            None if status.is_writing_state => SealStep::WritesState,
+            None if status.is_writing_snapshot => SealStep::WritesSnapshot,
             None => SealStep::Ready,
         };
         Some(Sealing {

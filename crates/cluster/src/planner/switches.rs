@@ -82,7 +82,7 @@ impl View<'_> {
         for &host in &log.hosts {
             let why = match self.seal_step(host, copy, log) {
                 Some(SealStep::Ready) => continue,
-                Some(SealStep::WritesState) => "writes a snapshot",
+                Some(SealStep::WritesSnapshot) => "writes a snapshot",
                 Some(SealStep::Impossible) => "cannot change its protocol",
                 _ => "has not heard of that",
             };

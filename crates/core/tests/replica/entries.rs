@@ -94,6 +94,20 @@ impl Member {
 }
 
 #[test]
+fn a_member_is_not_ready_for_a_seal_while_it_writes_any_snapshot() {
+    let mut member = Member::new();
+    for number in 0..30 {
+        let line = Order::Commit(foreign(2, number, &[&LINE]));
+        member.bench.order(line);
+        let was_writing = member.bench.replica.seal_status().is_writing_snapshot;
+        let before = member.stored.len();
+        member.store();
+        assert_eq!(was_writing, member.stored.len() > before);
+    }
+    assert!(member.stored.iter().any(|one| one.follows.is_some()));
+}
+
+#[test]
 fn a_snapshot_holds_entries_until_they_weigh_as_much_as_the_state() {
     let mut member = Member::new();
     let mut written = 0;

@@ -125,7 +125,7 @@ fn of_the_seals_of_rival_primaries_only_one_with_a_majority_counts() {
 fn only_some_logs_are_sealed_at_once_and_none_beside_a_large_snapshot() {
     let mut catalog = catalog_with(6);
     for (third, sealed) in [
-        (SealStep::WritesState, 0),
+        (SealStep::WritesSnapshot, 0),
         (SealStep::Impossible, 0),
         (SealStep::Ready, 4),
         (SealStep::Ready, 4),

@@ -167,9 +167,9 @@ impl Snapshots {
         self.since
     }
 
-    /// Returns `true` while a snapshot of the whole state is written.
-    pub(crate) fn is_copying(&self) -> bool {
-        self.taking == Some(true)
+    /// Returns `true` while a snapshot is written.
+    pub(crate) const fn is_writing(&self) -> bool {
+        self.taking.is_some()
     }
 
     /// Returns `true` if the log waits for a snapshot to be compacted.
