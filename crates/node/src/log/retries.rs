@@ -217,9 +217,12 @@ impl<E: Endpoint> Retrying<E> {
         let _opening = self.opening.lock().await;
         if is_due() {
             // If an attempt opens a session without an answer, that one expires.
-            let session = attempts
-                .repeat(|member| member.open(self.config.ttl))
-                .await?;
+            let open = |member| E::open(member, self.config.ttl);
+            let mut session = attempts.repeat(open).await?;
+            // Commands with the former numbers may have reached a session that has the former id.
+            if session == self.session() {
+                session = attempts.repeat(open).await?;
+            }
             let numbers = Numbers::of(session, expired + 1);
             let former = std::mem::replace(&mut *lock(&self.numbers), numbers);
             former.window.close();
@@ -265,7 +268,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
                 Err(failure) => {
                     self.maybe |= failure == RequestError::Unknown;
                     self.after(failure).await?;
-                    // If the next session has the same id, this number belongs to another command.
+                    // If a later session gets the same id, this number belongs to another command.
                     if lock(number.numbers).serial != number.serial {
                         return Err(self.final_error(RequestError::Session(SessionError::Expired)));
                     }
@@ -434,18 +437,27 @@ mod tests {
         assert_eq!((next.len(), next[0].sequence), (1024, 1025));
     }
 
-    /// A log that always gives out the same session id. A command names how its first attempt ends.
-    #[derive(Default)]
+    /// A log that loses its sessions. A command names how its first attempt ends.
     struct Forgetful {
-        /// Each command that has arrived, with its number and the floor of the received replies.
+        /// Ids that it gives out, in this order.
+        ids: Mutex<VecDeque<u64>>,
+        /// Each command that has arrived, with its session and its number.
         calls: Mutex<Vec<(Bytes, u64, u64)>>,
+    }
+
+    fn client_with_ids(ids: &[u64]) -> Retrying<Forgetful> {
+        let log = Forgetful {
+            ids: Mutex::new(ids.iter().copied().collect()),
+            calls: Mutex::default(),
+        };
+        Retrying::new(vec![log], SessionConfig::default())
     }
 
     impl Endpoint for Forgetful {
         type Reply = ();
 
         async fn open(&self, _: Duration) -> Result<SessionId, RequestError> {
-            Ok(SessionId(1))
+            Ok(SessionId(lock(&self.ids).pop_front().expect("an id")))
         }
 
         async fn close(&self, _: SessionId) -> Result<(), RequestError> {
@@ -454,16 +466,18 @@ mod tests {
 
         async fn apply(
             &self,
-            (_, sequence, received): (SessionId, u64, u64),
+            (session, sequence, _): (SessionId, u64, u64),
             _: u16,
             command: Bytes,
         ) -> Result<Applied<()>, RequestError> {
             let is_first = !lock(&self.calls).iter().any(|call| call.0 == command);
-            lock(&self.calls).push((command.clone(), sequence, received));
+            lock(&self.calls).push((command.clone(), session.0, sequence));
             match (&command[..], is_first) {
                 (b"unknown", true) => Err(RequestError::Unknown),
                 (b"refused", true) => Err(NO_ANSWER),
-                (b"expires", true) => Err(RequestError::Session(SessionError::Expired)),
+                (b"expires" | b"expires again", true) => {
+                    Err(RequestError::Session(SessionError::Expired))
+                }
                 _ => Ok(Applied {
                     position: Position::ZERO,
                     reply: (),
@@ -472,17 +486,26 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_session_with_the_id_of_the_expired_one_is_not_used() {
+        let client = client_with_ids(&[1, 1, 2]);
+        assert!(client.apply(0, "expires".into()).await.is_ok());
+        let calls = [("expires".into(), 1, 1), ("expires".into(), 2, 1)];
+        assert_eq!(*lock(&client.members[0].calls), calls);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_number_is_not_repeated_in_a_later_session_with_the_same_id() {
-        let client = Retrying::new(vec![Forgetful::default()], SessionConfig::default());
+        let client = client_with_ids(&[1, 2, 1]);
         let apply = |command: &'static str| client.apply(0, command.into());
-        let (unknown, refused, expires) =
-            tokio::join!(biased; apply("unknown"), apply("refused"), apply("expires"));
+        // Both sessions expire while the other two commands pause before their second attempts.
+        let expire = async { apply("expires").await.and(apply("expires again").await) };
+        let (unknown, refused, expired) =
+            tokio::join!(biased; apply("unknown"), apply("refused"), expire);
         assert_eq!(unknown.err(), Some(RequestError::Unknown));
-        assert!(refused.is_ok() && expires.is_ok());
-        let calls = lock(&client.members[0].calls);
-        let again = [("expires".into(), 1, 0), ("refused".into(), 2, 1)];
-        assert_eq!(calls[3..], again);
+        assert!(refused.is_ok() && expired.is_ok());
+        let again = [("expires again".into(), 1, 1), ("refused".into(), 1, 2)];
+        assert_eq!(lock(&client.members[0].calls)[5..], again);
     }
 
     #[test]
