@@ -10,7 +10,9 @@ sets=3000
 # A slow disk would add the turns of timers to the count.
 work=$(mktemp -d -p /dev/shm)
 pids=()
-trap 'kill -KILL "${pids[@]}"; wait 2>/dev/null; rm -r "$work"' EXIT
+trap '{ kill -KILL "${pids[@]}" || true; wait; } 2>/dev/null; rm -r "$work"' EXIT
+# For the pipes of valgrind.
+export TMPDIR=$work
 
 peers=1=127.0.0.1:18301,2=127.0.0.1:18302,3=127.0.0.1:18303
 # start ID PROGRAM...
@@ -41,7 +43,8 @@ for _ in 1 2; do
     write 1000 || true
 done
 control --zero
-write $sets
-control --dump
-leads || { echo "the counted server has lost the lead: run this on an idle machine" >&2; exit 1; }
+if ! { write $sets && control --dump && leads; }; then
+    echo "the counted server has refused a write or lost the lead: run this on an idle machine" >&2
+    exit 1
+fi
 awk -v sets=$sets '/^(totals|summary):/ { printf "%d instructions for a SET\n", $2 / sets; exit }' "$work/counts.1"
