@@ -157,7 +157,7 @@ pub(crate) struct Sealing {
 pub(crate) enum SealStep {
     /// Its program has only one protocol, or its epochs are used up.
     Impossible,
-    /// It writes a snapshot. A seal would wait for that, and with it the clients.
+    /// It writes a large snapshot. A seal would wait for that, and with it the clients.
     WritesSnapshot,
     Ready,
     /// It knows that a seal is committed.

@@ -97,8 +97,7 @@ pub struct SealStatus {
     pub is_stored: bool,
     /// Its start number.
     pub life: Life,
-    /// `true` while it writes a snapshot, which a seal would have to wait for. Even an incremental one
-    /// can be large: it holds all that was applied while the previous one was written.
+    /// `true` while it writes a large snapshot, which a seal would have to wait for.
     pub is_writing_snapshot: bool,
 }
 

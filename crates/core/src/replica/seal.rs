@@ -124,7 +124,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 && self.has_stored_state()
                 && !self.is_catching_up(),
             life: self.config.life,
-            is_writing_snapshot: self.snapshots.is_writing(),
+            is_writing_snapshot: self.snapshots.is_writing_much(),
         }
     }
 

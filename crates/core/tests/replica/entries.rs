@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Effect, Event, MalformedSnapshot, Restored, SnapshotMeta, SnapshotSource, StateMachine,
-    joined_head,
+    Effect, Event, Instant, MalformedSnapshot, Restored, SnapshotMeta, SnapshotSource,
+    StateMachine, joined_head,
 };
 
 use crate::order::Order;
@@ -94,7 +94,7 @@ impl Member {
 }
 
 #[test]
-fn a_member_is_not_ready_for_a_seal_while_it_writes_any_snapshot() {
+fn a_member_is_not_ready_for_a_seal_while_it_writes_a_large_snapshot() {
     let mut member = Member::new();
     for number in 0..30 {
         let line = Order::Commit(foreign(2, number, &[&LINE]));
@@ -105,6 +105,21 @@ fn a_member_is_not_ready_for_a_seal_while_it_writes_any_snapshot() {
         assert_eq!(was_writing, member.stored.len() > before);
     }
     assert!(member.stored.iter().any(|one| one.follows.is_some()));
+}
+
+#[test]
+fn a_small_snapshot_that_frees_memory_does_not_put_off_a_seal() {
+    let mut member = Member::new();
+    member.write(0..60);
+    member.bench.replica.request_snapshot();
+    member.write(60..62);
+    member.stored.clear();
+    let Bench { replica, out, .. } = &mut member.bench;
+    replica.shrink_log(Instant::ZERO, 0, out);
+    member.bench.order(Order::Commit(foreign(2, 62, &[b"x"])));
+    assert!(!member.bench.replica.seal_status().is_writing_snapshot);
+    member.store();
+    assert!(member.stored[0].follows.is_some());
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) struct RecentEntries {
     runs: Vec<Committed>,
     weight: u64,
     /// Weight of the entries in the snapshot that is being written.
-    taken: u64,
+    pub(super) taken: u64,
     /// `true` while a complete snapshot is being written, whose length is not known yet.
     is_copying: bool,
     /// Size of the state after the last entry, if the machine tells it.

@@ -167,9 +167,11 @@ impl Snapshots {
         self.since
     }
 
-    /// Returns `true` while a snapshot is written.
-    pub(crate) const fn is_writing(&self) -> bool {
-        self.taking.is_some()
+    /// Returns `true` while a snapshot of the whole state, or of a full interval of entries, is
+    /// written. Smaller ones are quick, and follow each other without a break if memory is short.
+    pub(crate) fn is_writing_much(&self) -> bool {
+        self.taking
+            .is_some_and(|is_copy| is_copy || self.recent.taken >= self.every)
     }
 
     /// Returns `true` if the log waits for a snapshot to be compacted.
