@@ -96,7 +96,7 @@ impl PageWriter {
             buffer,
             zeros,
         } = self;
-        debug_assert_eq!(last_page.len(), end as usize % PAGE);
+        assert_eq!(last_page.len(), end as usize % PAGE);
         let used = last_page.len() + parts.iter().map(|part| part.len()).sum::<usize>();
         let padded = used.next_multiple_of(PAGE);
         let start = align(buffer, padded);

@@ -62,7 +62,7 @@ impl Segments {
 
     /// Returns all waiting frames. `written` must be empty, and its memory is reused.
     pub(crate) fn take(&mut self, written: Batch) -> Batch {
-        debug_assert!(
+        assert!(
             written.is_empty(),
             "a batch is replaced only once it is written"
         );
