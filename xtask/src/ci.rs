@@ -102,6 +102,11 @@ const LOST_DIRECTORIES: (u64, u64) = (1_000_000_000_000, 40);
 /// The logs whose traces are compared between builds.
 const HASHED: [&str; 3] = ["raft", "paxos", "primary-backup"];
 
+/// Selects the optimised build of the simulated tests. All its steps name the same packages, so that they share it. Without its
+/// feature `program`, `cargo bench` need not build the server.
+const SIMULATION: &str = "--profile simulation -p quorate-sim -p quorate-replication -p quorate-netsim \
+    -F quorate-netsim/program";
+
 /// The version of clippy under which the code has no warning.
 const LINTED_WITH: &str = "clippy 0.1.95 ";
 
@@ -133,9 +138,6 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
     // From the tests' build, because an optimised one would take longer than these seeds.
     const SHARDS: &str = "quorate-shard-sim";
     const PS: &str = "test --workspace --bins ps_follows -- --ignored";
-    const GROWTH: &str = "test --workspace --test all forty_five -- --ignored";
-    // Without its feature, `cargo bench` need not build the server.
-    const NETSIM: &str = "test --workspace --bin quorate-netsim -F quorate-netsim/program";
     const MUTANTS: &str = "examples/mutants";
     // With an example, the dependencies have the features of the tests, so clippy has checked them already.
     const DOCS: &str = "doc --workspace --no-deps --lib --bin xtask --bin *-lab --example counter";
@@ -147,6 +149,10 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
         .probe()
         .is_some_and(|version| version.starts_with(LINTED_WITH));
     let deny = if linted || is_ci() { "-D warnings" } else { "" };
+    let netsim = format!("test {SIMULATION} --bin quorate-netsim");
+    let ignored = format!("test {SIMULATION} --no-fail-fast --test all -- --ignored");
+    let long = format!("{ignored} --skip forty_five");
+    let growth = format!("{ignored} forty_five");
     let fixed = format!("--seeds {SHARD_SEEDS} --coverage");
     let fresh = format!("--from {seed} --seeds 20");
     let mut tests = step("tests", "test --no-fail-fast");
@@ -159,10 +165,11 @@ fn checks(seed: u32, all: bool) -> Vec<Step> {
         tests,
         // In the workspace, other packages turn its features on.
         step("the node without features", "check --package quorate-node"),
-        step("tests of the modelled networks", NETSIM),
+        step("long simulated tests", &long),
+        step("tests of the modelled networks", &netsim),
         step("processes as on macOS", PS).needs(&[needs::PS]),
-        step("a simulated cluster grows", GROWTH).slow(),
-        step("scenes of the page", &format!("{NETSIM} -- --ignored")).slow(),
+        step("a simulated cluster grows", &growth).slow(),
+        step("scenes of the page", &format!("{netsim} -- --ignored")).slow(),
         script("packages", "crates/quorate/tests/packages.sh")
             .needs(&[needs::PACKAGING])
             .slow(),
@@ -285,12 +292,12 @@ fn clusters(all: bool) -> Result<Vec<Step>> {
 }
 
 /// The pages of `cargo xtask play` and of a cluster, in a browser.
-fn page() -> Result<[Step; 3]> {
+fn page() -> Result<[Step; 4]> {
     const NEEDS: &[Need] = &[needs::CHROMIUM, needs::NODE, needs::NPM];
     // With an example, the dependencies have the features of the tests, so they are built already.
-    const BUILD: &str = "build --workspace --example heal --bin quorate-netsim \
-        -F quorate/metrics,quorate-netsim/program";
-    let program = target()?.join("debug/quorate-netsim");
+    const HEAL: &str = "build --workspace --example heal -F quorate/metrics";
+    let play = format!("build {SIMULATION} --bin quorate-netsim --example costs");
+    let program = target()?.join("simulation/quorate-netsim");
     let mut test = script(
         "the page in a browser",
         "crates/netsim/tests/browser/run.sh",
@@ -299,7 +306,12 @@ fn page() -> Result<[Step; 3]> {
     let host = target()?.join("debug/examples/heal");
     let mut cluster = script("the page of a cluster", "crates/node/tests/browser/run.sh");
     cluster.arguments.push(host.to_string_lossy().into_owned());
-    let steps = [step("programs of the pages", BUILD), test, cluster];
+    let steps = [
+        step("program of the page", &play),
+        test,
+        step("program of a cluster", HEAL),
+        cluster,
+    ];
     Ok(steps.map(|step| step.needs(NEEDS).slow()))
 }
 
@@ -452,7 +464,7 @@ fn simulate(steps: Vec<Step>, output: &File) -> Result<Table> {
     Ok(table)
 }
 
-/// An optimised build goes through the same traces as the tests' build, whose hashes are committed.
+/// The release build goes through the same traces as that of the simulated tests, whose hashes are committed.
 fn compare_traces(log: &str) -> Result<()> {
     let file = root()
         .join("crates/sim/tests/hashes")
@@ -465,7 +477,7 @@ fn compare_traces(log: &str) -> Result<()> {
         .context("cannot start the simulator")?;
     let printed = String::from_utf8_lossy(&printed.stdout);
     if !printed.lines().eq(committed.lines()) {
-        bail!("{log}: the tests' build printed\n{committed}and the optimised one\n{printed}");
+        bail!("{log}: the tests expect\n{committed}and the release build printed\n{printed}");
     }
     Ok(())
 }

@@ -104,7 +104,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
             run::netsim(&["--release", "--quiet", "--features=program"], words)?
         }
         // This profile optimises the protocols enough to watch them, and builds sooner.
-        "play" => run::netsim(&["--profile=dev", "--features=play"], words)?,
+        "play" => run::netsim(&["--profile=simulation", "--features=play"], words)?,
         "mutants" => run::mutants(arguments)?,
         "wine"
             if arguments

@@ -68,9 +68,12 @@ fn members() -> impl Strategy<Value = Batch> {
     })
 }
 
+/// Boxed, because the trees of all its uses would overflow the stack of an unoptimised build.
 fn value() -> impl Strategy<Value = Value> {
     let batch = prop_oneof![4 => batch(), 1 => members()];
-    (ballot(), batch).prop_map(|(born, batch)| Value { born, batch })
+    (ballot(), batch)
+        .prop_map(|(born, batch)| Value { born, batch })
+        .boxed()
 }
 
 /// Generates configurations, most of them invalid.
@@ -84,10 +87,12 @@ fn configuration() -> impl Strategy<Value = Configuration> {
 
 fn snapshot() -> impl Strategy<Value = Offer> {
     let configured = prop::option::of((position(), configuration()));
-    (position(), ballot(), configured).prop_map(|(position, born, configuration)| Offer {
-        meta: kit::snapshot(position.get(), born.epoch()),
-        configuration,
-    })
+    (position(), ballot(), configured)
+        .prop_map(|(position, born, configuration)| Offer {
+            meta: kit::snapshot(position.get(), born.epoch()),
+            configuration,
+        })
+        .boxed()
 }
 
 fn promise() -> impl Strategy<Value = Message> {

@@ -33,6 +33,7 @@ macro_rules! catching_up {
             use super::*;
 
             #[test]
+            #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn writes_are_slowed_only_if_they_outrun_the_snapshots() {
                 assert!(!is_slowed(&$protocol, 0));
                 assert!(is_slowed(&$protocol, 1000));
@@ -46,6 +47,7 @@ each_log!(catching_up);
 /// The operator of the first seed would force promotions sooner than a fetch ends. That of the second
 /// has forced one that the backups refuse to follow.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn members_catch_up_after_forced_promotions() {
     let protocol = quorate_sim::protocols::PRIMARY_BACKUP_LEVELS;
     for seed in [3_647_860_150, 3_647_860_286] {

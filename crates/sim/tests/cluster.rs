@@ -12,6 +12,7 @@ fn forty_five_new_hosts_get_their_share_with_few_moves() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     let plan = CLUSTER.draw(3, &quorate_sim::Options::default());
     let [silent, traced] = [false, true].map(|readable| CLUSTER.run(&plan, readable));
@@ -19,6 +20,7 @@ fn a_seed_gives_the_same_run_with_and_without_a_trace() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
     let report = CLUSTER.run(
         &CLUSTER.draw(7_202_260, &quorate_sim::Options::default()),
@@ -29,6 +31,7 @@ fn a_report_in_flight_from_a_dead_host_approves_no_stop() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_backup_that_alone_knows_of_its_removal_is_promoted() {
     let plan = CLUSTER.draw(7_305_050, &quorate_sim::Options::default());
     let report = CLUSTER.run(&plan, false);
@@ -43,21 +46,25 @@ fn assert_switches_pass(seed: u64) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_backup_without_a_primary_brings_a_voter_that_has_missed_the_seal_into_its_generation() {
     assert_switches_pass(8_403_596);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_restore_whose_primary_has_lost_its_quorum_is_given_up() {
     assert_switches_pass(8_410_885);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn the_health_says_why_a_log_keeps_a_copy_too_many() {
     assert_switches_pass(8_411_375);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn deleted_copies_do_not_make_their_host_count_as_down() {
     assert_switches_pass(8_411_597);
 }

@@ -1,9 +1,16 @@
 //! Conformance tests for every protocol, the built-in state machine and the disks of the journal.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_core::Rng;
 use quorate_journal::{FileDisk, MemDisk};
-use quorate_sim::protocols::{ALL, AnyProtocol, CLUSTER, HOSTS, PAXOS_MIXED};
+use quorate_sim::conformance::replicated_log;
+use quorate_sim::protocols::{
+    ALL, AnyProtocol, CLUSTER, HOSTS, PAXOS_MIXED, PRIMARY_BACKUP, PaxosProtocol, RaftProtocol,
+    SWITCHES,
+};
 use quorate_sim::{
     Ledger, LedgerMachine, Options, Workload, disk_conformance, log_conformance,
     machine_conformance,
@@ -26,20 +33,47 @@ fn directory() -> FileDisk {
     FileDisk::open(&path).expect("a disk in it")
 }
 
-// Few seeds, because this build is slow. `cargo xtask ci` runs hundreds in an optimised one, and other modes of replication.
-each_log!(log_conformance, 0..8);
-log_conformance!(paxos_mixed, PAXOS_MIXED, 0..4);
+log_conformance!(raft, RaftProtocol, 1..2);
 machine_conformance!(ledger, LedgerMachine::default, commands);
 disk_conformance!(in_memory, MemDisk::new);
 disk_conformance!(in_files, directory);
 
-#[test]
-fn each_simulated_log_passes_its_first_seeds() {
-    let several_logs: [&dyn AnyProtocol; 2] = [&HOSTS, &CLUSTER];
+fn assert_each_log_passes(seeds: Range<u64>, options: &Options) {
+    let several_logs: [&dyn AnyProtocol; 3] = [&HOSTS, &CLUSTER, &SWITCHES];
     for log in ALL.into_iter().chain(several_logs) {
-        for seed in 0..3 {
-            let report = log.run(&log.draw(seed, &Options::default()), false);
+        for seed in seeds.clone() {
+            let report = log.run(&log.draw(seed, options), false);
             assert_eq!(report.violation, None, "{}, seed {seed}", log.name());
         }
+    }
+}
+
+#[test]
+fn each_simulated_log_passes_some_short_runs() {
+    let options = Options {
+        lasts: Some(Duration::from_secs(2)),
+        ..Options::default()
+    };
+    assert_each_log_passes(0..2, &options);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn each_simulated_log_passes_its_first_seeds() {
+    assert_each_log_passes(0..3, &Options::default());
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn each_protocol_conforms_also_if_too_many_disks_decay() {
+    for unsafe_disks in [false, true] {
+        let options = Options {
+            unsafe_disks,
+            ..Options::default()
+        };
+        replicated_log(&RaftProtocol, 0..8, &options);
+        replicated_log(&PaxosProtocol, 0..8, &options);
+        replicated_log(&PRIMARY_BACKUP, 0..8, &options);
+        replicated_log(&PAXOS_MIXED, 0..4, &options);
     }
 }

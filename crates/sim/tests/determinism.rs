@@ -36,8 +36,9 @@ macro_rules! determinism {
             use super::*;
 
             /// The committed hashes come from another process and another build. After intended changes of the log, the plans
-            /// or the simulator, renew them with `UPDATE_EXPECT=1`.
+            /// or the simulator, renew them as `docs/contributing.md` says.
             #[test]
+            #[ignore = "long: `cargo xtask ci` runs it optimised"]
             fn every_build_gives_the_hashes_that_are_committed() {
                 let here = hashes(&$protocol);
                 let committed = committed(concat!(stringify!($name), ".txt"), &here);

@@ -10,6 +10,7 @@ use quorate_sim::protocols::{PRIMARY_BACKUP, PaxosProtocol, RaftProtocol};
 use quorate_sim::{Claim, Cluster, Member, Options, Protocol, Remembered, Rules};
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn every_log_ends_in_the_state_that_the_oracle_knows() {
     for seed in 0..12 {
         let mut trial = Trial::new(seed, &Options::default());

@@ -28,18 +28,21 @@ fn holds(model: &impl Model, bound: &Bound) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn raft_holds_in_every_order_of_two_bids() {
     let model = RaftModel { refusals: false };
     holds(&model, &bound(&[1, 2], 0, 0));
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn raft_holds_in_every_order_of_a_bid_a_proposal_and_a_crash() {
     let model = RaftModel { refusals: true };
     holds(&model, &bound(&[1], 1, 1));
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn multi_paxos_holds_in_every_order_of_two_bids_a_proposal_and_a_crash() {
     let model = PaxosModel { refusals: true };
     holds(&model, &bound(&[1, 2], 1, 1));
@@ -47,6 +50,7 @@ fn multi_paxos_holds_in_every_order_of_two_bids_a_proposal_and_a_crash() {
 
 /// `cargo xtask ci --all` runs the other bounds.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn smallest_bounds_of_early_commit_and_members_hold() {
     for rule in [Rule::EarlyCommit, Rule::Members] {
         let scenario = &rule.scenarios(100_000)[0];

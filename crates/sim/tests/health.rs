@@ -180,24 +180,28 @@ fn a_burst_is_soon_over(protocol: &dyn AnyProtocol) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_leader_whose_disk_turns_slow_gives_way() {
     a_slow_disk_gives_way(&RaftProtocol);
     a_slow_disk_gives_way(&PaxosProtocol);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_leader_whose_links_turn_slow_gives_way_and_writes_are_quick_again() {
     slow_links_give_way(&RaftProtocol);
     slow_links_give_way(&PaxosProtocol);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn where_all_disks_are_slow_leadership_stays_where_it_is() {
     leadership_rests(&RaftProtocol);
     leadership_rests(&PaxosProtocol);
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_primary_that_was_appointed_stays_however_slow_it_is() {
     for member in 0..3 {
         let mut faults = slow_links(member);
@@ -208,6 +212,7 @@ fn a_primary_that_was_appointed_stays_however_slow_it_is() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn service_is_as_before_at_once_when_a_burst_is_over() {
     a_burst_is_soon_over(&RaftProtocol);
     a_burst_is_soon_over(&PaxosProtocol);
@@ -216,6 +221,7 @@ fn service_is_as_before_at_once_when_a_burst_is_over() {
 
 /// The first follower needs the vote of the second, whose round trips to the leader take 13 election timeouts.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_slow_link_to_a_leader_that_is_gone_does_not_delay_the_election() {
     let by = Duration::from_millis(1300);
     let mut plan = plan([(0, 2), (2, 0)].map(|(from, to)| Fault::SlowLink { from, to, by }));

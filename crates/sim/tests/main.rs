@@ -1,11 +1,11 @@
 //! Tests of the simulator with the protocols of this workspace.
 
-/// Expands `$each!(name, protocol, …)` for each protocol.
+/// Expands `$each!(name, protocol)` for each protocol.
 macro_rules! each_log {
-    ($each:ident $(, $more:expr)*) => {
-        $each!(raft, quorate_sim::protocols::RaftProtocol $(, $more)*);
-        $each!(paxos, quorate_sim::protocols::PaxosProtocol $(, $more)*);
-        $each!(primary_backup, quorate_sim::protocols::PRIMARY_BACKUP $(, $more)*);
+    ($each:ident) => {
+        $each!(raft, quorate_sim::protocols::RaftProtocol);
+        $each!(paxos, quorate_sim::protocols::PaxosProtocol);
+        $each!(primary_backup, quorate_sim::protocols::PRIMARY_BACKUP);
     };
 }
 

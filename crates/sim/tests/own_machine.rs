@@ -67,6 +67,7 @@ fn simulate(forgetful: bool) {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn a_sound_machine_passes() {
     simulate(false);
 }

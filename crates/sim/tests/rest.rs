@@ -37,6 +37,7 @@ fn a_rest_costs_no_leader_although_round_trips_exceed_the_election_timeout() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn no_lease_outlasts_a_rest_in_which_the_leader_is_paused_and_replaced() {
     const PAUSES: u64 = 120;
     let mut plan = plan();

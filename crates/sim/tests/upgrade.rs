@@ -204,6 +204,7 @@ impl Workload for Upgrade {
 
 /// `QUORATE_UPGRADE_SEEDS` asks for a longer campaign.
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn members_agree_while_they_are_upgraded_one_by_one() {
     let seeds = std::env::var("QUORATE_UPGRADE_SEEDS");
     let campaign = Campaign {

@@ -4,6 +4,7 @@
 //! Committed entries are the same everywhere and never lost. No member holds more for a peer than its limits allow, and
 //! all members catch up when the faults end.
 //!
+//! `cargo test --profile simulation -p quorate-replication --test all network -- --ignored` runs them.
 //! `SEEDS=400` sets the number of runs. `SEED=7` runs one seed and prints the events after the end of the faults.
 
 use std::time::Duration;
@@ -144,11 +145,13 @@ fn campaign<K: Kind>() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn raft_whatever_the_directions_loses_nothing_and_catches_up() {
     campaign::<OfRaft>();
 }
 
 #[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
 fn paxos_whatever_the_directions_loses_nothing_and_catches_up() {
     campaign::<OfPaxos>();
 }

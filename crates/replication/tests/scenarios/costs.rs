@@ -10,8 +10,11 @@ use crate::support::world::{Setup, World};
 use crate::{over, over_every_log};
 
 over_every_log! {
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_slow_follower_costs_bounded_memory_and_slows_nobody
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     large_commands_wait_for_no_slow_carrier
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_long_link_is_kept_full_by_push
     mixed_halves_what_large_commands_cost_the_leader
     catching_up_by_mixed_costs_the_leader_headers
@@ -21,8 +24,11 @@ over_every_log! {
 // This test needs no elections.
 over! {
     over_primary_backup OfPrimaryBackup
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_slow_follower_costs_bounded_memory_and_slows_nobody
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     large_commands_wait_for_no_slow_carrier
+    #[ignore = "long: `cargo xtask ci` runs it optimised"]
     a_long_link_is_kept_full_by_push
     mixed_halves_what_large_commands_cost_the_leader
     catching_up_by_mixed_costs_the_leader_headers

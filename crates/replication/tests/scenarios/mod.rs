@@ -16,18 +16,18 @@ pub const MS: Duration = Duration::from_millis(1);
 /// Defines every test for each log.
 #[macro_export]
 macro_rules! over_every_log {
-    ($($name:ident)*) => {
-        $crate::over! { over_raft OfRaft $($name)* }
-        $crate::over! { over_paxos OfPaxos $($name)* }
+    ($($tests:tt)*) => {
+        $crate::over! { over_raft OfRaft $($tests)* }
+        $crate::over! { over_paxos OfPaxos $($tests)* }
     };
 }
 
 /// Defines every test for one log.
 #[macro_export]
 macro_rules! over {
-    ($module:ident $kind:ident $($name:ident)*) => {
+    ($module:ident $kind:ident $($(#[$attribute:meta])* $name:ident)*) => {
         mod $module {
-            $(#[test] fn $name() { super::$name::<$crate::support::kinds::$kind>(); })*
+            $(#[test] $(#[$attribute])* fn $name() { super::$name::<$crate::support::kinds::$kind>(); })*
         }
     };
 }
