@@ -33,6 +33,7 @@ fn directory() -> FileDisk {
     FileDisk::open(&path).expect("a disk in it")
 }
 
+// One seed shows that the macro works. The tests below run more.
 log_conformance!(raft, RaftProtocol, 1..2);
 machine_conformance!(ledger, LedgerMachine::default, commands);
 disk_conformance!(in_memory, MemDisk::new);
