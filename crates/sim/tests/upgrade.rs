@@ -202,14 +202,10 @@ impl Workload for Upgrade {
     }
 }
 
-/// `QUORATE_UPGRADE_SEEDS` asks for a longer campaign.
-#[test]
-#[ignore = "long: `cargo xtask ci` runs it optimised"]
-fn members_agree_while_they_are_upgraded_one_by_one() {
-    let seeds = std::env::var("QUORATE_UPGRADE_SEEDS");
+fn assert_members_agree(seeds: u64) -> quorate_sim::Summary {
     let campaign = Campaign {
         from: 0,
-        seeds: seeds.map_or(100, |seeds| seeds.parse().expect("a number")),
+        seeds,
         jobs: 2,
         options: Options::default(),
         failures_max: 1,
@@ -218,6 +214,20 @@ fn members_agree_while_they_are_upgraded_one_by_one() {
     if let Some(failure) = summary.failures.first() {
         panic!("seed {}: {:?}", failure.seed, failure.violation);
     }
+    summary
+}
+
+/// `QUORATE_UPGRADE_SEEDS` asks for a longer campaign.
+#[test]
+fn members_agree_while_they_are_upgraded_one_by_one() {
+    let seeds = std::env::var("QUORATE_UPGRADE_SEEDS");
+    assert_members_agree(seeds.map_or(2, |seeds| seeds.parse().expect("a number")));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask ci` runs it optimised"]
+fn a_hundred_upgrades_include_steps_back_and_refusals() {
+    let summary = assert_members_agree(100);
     for mark in [
         "a member went back to the former program",
         "the version was switched",
