@@ -70,8 +70,8 @@ pub(crate) fn loom() -> Result<bool> {
 
 /// Compares the published crates with those of the last release. Returns `true` if nothing is missing.
 pub(crate) fn semver() -> Result<bool> {
-    const LAST_RELEASE: &str = "1d9b9bef";
-    const NEW_CRATES: [&str; 2] = ["quorate-sqlite", "quorate-switch"];
+    const LAST_RELEASE: &str = "e125cb3b";
+    const NEW_CRATES: [&str; 0] = [];
     let mut command = cargo();
     command
         .args(["semver-checks", "--workspace", "--release-type", "minor"])

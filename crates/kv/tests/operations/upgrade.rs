@@ -14,11 +14,12 @@ use crate::cluster::Cluster;
 use crate::process::{Member, NEW, member, until};
 use crate::shards::rows;
 
-/// Commits of the versions 0.1.0, 0.1.1 and 0.1.2, of which there were two.
+/// Commits of the versions 0.1.0 to 0.1.3. Two commits call themselves 0.1.2.
 const FIRST_VERSION: &str = "3f5634f";
 const SECOND_VERSION: &str = "498a393";
 const THIRD_VERSION: &str = "6edbacbe";
 const FOURTH_VERSION: &str = "1d9b9bef";
+const FIFTH_VERSION: &str = "e125cb3b";
 /// Longest time without an acknowledged write. A failover takes about a second; a busy machine takes longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const WRITERS: usize = 4;
@@ -163,6 +164,7 @@ fn write(writer: usize, members: &Mutex<Vec<String>>, done: &AtomicBool) -> (usi
 #[test]
 #[ignore = "builds old versions: cargo xtask upgrade"]
 fn members_are_updated_one_by_one_under_load() {
+    update_from(FIFTH_VERSION);
     update_from(FOURTH_VERSION);
     update_from(THIRD_VERSION);
     update_from(SECOND_VERSION);
@@ -172,7 +174,13 @@ fn members_are_updated_one_by_one_under_load() {
 #[test]
 #[ignore = "builds old versions: cargo xtask upgrade"]
 fn members_catch_up_by_snapshots_from_other_versions() {
-    for commit in [FOURTH_VERSION, THIRD_VERSION, SECOND_VERSION, FIRST_VERSION] {
+    for commit in [
+        FIFTH_VERSION,
+        FOURTH_VERSION,
+        THIRD_VERSION,
+        SECOND_VERSION,
+        FIRST_VERSION,
+    ] {
         let old = build(commit);
         let old = old.to_str().unwrap();
         catch_up(old, NEW);
@@ -277,6 +285,7 @@ fn update_from(commit: &str) {
 #[test]
 #[ignore = "builds an old version: cargo xtask upgrade"]
 fn a_cluster_with_shards_is_updated_under_load_and_then_manages_itself() {
+    update_shards_from(FIFTH_VERSION);
     update_shards_from(FOURTH_VERSION);
     update_shards_from(THIRD_VERSION);
 }
