@@ -70,6 +70,12 @@ impl ChannelReader {
     /// # Errors
     /// If the connection has ended. [`ErrorKind::InvalidData`] if the other side sends no valid frame.
     pub async fn recv(&mut self) -> io::Result<Bytes> {
+        self.recv_noting(&|| ()).await
+    }
+
+    /// Does the same, and calls `on_heard` whenever bytes arrive, also those of a keepalive.
+    #[doc(hidden)]
+    pub async fn recv_noting(&mut self, on_heard: &(dyn Fn() + Sync)) -> io::Result<Bytes> {
         let invalid = |why: String| io::Error::new(ErrorKind::InvalidData, why);
         loop {
             // The type and version of a TLS record, in place of a length of less than 1 GiB.
@@ -81,7 +87,10 @@ impl ChannelReader {
                     self.buffer.reserve(CHUNK_BYTES);
                     match in_time(self.stream.read_buf(&mut self.buffer)).await {
                         Ok(0) => ErrorKind::UnexpectedEof.into(),
-                        Ok(_) => continue,
+                        Ok(_) => {
+                            on_heard();
+                            continue;
+                        }
                         Err(error) => error,
                     }
                 }

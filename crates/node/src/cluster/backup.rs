@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use quorate_cluster::{Catalog, CopyId};
@@ -21,6 +21,7 @@ use crate::embedded::program::Program;
 use crate::log::retries::lock;
 use crate::remote::download::Download;
 use crate::remote::export::Pieces;
+use crate::runtime::background::in_task;
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 use crate::{ClientError, HistoryId, StoppedLogs, StoppedMember};
@@ -53,19 +54,22 @@ impl Cluster {
         Box::pin(async move {
             let (id, log) = self.find(name).await?;
             let members = self.members(name, id, Some(self.deadline())).await?;
-            for _ in 0..Download::ATTEMPTS_MAX {
-                match write(
-                    members.download(level.into()).await?,
-                    log.kind.clone(),
-                    &path,
-                )
-                .await
-                {
-                    Err(ClusterError::Log(ClientError::TimedOut)) => {}
-                    written => return written,
+            // The thread that writes outlives a cancelled call, and must not replace the file of a
+            // later call.
+            let call = Arc::new(());
+            let caller = Arc::downgrade(&call);
+            // A copy has one export at a time, which a paused caller must not keep.
+            let written = in_task(async move {
+                for _ in 0..Download::ATTEMPTS_MAX {
+                    let download = members.download(level.into()).await?;
+                    match write(download, log.kind.clone(), &path, caller.clone()).await {
+                        Err(ClusterError::Log(ClientError::TimedOut)) => {}
+                        written => return written,
+                    }
                 }
-            }
-            Err(ClientError::TimedOut.into())
+                Err(ClientError::TimedOut.into())
+            });
+            written.await.map_err(|_| ClusterError::Stopped)?
         })
     }
 
@@ -224,6 +228,7 @@ async fn write(
     mut download: Download,
     kind: String,
     path: &Path,
+    caller: Weak<()>,
 ) -> Result<Position, ClusterError> {
     let backup = BackupFile {
         kind,
@@ -231,9 +236,6 @@ async fn write(
         has_lengths: download.has_lengths,
     };
     let (pieces, mut arrived) = mpsc::channel(2);
-    // The thread outlives a cancelled call, and must not replace the file of a later call.
-    let call = Arc::new(());
-    let caller = Arc::downgrade(&call);
     let to = path.to_owned();
     let written = spawn_blocking(move || {
         // Only `None` is the end. A queue that is closed before it belongs to a call that has failed.

@@ -46,7 +46,9 @@ impl Cluster {
         name: &str,
     ) -> Result<watch::Receiver<Option<Position>>, ClusterError> {
         let (id, _) = self.find(name).await?;
-        Ok(follow(self.0.front.view.clone(), id))
+        let views = self.0.front.view.clone();
+        // The task begins on the runtime of the host, because that of the caller may end first.
+        self.ask(move |_| follow(views, id)).await
     }
 }
 

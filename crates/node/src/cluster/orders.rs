@@ -130,7 +130,7 @@ impl Cluster {
     /// [`Self::until_settled`] waits for that.
     ///
     /// [`Client::query`](crate::Client::query) uses the new level on all hosts that follow the catalog.
-    /// A client in another process learns it in the background, at most 2 s after its next call.
+    /// That includes the queries that they get from other processes.
     /// [`Self::create`] still finds the log by its first policy.
     ///
     /// # Errors

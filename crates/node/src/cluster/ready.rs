@@ -9,6 +9,7 @@ use super::typed::Typed;
 use super::{Cluster, Driver};
 use crate::embedded::copy::AnyNode;
 use crate::readiness::Probed;
+use crate::runtime::background::in_task;
 
 /// Names of logs, with their copies if they are open.
 type Logs = Vec<(String, Option<Arc<dyn AnyNode>>)>;
@@ -25,11 +26,16 @@ impl Cluster {
         let own = self.id();
         let logs = self.ask(move |driver| counted_logs(driver, own)).await;
         let logs = logs.map_err(|ended| ended.to_string())??;
-        let mut probed = Vec::new();
-        for (name, node) in &logs {
-            probed.push((&name[..], node.as_deref().map(|node| node as &dyn Probed)));
-        }
-        self.0.readiness.check(&probed).await
+        let this = self.clone();
+        // Checks take turns, and a paused caller must not keep its turn.
+        let checked = in_task(async move {
+            let mut probed = Vec::new();
+            for (name, node) in &logs {
+                probed.push((&name[..], node.as_deref().map(|node| node as &dyn Probed)));
+            }
+            this.0.readiness.check(&probed).await
+        });
+        checked.await.map_err(|ended| ended.to_string())?
     }
 }
 

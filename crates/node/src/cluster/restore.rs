@@ -145,13 +145,14 @@ impl Cluster {
         let this = self.clone();
         let name = &restore.first_name();
         let replaces = restore.former.is_some();
-        // In a task of its own, so that a caller that gives up leaves nothing half done.
-        let imported = spawn(async move {
+        // In a task of the host, so that a caller that gives up leaves nothing half done.
+        let import = Box::pin(async move {
             let dir = this.0.host.dir().join(RESTORING).join(random().to_string());
             let imported = this.import(restore, &dir).await;
             let _ = spawn_blocking(move || fs::remove_dir_all(dir)).await;
             imported
         });
+        let imported = self.ask(|_| spawn(import)).await?;
         let id = imported.await.map_err(|_| ClusterError::Stopped)??;
         match self.once_it_serves(name, id, None).await {
             Err(ClusterError::NotFound(_)) => Err(ClusterError::Refused(format!(

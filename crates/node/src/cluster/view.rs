@@ -260,6 +260,16 @@ impl Front {
         matches!(call, Call::Apply { version, .. } if (1..=in_force).contains(&version))
     }
 
+    /// Gives a query the read level of its log's policy, if this host follows the catalog.
+    fn with_read_level(&self, target: Target, call: Call) -> Call {
+        match call {
+            Call::Query { after } if self.view.borrow().is_current() => self
+                .read_level(target)
+                .map_or(call, |level| Call::Read { level, after }),
+            _ => call,
+        }
+    }
+
     async fn call(&self, request: Request) -> Answer {
         // Requests from this process pass no port, and must not succeed only while the log is here.
         let (bytes, limit) = (request.body.len() as u64, self.request_bytes_max);
@@ -273,6 +283,7 @@ impl Front {
             return Ok((0, found.ok_or(NO_ANSWER)?.encode()));
         };
         let Request { call, body, .. } = request;
+        let call = self.with_read_level(target, call);
         match self
             .copy_for(target, call)
             .ok_or(NO_ANSWER)?

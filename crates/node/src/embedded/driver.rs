@@ -18,6 +18,7 @@ use super::copy::{self, AnyNode, OpenCopy};
 use super::program::Program;
 use super::{ClusterEnd, files};
 use crate::host::mailbox::Mailbox;
+use crate::runtime::background::enqueue;
 use crate::runtime::blocking;
 use crate::runtime::clock::unix_time;
 use crate::runtime::tasks::boxed;
@@ -86,7 +87,7 @@ impl<P: Program> Asker<P> {
     ) -> Option<T> {
         let (answer, seen) = oneshot::channel();
         let event: Event<P> = Box::new(move |driver| drop(answer.send(look(driver))));
-        self.0.send(event).await.ok()?;
+        enqueue(&self.0, event).await;
         seen.await.ok()
     }
 

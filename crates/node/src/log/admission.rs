@@ -16,7 +16,7 @@ use quorate_transport::{
 };
 use tokio::sync::watch;
 use tokio::time::{self, sleep_until, timeout};
-use tracing::Span;
+use tracing::{Instrument, Span};
 
 use crate::error::StopReason;
 use crate::log::contacts::Contacts;
@@ -25,7 +25,7 @@ use crate::log::parts::{Alert, Alerts, Connections, LogParts};
 use crate::runtime::BoxFuture;
 use crate::runtime::any_disk::AnyDisk;
 use crate::runtime::clock::Clocks;
-use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::tasks::{spawn, spawn_blocking};
 
 /// Time between two calls of [`Admission::tick`].
 const TICK: Duration = Duration::from_millis(100);
@@ -181,13 +181,25 @@ impl Verifier {
         decided.await.ok().flatten()
     }
 
+    /// Does the same for a caller who may pause, and must not keep a turn of the host meanwhile.
+    async fn decide_in_task<R: Send + 'static>(
+        self: &Arc<Self>,
+        connections: &Arc<dyn Connections>,
+        decide: fn(&Self) -> (Verdict, R),
+    ) -> Option<R> {
+        let this = Arc::clone(self);
+        let connections = Arc::clone(connections);
+        let decided = async move { this.decide(&connections, decide).await };
+        spawn(decided.in_current_span()).await.ok().flatten()
+    }
+
     /// Sends the credentials again.
     pub(crate) fn renew<'a>(
         self: &'a Arc<Self>,
         connections: &'a Arc<dyn Connections>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let renewed = self.decide(connections, |this| {
+            let renewed = self.decide_in_task(connections, |this| {
                 let mut outcome = Outcome::default();
                 outcome.changed = true;
                 (this.call(|_, _| Ok(outcome)), ())
@@ -238,7 +250,7 @@ impl Verifier {
     ) -> BoxFuture<'a, Result<(), FoundingError>> {
         Box::pin(async move {
             let mut status = self.status.subscribe();
-            let ordered = self.decide(connections, |this| {
+            let ordered = self.decide_in_task(connections, |this| {
                 let mut ordered = Err(FoundingError::Undecided);
                 let verdict = this.call(|admission, now| {
                     let outcome = admission.order_founding(now)?;

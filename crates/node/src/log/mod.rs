@@ -19,6 +19,7 @@ pub(crate) mod machines;
 pub(crate) mod members;
 pub(crate) mod memory_room;
 pub(crate) mod node;
+mod numbers;
 pub(crate) mod orders;
 pub(crate) mod outputs;
 pub(crate) mod parts;

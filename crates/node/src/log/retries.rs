@@ -1,22 +1,24 @@
 //! Requests that are repeated through one member after another, until their outcome is known.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId, SessionLimits};
-use tokio::sync::Semaphore;
+use quorate_core::{Epoch, NodeId, RequestError, SessionError, SessionId};
+use tokio::runtime::{Handle, Id};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::log::numbers::{Number, Sessions};
 use crate::runtime::clock::deadline_after;
+use crate::runtime::tasks::boxed;
 use crate::{Applied, SessionConfig};
 
-/// Id of a session that is not open yet. Real ones begin at 1.
-const UNOPENED: SessionId = SessionId(0);
-/// [`Numbers::serial`] before the first session is open.
-const NO_SERIAL: u64 = 0;
+/// Number of requests in a row that are dropped at one member, after which the next is asked first.
+const ABANDONED_MAX: usize = 3;
+const EXPIRED: RequestError = RequestError::Session(SessionError::Expired);
 /// Error of a request that got no answer, and has had no effect that matters.
 pub(crate) const NO_ANSWER: RequestError = RequestError::NotLeader {
     leader: None,
@@ -36,11 +38,16 @@ pub(crate) enum Access {
 }
 
 /// A member that takes the requests of a session, in this process or in another one.
-pub(crate) trait Endpoint: Sync {
+pub(crate) trait Endpoint: Send + Sync + 'static {
     type Reply;
 
     /// Returns `false` for a place in the list that no member takes at present.
     fn is_present(&self) -> bool {
+        true
+    }
+
+    /// Returns `false` if requests should begin at another member, because this one is not heard.
+    fn is_reachable(&self) -> bool {
         true
     }
 
@@ -64,44 +71,33 @@ pub(crate) trait Endpoint: Sync {
 
 /// The members that a client asks, and its session.
 pub(crate) struct Retrying<E> {
+    shared: Arc<Shared<E>>,
+    /// At most one for each runtime, because the runtime of another caller may stand still.
+    openings: Mutex<Vec<Opening>>,
+}
+
+/// The part of a client that its tasks use, too.
+struct Shared<E> {
     members: Vec<E>,
     config: SessionConfig,
     /// Index of the member that has answered last, which is asked first.
     preferred: AtomicUsize,
-    numbers: Mutex<Numbers>,
-    /// Held while the session is opened.
-    opening: tokio::sync::Mutex<()>,
+    /// Number of requests that have ended without an answer since.
+    abandoned: AtomicUsize,
+    sessions: Sessions,
 }
 
-/// Command numbers of a session.
-#[derive(Debug)]
-struct Numbers {
-    session: SessionId,
-    /// Counts the sessions that this client has opened. Their ids do not tell them apart, because a
-    /// log that has lost entries can give out an id again.
-    serial: u64,
-    /// Number up to which all outcomes are known.
-    settled: u64,
-    /// For each later number that was taken, `true` while its outcome is unknown.
-    open: VecDeque<bool>,
-    /// One permit for each further number whose reply the members can keep beside the lowest open one.
-    window: Arc<Semaphore>,
-}
-
-/// Number assigned to a command.
-struct Number<'a> {
-    numbers: &'a Mutex<Numbers>,
-    session: SessionId,
-    /// [`Numbers::serial`] of that session.
-    serial: u64,
-    sequence: u64,
-    /// Number up to which the client needed no more replies when it took this one.
-    received: u64,
+/// Task that opens a session. It goes on if the command that has begun it is paused or dropped.
+struct Opening {
+    runtime: Id,
+    /// Closes at the end of the task, with its error if it has failed.
+    failure: watch::Receiver<Option<RequestError>>,
+    _task: JoinSet<()>,
 }
 
 /// Repeated attempts at one request, each through another member.
 struct Attempts<'a, E> {
-    of: &'a Retrying<E>,
+    of: &'a Shared<E>,
     until: Instant,
     /// Time to wait for one member.
     timeout: Duration,
@@ -111,33 +107,39 @@ struct Attempts<'a, E> {
     stopped: usize,
     /// Set once the outcome of an attempt is unknown.
     maybe: bool,
+    /// Index of the first member that was asked, until any has given a final answer.
+    unanswered: Option<u16>,
 }
 
 impl<E: Endpoint> Retrying<E> {
     pub(crate) fn new(members: Vec<E>, config: SessionConfig) -> Self {
         Self {
-            members,
-            config,
-            preferred: AtomicUsize::new(0),
-            numbers: Mutex::new(Numbers::of(UNOPENED, NO_SERIAL)),
-            opening: tokio::sync::Mutex::new(()),
+            shared: Arc::new(Shared {
+                members,
+                config,
+                preferred: AtomicUsize::new(0),
+                abandoned: AtomicUsize::new(0),
+                sessions: Sessions::new(config.ttl),
+            }),
+            openings: Mutex::default(),
         }
     }
 
     pub(crate) fn members(&self) -> &[E] {
-        &self.members
+        &self.shared.members
     }
 
-    pub(crate) const fn config(&self) -> &SessionConfig {
-        &self.config
+    pub(crate) fn config(&self) -> &SessionConfig {
+        &self.shared.config
     }
 
     pub(crate) fn session(&self) -> SessionId {
-        lock(&self.numbers).session
+        self.shared.sessions.last_id()
     }
 
     pub(crate) async fn open(&self) -> Result<(), RequestError> {
-        self.renew(NO_SERIAL, &mut self.attempts(Access::Write)?)
+        self.shared
+            .open(deadline_after(self.config().deadline))
             .await
     }
 
@@ -147,32 +149,74 @@ impl<E: Endpoint> Retrying<E> {
         version: u16,
         command: Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
-        let mut attempts = self.attempts(Access::Write)?;
-        let mut expired = NO_SERIAL;
+        let mut attempts = self.shared.attempts(Access::Write)?;
         loop {
-            let number = match Numbers::try_take(&self.numbers, expired) {
+            // Rare waits are boxed, because the future of each command is moved and allocated.
+            let mut number = match self.shared.sessions.try_take() {
                 Some(number) => number,
-                // Rare waits are boxed, because the future of each command is moved and allocated.
-                None => Box::pin(self.wait_for_number(expired, &mut attempts)).await?,
+                None => Box::pin(self.wait_for_number(&mut attempts)).await?,
             };
-            match attempts.apply(&number, version, &command).await {
-                Err(RequestError::Session(SessionError::Expired)) => expired = number.serial,
-                // The members dropped the replies up to this number to save memory, and will never apply it.
-                Err(RequestError::Session(SessionError::Forgotten)) => {}
+            match attempts.apply(&mut number, version, &command).await {
+                // The members will never apply this number.
+                Err(RequestError::Session(SessionError::Expired | SessionError::Forgotten)) => {
+                    attempts.check_deadline(NO_ANSWER)?;
+                }
                 outcome => return outcome,
             }
         }
     }
 
-    /// Waits for a session with a later serial than `expired`, and for a free number in it.
+    /// Waits for a session, and for a free number in it.
     async fn wait_for_number(
         &self,
-        expired: u64,
         attempts: &mut Attempts<'_, E>,
     ) -> Result<Number<'_>, RequestError> {
-        self.renew(expired, attempts).await?;
-        let number = timeout_at(attempts.until, Numbers::take(&self.numbers)).await;
-        number.map_err(|_| NO_ANSWER)
+        let until = attempts.until;
+        let mut last_failure = NO_ANSWER;
+        let mut opened = 0;
+        loop {
+            // If the `ttl` is shorter than two round trips, even a new session looks idle.
+            let number = timeout_at(until, self.shared.sessions.take(opened >= 2)).await;
+            attempts.check_deadline(last_failure)?;
+            if let Ok(Some(number)) = number {
+                attempts.next = self.shared.first(Access::Write)?;
+                return Ok(number);
+            }
+            let (mut failure, is_own) = self.opening(until);
+            let ended = timeout_at(until, failure.changed()).await;
+            ended.map(drop).map_err(|_| last_failure)?;
+            let failure = *failure.borrow();
+            match failure {
+                Some(failure) if is_own || !failure.is_retryable() => return Err(failure),
+                // That task had the deadline of another command.
+                Some(failure) => last_failure = failure,
+                None => opened += 1,
+            }
+        }
+    }
+
+    /// Returns [`Opening::failure`] for this runtime, and `true` if this call has begun the task.
+    fn opening(&self, until: Instant) -> (watch::Receiver<Option<RequestError>>, bool) {
+        let runtime = Handle::current().id();
+        let mut openings = lock(&self.openings);
+        openings.retain(|opening| matches!(opening.failure.has_changed(), Ok(false)));
+        if let Some(opening) = openings.iter().find(|opening| opening.runtime == runtime) {
+            return (opening.failure.clone(), false);
+        }
+        let (sender, failure) = watch::channel(None);
+        let shared = Arc::clone(&self.shared);
+        let mut task = JoinSet::new();
+        task.spawn(boxed(async move {
+            if !shared.sessions.has_current() {
+                sender.send_replace(shared.open(until).await.err());
+            }
+        }));
+        openings.push(Opening {
+            runtime,
+            failure: failure.clone(),
+            _task: task,
+        });
+        (failure, true)
     }
 
     /// Repeats a request that changes nothing, and waits `timeout` for each member.
@@ -184,66 +228,89 @@ impl<E: Endpoint> Retrying<E> {
     where
         F: Future<Output = Result<T, RequestError>>,
     {
-        let mut attempts = self.attempts(Access::Read)?;
+        let mut attempts = self.shared.attempts(Access::Read)?;
         attempts.timeout = timeout;
         attempts.repeat(ask).await
     }
 
+    /// Closes the sessions that no command uses.
     pub(crate) async fn close(&self) -> Result<(), RequestError> {
-        let session = self.session();
-        if session == UNOPENED {
-            return Ok(());
-        }
-        match self
-            .attempts(Access::Write)?
-            .repeat(|member| member.close(session))
-            .await
-        {
-            Ok(()) | Err(RequestError::Session(_)) => Ok(()),
-            Err(failure) => Err(failure),
-        }
-    }
-
-    /// Opens a new session in place of that with the serial `expired`, unless another task has done so.
-    async fn renew(
-        &self,
-        expired: u64,
-        attempts: &mut Attempts<'_, E>,
-    ) -> Result<(), RequestError> {
-        let is_due = || lock(&self.numbers).serial == expired;
-        if !is_due() {
-            return Ok(());
-        }
-        let _opening = self.opening.lock().await;
-        if is_due() {
-            // If an attempt opens a session without an answer, that one expires.
-            let open = |member| E::open(member, self.config.ttl);
-            let mut session = attempts.repeat(open).await?;
-            // Commands with the former numbers may have reached a session that has the former id.
-            if session == self.session() {
-                session = attempts.repeat(open).await?;
+        for session in self.shared.sessions.take_unused() {
+            let mut attempts = self.shared.attempts(Access::Write)?;
+            match attempts.repeat(|member| member.close(session)).await {
+                Ok(()) | Err(RequestError::Session(_)) => {}
+                Err(failure) => return Err(failure),
             }
-            let numbers = Numbers::of(session, expired + 1);
-            let former = std::mem::replace(&mut *lock(&self.numbers), numbers);
-            former.window.close();
         }
         Ok(())
     }
+}
+
+impl<E: Endpoint> Shared<E> {
+    /// Opens a session for new commands.
+    async fn open(&self, until: Instant) -> Result<(), RequestError> {
+        let mut attempts = self.attempts(Access::Write)?;
+        attempts.until = until;
+        // If an attempt opens a session without an answer, that one expires.
+        let open = |member| async move {
+            let asked_at = Instant::now();
+            Ok((E::open(member, self.config.ttl).await?, asked_at))
+        };
+        loop {
+            let (session, asked_at) = attempts.repeat(open).await?;
+            // Commands with former numbers may have reached a session that has a former id.
+            if !self.sessions.forget_namesake(session) {
+                self.sessions.add(session, asked_at);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the index of the member at which a request begins.
+    fn first(&self, access: Access) -> Result<usize, RequestError> {
+        let any = self.members.first().ok_or(RequestError::Stopped)?;
+        Ok(any.first(access).unwrap_or_else(|| {
+            let preferred = self.preferred.load(Ordering::Relaxed);
+            let mut all = (preferred..self.members.len()).chain(0..preferred);
+            all.find(|at| self.members[*at].is_reachable())
+                .unwrap_or(preferred)
+        }))
+    }
 
     fn attempts(&self, access: Access) -> Result<Attempts<'_, E>, RequestError> {
-        let first = self
-            .members
-            .first()
-            .ok_or(RequestError::Stopped)?
-            .first(access);
         Ok(Attempts {
             of: self,
             until: deadline_after(self.config.deadline),
             timeout: self.config.patience,
-            next: first.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)),
+            next: self.first(access)?,
             stopped: 0,
             maybe: false,
+            unanswered: None,
         })
+    }
+}
+
+impl<E> Drop for Attempts<'_, E> {
+    /// Turns to the next member for callers who give up before an attempt can time out.
+    fn drop(&mut self) {
+        let of = self.of;
+        if let Some(member) = self.unanswered
+            && of.abandoned.fetch_add(1, Ordering::Relaxed) + 1 >= ABANDONED_MAX
+        {
+            of.prefer((usize::from(member) + 1) % of.members.len());
+        }
+    }
+}
+
+impl<E> Shared<E> {
+    fn prefer(&self, member: usize) {
+        // A needless store would take the cache line from all other processors.
+        if self.preferred.load(Ordering::Relaxed) != member {
+            self.preferred.store(member, Ordering::Relaxed);
+        }
+        if self.abandoned.load(Ordering::Relaxed) != 0 {
+            self.abandoned.store(0, Ordering::Relaxed);
+        }
     }
 }
 
@@ -255,24 +322,26 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     /// Repeats a command under one number.
     async fn apply(
         &mut self,
-        number: &Number<'_>,
+        number: &mut Number<'_>,
         version: u16,
         command: &Bytes,
     ) -> Result<Applied<E::Reply>, RequestError> {
-        let place = (number.session, number.sequence, number.received);
         loop {
-            let apply = |member: &'a E| member.apply(place, version, command.clone());
-            let outcome = self.wait_for(apply).await;
-            match outcome {
-                Ok(applied) => return Ok(applied),
-                Err(failure) => {
-                    self.maybe |= failure == RequestError::Unknown;
-                    self.after(failure).await?;
-                    // If a later session gets the same id, this number belongs to another command.
-                    if lock(number.numbers).serial != number.serial {
-                        return Err(self.final_error(RequestError::Session(SessionError::Expired)));
-                    }
+            let apply = |member: &'a E| member.apply(number.place, version, command.clone());
+            let failure = match self.wait_for(apply).await {
+                Ok(applied) => {
+                    number.is_applied = true;
+                    return Ok(applied);
                 }
+                Err(failure) => failure,
+            };
+            self.maybe |= failure == RequestError::Unknown;
+            if failure == EXPIRED {
+                number.on_expired();
+            }
+            self.after(failure).await?;
+            if !number.may_repeat(self.maybe) {
+                return Err(self.final_error(EXPIRED));
             }
         }
     }
@@ -293,17 +362,16 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     }
 
     /// Waits for the answer of one member.
-    async fn wait_for<T, F>(&self, ask: impl FnOnce(&'a E) -> F) -> Result<T, RequestError>
+    async fn wait_for<T, F>(&mut self, ask: impl FnOnce(&'a E) -> F) -> Result<T, RequestError>
     where
         F: Future<Output = Result<T, RequestError>>,
     {
+        self.unanswered.get_or_insert(self.next as u16);
         let until = self.until.min(deadline_after(self.timeout));
         let answer = timeout_at(until, ask(self.member())).await;
         let answer = answer.unwrap_or(Err(RequestError::Unknown))?;
-        // A needless store would take the cache line from all other processors.
-        if self.of.preferred.load(Ordering::Relaxed) != self.next {
-            self.of.preferred.store(self.next, Ordering::Relaxed);
-        }
+        self.unanswered = None;
+        self.of.prefer(self.next);
         Ok(answer)
     }
 
@@ -325,6 +393,7 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
             // Gives up only once all members have stopped.
             RequestError::Stopped if self.stopped < count => Some(Duration::ZERO),
             RequestError::Stopped | RequestError::TooLarge { .. } | RequestError::Session(_) => {
+                self.unanswered = None;
                 None
             }
         };
@@ -334,7 +403,17 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
         let mut later = (self.next + 1..members.len()).chain(0..=self.next);
         self.next = later.find(|at| members[*at].is_present()).unwrap_or(0);
         sleep(wait).await;
-        Ok(())
+        self.check_deadline(failure)
+    }
+
+    /// Fails if the deadline has passed, as it may while the future is not polled. A command that
+    /// was sent now would only end as unknown.
+    fn check_deadline(&self, failure: RequestError) -> Result<(), RequestError> {
+        if Instant::now() < self.until {
+            Ok(())
+        } else {
+            Err(self.final_error(failure))
+        }
     }
 
     /// Returns the error of a request whose last attempt has ended with `failure`.
@@ -347,95 +426,18 @@ impl<'a, E: Endpoint> Attempts<'a, E> {
     }
 }
 
-impl Numbers {
-    fn of(session: SessionId, serial: u64) -> Self {
-        Self {
-            session,
-            serial,
-            settled: 0,
-            open: VecDeque::new(),
-            window: Arc::new(Semaphore::new(SessionLimits::default().replies)),
-        }
-    }
-
-    /// Takes a number if one is free, unless the session has the serial `expired`.
-    fn try_take(numbers: &Mutex<Self>, expired: u64) -> Option<Number<'_>> {
-        let mut this = lock(numbers);
-        if this.serial == expired {
-            return None;
-        }
-        this.window.try_acquire().ok()?.forget();
-        Some(this.assign(numbers))
-    }
-
-    /// Returns the next number. The caller has taken its permit.
-    fn assign<'a>(&mut self, numbers: &'a Mutex<Self>) -> Number<'a> {
-        self.open.push_back(true);
-        Number {
-            numbers,
-            session: self.session,
-            serial: self.serial,
-            sequence: self.settled + self.open.len() as u64,
-            received: self.settled,
-        }
-    }
-
-    async fn take(numbers: &Mutex<Self>) -> Number<'_> {
-        loop {
-            let window = Arc::clone(&lock(numbers).window);
-            let permit = window.acquire().await;
-            let mut this = lock(numbers);
-            // Otherwise, another session was opened meanwhile.
-            if let Some(permit) = permit.ok().filter(|_| Arc::ptr_eq(&window, &this.window)) {
-                permit.forget();
-                return this.assign(numbers);
-            }
-        }
-    }
-}
-
-impl Drop for Number<'_> {
-    /// Releases the number: its outcome is known, or the client no longer waits for it.
-    fn drop(&mut self) {
-        let mut numbers = lock(self.numbers);
-        if numbers.serial == self.serial {
-            let index = self.sequence - (numbers.settled + 1);
-            numbers.open[index as usize] = false;
-            let freed = numbers.open.iter().take_while(|is_open| !**is_open).count();
-            numbers.open.drain(..freed);
-            numbers.settled += freed as u64;
-            numbers.window.add_permits(freed);
-        }
-    }
-}
-
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-    use std::task::{Context, Poll, Waker};
+    use std::collections::VecDeque;
 
+    use futures_util::FutureExt;
     use quorate_core::Position;
 
     use super::*;
-
-    #[test]
-    fn a_number_waits_until_the_members_could_keep_its_reply() {
-        let numbers = Mutex::new(Numbers::of(SessionId(1), 1));
-        let take =
-            || match pin!(Numbers::take(&numbers)).poll(&mut Context::from_waker(Waker::noop())) {
-                Poll::Ready(number) => Some(number),
-                Poll::Pending => None,
-            };
-        let first = take();
-        assert_eq!(std::iter::from_fn(take).take(5000).count(), 1023);
-        drop(first);
-        let next: Vec<_> = std::iter::from_fn(take).take(5000).collect();
-        assert_eq!((next.len(), next[0].sequence), (1024, 1025));
-    }
 
     /// A log that loses its sessions. A command names how its first attempt ends.
     struct Forgetful {
@@ -457,7 +459,9 @@ mod tests {
         type Reply = ();
 
         async fn open(&self, _: Duration) -> Result<SessionId, RequestError> {
-            Ok(SessionId(lock(&self.ids).pop_front().expect("an id")))
+            let id = lock(&self.ids).pop_front().expect("an id");
+            sleep(PAUSE / 10).await;
+            Ok(SessionId(id))
         }
 
         async fn close(&self, _: SessionId) -> Result<(), RequestError> {
@@ -491,12 +495,13 @@ mod tests {
         let client = client_with_ids(&[1, 1, 2]);
         assert!(client.apply(0, "expires".into()).await.is_ok());
         let calls = [("expires".into(), 1, 1), ("expires".into(), 2, 1)];
-        assert_eq!(*lock(&client.members[0].calls), calls);
+        assert_eq!(*lock(&client.members()[0].calls), calls);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_number_is_not_repeated_in_a_later_session_with_the_same_id() {
         let client = client_with_ids(&[1, 2, 1]);
+        client.open().await.unwrap();
         let apply = |command: &'static str| client.apply(0, command.into());
         // Both sessions expire while the other two commands pause before their second attempts.
         let expire = async { apply("expires").await.and(apply("expires again").await) };
@@ -505,17 +510,76 @@ mod tests {
         assert_eq!(unknown.err(), Some(RequestError::Unknown));
         assert!(refused.is_ok() && expired.is_ok());
         let again = [("expires again".into(), 1, 1), ("refused".into(), 1, 2)];
-        assert_eq!(lock(&client.members[0].calls)[5..], again);
+        assert_eq!(lock(&client.members()[0].calls)[5..], again);
     }
 
-    #[test]
-    fn a_number_frees_none_of_a_later_session_with_the_same_id() {
-        let numbers = Mutex::new(Numbers::of(SessionId(1), 1));
-        let take = || Numbers::try_take(&numbers, NO_SERIAL).expect("a free number");
-        let former = take();
-        *lock(&numbers) = Numbers::of(SessionId(1), 2);
-        let _open = take();
-        drop(former);
-        assert_eq!(take().received, 0);
+    /// Applies a command, and returns its session and its number.
+    async fn place_of(client: &Retrying<Forgetful>, command: &'static str) -> (u64, u64) {
+        client.apply(0, command.into()).await.unwrap();
+        let (_, session, sequence) = *lock(&client.members()[0].calls).last().unwrap();
+        (session, sequence)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_sent_in_a_session_that_may_expire_or_is_closed() {
+        let client = client_with_ids(&[1, 2, 3, 4]);
+        for sequence in 1..5 {
+            assert_eq!(place_of(&client, "busy").await, (1, sequence));
+            sleep(Duration::from_secs(20)).await;
+        }
+        let mut refused = Box::pin(place_of(&client, "refused"));
+        assert!((&mut refused).now_or_never().is_none());
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(refused.await, (2, 1));
+        sleep(Duration::from_secs(59)).await;
+        assert_eq!(place_of(&client, "quiet").await, (3, 1));
+        client.close().await.unwrap();
+        assert_eq!(place_of(&client, "closed").await, (4, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_commands_keep_their_numbers_and_need_only_one_more_session() {
+        let client = client_with_ids(&[1, 2]);
+        client.open().await.unwrap();
+        for _ in 0..4 {
+            lock(&client.members()[0].calls).clear();
+            let mut paused = Box::pin(place_of(&client, "unknown"));
+            assert!((&mut paused).now_or_never().is_none());
+            let (_, session, sequence) = lock(&client.members()[0].calls)[0];
+            for _ in 0..2000 {
+                place_of(&client, "other").await;
+            }
+            assert_eq!(paused.await, (session, sequence));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_and_dropped_commands_share_the_opening_of_a_session() {
+        let client = client_with_ids(&[1]);
+        assert!(place_of(&client, "dropped").now_or_never().is_none());
+        let mut paused = Box::pin(client.apply(0, "paused".into()));
+        assert!((&mut paused).now_or_never().is_none());
+        assert_eq!(place_of(&client, "other").await, (1, 1));
+        sleep(client.config().deadline).await;
+        assert_eq!(paused.await.err(), Some(NO_ANSWER));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_timeouts_leave_a_member_that_never_answers() {
+        let member = |id| Forgetful {
+            ids: Mutex::new([id].into()),
+            calls: Mutex::default(),
+        };
+        let client = Retrying::new(vec![member(1), member(2)], SessionConfig::default());
+        let read = || {
+            client.read(Duration::MAX, |member| async {
+                if lock(&member.ids)[0] == 1 {
+                    std::future::pending::<()>().await;
+                }
+                Ok(())
+            })
+        };
+        let answered = (0..10).filter_map(|_| read().now_or_never()).count();
+        assert_eq!(answered, 10 - ABANDONED_MAX);
     }
 }

@@ -34,11 +34,13 @@ impl Default for SessionConfig {
 
 /// Client session with the log, which applies each of its commands exactly once.
 ///
-/// The session numbers its commands and sends them again, through any member, until the outcome is known. Commands may
-/// be proposed concurrently; the log then decides their order. A command waits while the one 1,024 places before it
-/// has no outcome, because members keep no more replies for a session.
+/// The session numbers its commands and sends them again, through any member, until the outcome is
+/// known. Commands may be proposed concurrently; the log then decides their order.
 ///
-/// A session that has expired is opened again automatically, unless the outcome of a command is in doubt.
+/// A command waits while the one 1,024 places before it has no outcome, because members keep no more
+/// replies for a session. If that lasts, for example because a future is not polled, new commands
+/// use another session [id](Self::id). They also do so after half of the
+/// [`ttl`](SessionConfig::ttl) without a command, and after an expiry.
 pub struct Session<S: StateMachine> {
     members: Retrying<Node<S>>,
 }

@@ -67,7 +67,11 @@ impl ClientConfig {
 /// each call begins at the nearest live copy. Otherwise it stays with a member that answers.
 ///
 /// Clones share the connections and the session. Concurrent commands are applied
-/// in any order. A command waits while the one 1,024 places before it has no outcome.
+/// in any order, as in a [`Session`](crate::Session).
+///
+/// A future that is dropped or not polled stops no other caller. A client may be used on several
+/// runtimes, and outlive them. For a runtime without worker threads, its connections run on a thread
+/// named `quorate-client`, of which a process has at most one.
 ///
 /// A client belongs to one [history](crate::Node::history) of one log, and sends nothing to members of another.
 ///
@@ -141,7 +145,8 @@ impl<S: StateMachine> Client<S> {
     where
         S: ClusterMachine,
     {
-        self.read(self.members.read_level(), query).await
+        let query = Encoding::encode_in_any(query)?.into();
+        decode(&self.members.query(query).await?)
     }
 
     /// Answers a query with the consistency that `options` ask for, a [`ReadLevel`] or a
@@ -178,7 +183,8 @@ impl<S: StateMachine> Client<S> {
     where
         S: TypedStateMachine,
     {
-        let Applied { position, reply } = self.members.snapshot(options.into()).await?;
+        let Applied { position, reply } =
+            Arc::clone(&self.members).snapshot(options.into()).await?;
         if is_later_state(reply.first(), S::VERSION) {
             return Err(ClientError::Answer(position));
         }

@@ -54,6 +54,7 @@ impl ClusterClient {
     fn begin(config: ClientConfig) -> BoxFuture<'static, Result<Self, ClientError>> {
         Box::pin(async {
             let hosts = Hosts::new(config, None);
+            hosts.dial_given().await;
             hosts.learn(&hosts.find(&Lookup::Hosts).await?);
             Ok(Self(Logs::new(hosts)))
         })

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -14,12 +15,13 @@ use quorate_core::{
 };
 use quorate_host::HistoryId;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::log::request::Request;
 use crate::remote::{ClientError, Members};
-use crate::runtime::Background;
+use crate::runtime::background::{Background, steady_runtime};
 use crate::{Applied, Client, Node};
 
 /// Applied commands from a log index on: in order, and each once.
@@ -62,7 +64,7 @@ pub struct Feed<S: StateMachine> {
     history: Option<HistoryId>,
     /// `true` if the last request has found no entry in time.
     is_idle: bool,
-    /// Request of the stream for the next page.
+    /// Request for the next page. It outlives the call that has begun it.
     request: Background<Result<Option<Page>, FeedError>>,
     has_ended: bool,
 }
@@ -104,6 +106,15 @@ impl<S: StateMachine> Source<S> {
         match self {
             Self::Member(node) => node.history().id,
             Self::Client(members) => members.history(),
+        }
+    }
+
+    /// Returns the runtime for its requests.
+    fn runtime(&self) -> Handle {
+        match (self, Handle::try_current()) {
+            // Such a request has no deadline, and nobody else waits for it.
+            (Self::Member(_), Ok(current)) => current,
+            _ => steady_runtime(),
         }
     }
 
@@ -275,17 +286,7 @@ impl<S: StateMachine> Feed<S> {
     /// # Errors
     /// [`FeedError`].
     pub async fn next_bytes(&mut self) -> Result<FeedEntry<Bytes>, FeedError> {
-        loop {
-            if let Some((position, command)) = self.page.commands.pop_front() {
-                return Ok(FeedEntry { position, command });
-            }
-            self.request = Background::default();
-            let page = self
-                .source
-                .page(self.history, self.page.next, self.is_idle)
-                .await?;
-            self.continue_with(page)?;
-        }
+        poll_fn(|context| self.poll_bytes(context)).await
     }
 
     fn poll_bytes(
@@ -297,7 +298,7 @@ impl<S: StateMachine> Feed<S> {
                 return Poll::Ready(Ok(FeedEntry { position, command }));
             }
             let begin = || self.source.page(self.history, self.page.next, self.is_idle);
-            let page = ready!(self.request.poll(context, begin))??;
+            let page = ready!(self.request.poll(context, &self.source.runtime(), begin))??;
             self.continue_with(page)?;
         }
     }

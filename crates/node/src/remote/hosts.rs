@@ -15,7 +15,8 @@ use super::member::Member;
 use super::messages::{Call, Found, Lookup};
 use super::{ClientConfig, ClientError, Members};
 use crate::log::retries::lock;
-use crate::runtime::tasks::spawn;
+use crate::runtime::background::{spare_runtime, spawn_steady};
+use crate::runtime::tasks::boxed;
 
 /// Number that the hosts of all clusters give. The history of its catalog tells a cluster apart.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x636c_7573);
@@ -76,8 +77,22 @@ impl Hosts {
             known: Mutex::default(),
             home: OnceLock::new(),
         });
-        spawn(refresh(Arc::downgrade(&this)));
+        let refreshing = Refreshing(Arc::downgrade(&this));
+        spawn_steady(async move {
+            refresh(&refreshing.0).await;
+            drop(refreshing);
+        });
         this
+    }
+
+    /// Dials the given hosts in their order, and waits only a moment for each. Otherwise a caller
+    /// with a short timeout would never get past a silent first host.
+    pub(super) async fn dial_given(&self) {
+        for host in &self.given {
+            if host.connects_quickly().await {
+                return;
+            }
+        }
     }
 
     /// Returns the host in this process.
@@ -195,9 +210,25 @@ impl Hosts {
     }
 }
 
+/// Continues the [`refresh`] of a client that outlives its runtime.
+struct Refreshing(Weak<Hosts>);
+
+impl Drop for Refreshing {
+    fn drop(&mut self) {
+        if self.0.strong_count() > 0
+            && let Some(runtime) = spare_runtime()
+        {
+            let hosts = Weak::clone(&self.0);
+            runtime.spawn(boxed(async move {
+                refresh(&hosts).await;
+            }));
+        }
+    }
+}
+
 /// Keeps the list of hosts fresh while somebody has the client. All hosts that an idle client knows
 /// might otherwise be replaced before its next call.
-async fn refresh(hosts: Weak<Hosts>) -> Option<()> {
+async fn refresh(hosts: &Weak<Hosts>) -> Option<()> {
     loop {
         sleep(REFRESH_EVERY).await;
         let found = hosts.upgrade()?.find(&Lookup::Hosts);

@@ -82,6 +82,14 @@ impl Endpoint for Member {
         self.remote().is_some()
     }
 
+    fn is_reachable(&self) -> bool {
+        match self {
+            Self::At(remote, _) => remote.is_reachable(),
+            // The route chooses the first host itself.
+            Self::Of(..) => true,
+        }
+    }
+
     fn first(&self, access: Access) -> Option<usize> {
         match self {
             Self::At(..) => None,

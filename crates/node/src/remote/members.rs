@@ -24,6 +24,7 @@ use super::{ClientConfig, ClientError};
 use crate::log::retries::{Endpoint, NO_ANSWER, Retrying};
 use crate::remote::feed::Page;
 use crate::runtime::BoxFuture;
+use crate::runtime::background::in_task;
 use crate::{Applied, SessionConfig};
 
 type Pending<'a, T> = BoxFuture<'a, Result<T, ClientError>>;
@@ -67,14 +68,8 @@ impl Members {
         )
     }
 
-    /// Returns the level of the reads that name none.
-    pub(super) fn read_level(&self) -> ReadLevel {
-        self.route()
-            .map_or(ReadLevel::Linearizable, Route::read_level)
-    }
-
     /// Returns the way to the log, if that is in a cluster.
-    pub(super) fn route(&self) -> Option<&Route> {
+    pub(super) fn route(&self) -> Option<&Arc<Route>> {
         match self.retrying.members() {
             [Member::Of(route, _), ..] => Some(route),
             _ => None,
@@ -90,6 +85,29 @@ impl Members {
         Box::pin(async move { Ok(self.timed_read(options, &query).await?.0) })
     }
 
+    pub(super) fn query(&self, query: Bytes) -> Pending<'_, Applied<Bytes>> {
+        Box::pin(async move { Ok(self.timed_query(Position::ZERO, &query).await?.0) })
+    }
+
+    /// Does what [`Self::timed_read`] does, at the level of the log's policy.
+    pub(super) async fn timed_query(
+        &self,
+        after: Position,
+        query: &Bytes,
+    ) -> Result<(Applied<Bytes>, Duration), ClientError> {
+        let level = match self.route().map(|route| (route, route.safe_read_level())) {
+            None => ReadLevel::Linearizable,
+            Some((_, Some(level))) => level,
+            Some((route, None)) => match self.send_query(Call::Query { after }, query).await {
+                Err(ClientError::Request(RequestError::UNDECODABLE)) => {
+                    route.recent_read_level().await
+                }
+                answer => return answer,
+            },
+        };
+        self.timed_read(level.after(after), query).await
+    }
+
     /// Answers a query. Also returns the time of the last attempt, which leaves out any outage.
     pub(super) async fn timed_read(
         &self,
@@ -97,10 +115,17 @@ impl Members {
         query: &Bytes,
     ) -> Result<(Applied<Bytes>, Duration), ClientError> {
         let ReadOptions { level, after } = sendable(options);
+        self.send_query(Call::Read { level, after }, query).await
+    }
+
+    async fn send_query(
+        &self,
+        call: Call,
+        query: &Bytes,
+    ) -> Result<(Applied<Bytes>, Duration), ClientError> {
         let SessionConfig {
             patience, deadline, ..
         } = *self.retrying.config();
-        let call = Call::Read { level, after };
         let answer = self.retrying.read(deadline, |member| async move {
             let began = Instant::now();
             let (position, reply) = member.query(call, query, patience).await?;
@@ -146,8 +171,12 @@ impl Members {
     }
 
     /// Returns the chunks of a snapshot of the state.
-    pub(super) fn snapshot(&self, options: ReadOptions) -> Pending<'_, Applied<Vec<Bytes>>> {
-        Box::pin(async move {
+    pub(super) fn snapshot(
+        self: Arc<Self>,
+        options: ReadOptions,
+    ) -> Pending<'static, Applied<Vec<Bytes>>> {
+        // A member has one export at a time, which a paused caller must not keep.
+        let fetched = in_task(async move {
             for _ in 0..Download::ATTEMPTS_MAX {
                 let mut download = self.download(options).await?;
                 let mut pieces = Vec::new();
@@ -167,7 +196,8 @@ impl Members {
                 }
             }
             Err(ClientError::TimedOut)
-        })
+        });
+        Box::pin(async { fetched.await? })
     }
 
     /// Waits for the next entries. Returns `None` if no member that answers has them any more.
@@ -218,7 +248,7 @@ impl Members {
     /// Adds the reasons to an error that comes from failed connections.
     pub(super) fn explain(&self, error: RequestError) -> ClientError {
         let members = self.retrying.members();
-        if self.route().is_some_and(Route::is_gone) && error != RequestError::Unknown {
+        if self.route().is_some_and(|route| route.is_gone()) && error != RequestError::Unknown {
             return ClientError::Gone;
         }
         let members: Vec<_> = members.iter().filter_map(Member::remote).collect();
@@ -250,14 +280,18 @@ pub(super) fn sendable(mut options: ReadOptions) -> ReadOptions {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use quorate_core::ClusterId;
+    use quorate_core::{ClusterId, NodeId};
+    use quorate_transport::Network;
 
     use super::*;
-    use crate::log::retries::PAUSE;
+    use crate::log::retries::{PAUSE, lock};
     use crate::remote::calls::Service;
-    use crate::remote::messages::Request;
+    use crate::remote::hosts::Hosts;
+    use crate::remote::messages::{Details, Found, LogDetails, Request, Target};
+    use crate::remote::route::LEVEL_AGE_MAX;
 
     /// Member that has a leader from the second request on.
     struct Recovering(AtomicBool);
@@ -275,6 +309,71 @@ mod tests {
             let serves = self.0.swap(true, Ordering::Relaxed);
             Box::pin(async move { serves.then(Default::default).ok_or(NO_ANSWER) })
         }
+    }
+
+    /// Host of 0.1.3, whose one log has this read level. It answers a read with the level asked for.
+    struct OlderHost(Mutex<ReadLevel>);
+
+    impl OlderHost {
+        fn found(&self) -> Found {
+            let target = Target {
+                log: 1,
+                birth: 0,
+                history: HistoryId::new(1),
+            };
+            let log = LogDetails {
+                kind: String::new(),
+                type_name: Some(String::new()),
+                read_level: *lock(&self.0),
+                hosts: Vec::new(),
+                live_copies: 0,
+            };
+            Found {
+                cluster: 1,
+                serial: 1,
+                hosts: Vec::new(),
+                log: Some((target, Vec::new())),
+                details: Some(Details {
+                    is_current: true,
+                    places: Vec::new(),
+                    log: Some(log),
+                }),
+            }
+        }
+    }
+
+    impl Service for OlderHost {
+        fn hello(&self) -> (ClusterId, Bytes) {
+            unreachable!("it needs no connection")
+        }
+
+        fn retry_after(&self) -> Duration {
+            PAUSE
+        }
+
+        fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {
+            Box::pin(std::future::ready(match request.call {
+                Call::Find => Ok((0, self.found().encode())),
+                Call::Read { level, .. } => Ok((1, level.to_string().into())),
+                _ => Err(RequestError::UNDECODABLE),
+            }))
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_idle_client_asks_an_older_host_for_the_read_level() {
+        let host = Arc::new(OlderHost(ReadLevel::Local.into()));
+        let config = ClientConfig::new(ClusterId(1), ["here"]);
+        let logs = Logs::new(Hosts::new(
+            config,
+            Some((host.clone(), NodeId(1), Network::Sockets)),
+        ));
+        let members = logs.client_for(&host.found()).unwrap();
+        let level = async || members.query(Bytes::new()).await.unwrap().reply;
+        assert_eq!(level().await, "local");
+        *lock(&host.0) = ReadLevel::Linearizable;
+        tokio::time::sleep(LEVEL_AGE_MAX).await;
+        assert_eq!(level().await, "linearizable");
     }
 
     /// From 1 KiB on, glibc merges all its free blocks before each allocation.

@@ -67,6 +67,9 @@ pub(crate) enum Call {
     Piece { id: u64, number: u64 },
     /// Frees that snapshot. The answer is zero.
     EndExport { id: u64 },
+    /// A [`Call::Read`] at the level of the log's policy. A host whose catalog may be outdated
+    /// refuses it as undecodable, as older programs do.
+    Query { after: Position },
 }
 
 /// One history of one log of a cluster.
@@ -360,7 +363,8 @@ mod tests {
         let (cluster, session, at) = (ClusterId(7), SessionId(8), Position(9));
         let (level, after, time) = (ReadLevel::Local, at, Duration::new(1, 2));
         let (place, version) = ((session, 3, 2), 1);
-        let calls: [(Call, &[u8]); 11] = [
+        let calls: [(Call, &[u8]); 12] = [
+            (Call::Query { after }, b"\x05\x0d\x09"),
             (Call::IsRunning, b"\x05\x09"),
             (
                 Call::Export {

@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_core::{ReadLevel, ReadOptions, RequestError, StateMachine};
+use quorate_core::{Position, ReadLevel, ReadOptions, RequestError, StateMachine};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::machine::{Query, Started};
 use super::messages::Answer;
 use crate::Node;
 use crate::log::retries::lock;
-use crate::runtime::tasks::spawn_blocking;
+use crate::runtime::background::in_task;
+use crate::runtime::tasks::{Spawned, spawn_blocking};
 
 /// Largest number of views of one copy. Each has a thread, and keeps an old state alive.
 const VIEWS_MAX: usize = 8;
@@ -46,8 +47,9 @@ impl Drop for Running {
 
 /// Outcome of the visit of a query to the event loop.
 enum Visit<S> {
-    /// It keeps its place if it still has to run on its view.
-    Started(Started, Option<Running>),
+    Answered(Started),
+    /// It runs on its view, and frees its place also if its caller is not polled.
+    OnView(Spawned<Result<Bytes, RequestError>>),
     NoTurn(Query<S>),
     Panicked,
 }
@@ -71,37 +73,49 @@ impl Queries {
     pub(super) async fn answer<S: StateMachine>(
         self: &Arc<Self>,
         node: &Node<S>,
-        mut options: ReadOptions,
-        mut query: Query<S>,
+        options: ReadOptions,
+        query: Query<S>,
         bytes: Bytes,
     ) -> Answer {
-        let mut turn = None;
+        let mut visited = Arc::clone(self)
+            .visit(node, options, query, bytes.clone(), None)
+            .await?;
         loop {
-            let (this, bytes) = (Arc::clone(self), bytes.clone());
-            let visit = node.read(options, move |state, stamp| {
-                (stamp.applied, this.start(state, query, bytes, turn))
-            });
-            let (position, visit) = visit.await?;
-            match visit {
-                Visit::Started(started, None) => return Ok((position.get(), (started.finish)()?)),
-                Visit::Started(started, Some(running)) => {
-                    let answer = spawn_blocking(move || {
-                        let _running = running;
-                        (started.finish)()
-                    });
-                    return Ok((
-                        position.get(),
-                        answer.await.map_err(|_| RequestError::Stopped)??,
-                    ));
+            let (position, visit) = visited;
+            let query = match visit {
+                Visit::Answered(started) => return Ok((position.get(), (started.finish)()?)),
+                Visit::OnView(answer) => {
+                    let answer = answer.await.map_err(|_| RequestError::Stopped)?;
+                    return Ok((position.get(), answer?));
                 }
                 Visit::Panicked => return Err(RequestError::Stopped),
-                Visit::NoTurn(waiting) => query = waiting,
-            }
+                Visit::NoTurn(query) => query,
+            };
             // That state has met the level, and so does each later one. Taking the turn before the
             // first visit would allow only a few reads in each round trip.
-            options = ReadLevel::Local.after(position);
-            turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+            let options = ReadLevel::Local.after(position);
+            let this = Arc::clone(self);
+            let node = node.clone();
+            let bytes = bytes.clone();
+            let again = in_task(async move {
+                let turn = Arc::clone(&this.turns).acquire_owned().await.ok();
+                this.visit(&node, options, query, bytes, turn).await
+            });
+            visited = again.await??;
         }
+    }
+
+    fn visit<S: StateMachine>(
+        self: Arc<Self>,
+        node: &Node<S>,
+        options: ReadOptions,
+        query: Query<S>,
+        bytes: Bytes,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> impl Future<Output = Result<(Position, Visit<S>), RequestError>> + Send {
+        node.read(options, move |state, stamp| {
+            (stamp.applied, self.start(state, query, bytes, turn))
+        })
     }
 
     fn start<S>(
@@ -125,7 +139,12 @@ impl Queries {
         let Ok(started) = catch_unwind(AssertUnwindSafe(|| query(state))) else {
             return Visit::Panicked;
         };
-        let running = started.has_view.then_some(running);
-        Visit::Started(started, running)
+        if !started.has_view {
+            return Visit::Answered(started);
+        }
+        Visit::OnView(spawn_blocking(move || {
+            let _running = running;
+            (started.finish)()
+        }))
     }
 }

@@ -15,8 +15,9 @@ use super::calls::Presence;
 use super::connection::Remote;
 use super::hosts::{Distance, Hosts, REFRESH_EVERY};
 use super::messages::{Answer, Call, Found, Lookup, Request, Target};
-use crate::log::retries::{Access, NO_ANSWER, lock};
-use crate::runtime::tasks::spawn;
+use crate::log::retries::{Access, NO_ANSWER, PAUSE, lock};
+use crate::runtime::background::spawn_steady;
+use crate::runtime::clock::deadline_after;
 
 /// Largest number of hosts that a client asks: a log's voters and readers, and the one in its process.
 pub(super) const STOPS_MAX: usize = 33;
@@ -27,6 +28,8 @@ const _: () = assert!(STOPS_MAX == 2 * quorate_cluster::Catalog::COPIES_MAX + 1)
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which calls begin elsewhere after a host has failed one.
 const AVOID_FOR: Duration = Duration::from_secs(5);
+/// Time for which the read level of a lookup is trusted. A busy client renews it before.
+pub(super) const LEVEL_AGE_MAX: Duration = REFRESH_EVERY.saturating_add(Duration::from_secs(1));
 
 /// Present hosts of one log.
 pub(super) struct Route {
@@ -43,6 +46,8 @@ struct Stops {
     serial: u64,
     /// Read level of the log in that catalog.
     read_level: ReadLevel,
+    /// Time of the last answer to a lookup.
+    learned_at: Instant,
     /// Time from which on the next call begins a lookup.
     stale_at: Instant,
     /// The host in this process, which may get a copy at any time, then the leader, then the others.
@@ -90,6 +95,7 @@ impl Route {
             stops: Mutex::new(Stops {
                 serial: 0,
                 read_level: ReadLevel::Linearizable,
+                learned_at: Instant::now(),
                 stale_at: Instant::now() + LOOKUP_PAUSE,
                 list: Vec::new(),
             }),
@@ -120,6 +126,7 @@ impl Route {
             .local()
             .map(|host| (host, Distance::SameProcess, true));
         let mut stops = lock(&self.stops);
+        stops.learned_at = Instant::now();
         let list = local
             .into_iter()
             .chain(named)
@@ -141,13 +148,30 @@ impl Route {
         }
     }
 
-    /// Returns the read level of the log's policy.
-    pub(super) fn read_level(&self) -> ReadLevel {
+    /// Returns the read level of the log's policy, unless that may have become stronger unnoticed.
+    pub(super) fn safe_read_level(&self) -> Option<ReadLevel> {
         let local = self
             .all
             .local()
             .and_then(|host| host.local.as_ref()?.read_level(self.target));
-        local.unwrap_or_else(|| lock(&self.stops).read_level)
+        let last = || Some(lock(&self.stops).read_level);
+        local.or_else(|| last().filter(|level| *level == ReadLevel::Linearizable))
+    }
+
+    /// Returns the read level of a recent lookup, or the strongest one if no host answers in time.
+    pub(super) async fn recent_read_level(self: &Arc<Self>) -> ReadLevel {
+        let until = deadline_after(self.all.config.timeouts.patience);
+        while Instant::now() < until && !self.is_gone() {
+            {
+                let stops = lock(&self.stops);
+                if stops.learned_at.elapsed() < LEVEL_AGE_MAX {
+                    return stops.read_level;
+                }
+            }
+            self.begin_lookup();
+            sleep(PAUSE).await;
+        }
+        ReadLevel::Linearizable
     }
 
     fn presence(&self, stop: &Stop) -> Presence {
@@ -158,7 +182,7 @@ impl Route {
         }
     }
 
-    /// Returns the place of the nearest live copy that has not just failed.
+    /// Returns the place of the nearest live copy that is heard, and has not just failed.
     pub(super) fn first(&self, access: Access) -> usize {
         let stops = lock(&self.stops);
         let best = stops.list.iter().enumerate().min_by_key(|(_, stop)| {
@@ -169,7 +193,14 @@ impl Route {
                 (Access::Write, Distance::Home) => Distance::SameZone,
                 (_, distance) => distance,
             };
-            (presence == Presence::Absent, failure, presence, distance)
+            let is_silent = !stop.host.is_reachable();
+            (
+                presence == Presence::Absent,
+                is_silent,
+                failure,
+                presence,
+                distance,
+            )
         });
         best.map_or(0, |(place, _)| place)
     }
@@ -195,8 +226,8 @@ impl Route {
             let host = stops.list.get(place).map(|stop| Arc::clone(&stop.host));
             (host, stops.stale_at <= began)
         };
-        if is_stale && !self.is_looking.swap(true, Ordering::Relaxed) {
-            Arc::clone(self).begin_lookup();
+        if is_stale {
+            self.begin_lookup();
         }
         let host = host.ok_or(NO_ANSWER)?;
         let mut attempt = Attempt {
@@ -214,16 +245,33 @@ impl Route {
         answer
     }
 
-    fn begin_lookup(self: Arc<Self>) {
-        spawn(self.look_up());
+    fn begin_lookup(self: &Arc<Self>) {
+        if !self.is_looking.swap(true, Ordering::Relaxed) {
+            spawn_steady(Looking(Arc::clone(self)).run());
+        }
     }
+}
 
-    async fn look_up(self: Arc<Self>) {
-        lock(&self.stops).stale_at = Instant::now() + REFRESH_EVERY;
-        if let Ok(found) = self.all.find(&Lookup::Log(self.cluster, self.target)).await {
-            self.learn(&found);
+/// The one lookup of a route. The next may begin when this is dropped, also with its runtime.
+struct Looking(Arc<Route>);
+
+impl Looking {
+    async fn run(self) {
+        let route = &self.0;
+        lock(&route.stops).stale_at = Instant::now() + REFRESH_EVERY;
+        if let Ok(found) = route
+            .all
+            .find(&Lookup::Log(route.cluster, route.target))
+            .await
+        {
+            route.learn(&found);
         }
         sleep(LOOKUP_PAUSE).await;
-        self.is_looking.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Looking {
+    fn drop(&mut self) {
+        self.0.is_looking.store(false, Ordering::Relaxed);
     }
 }

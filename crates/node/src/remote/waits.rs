@@ -10,11 +10,11 @@ use super::ClientError;
 use super::members::Members;
 use super::messages::{Call, WITHOUT_COMMANDS};
 use crate::log::retries::lock;
-use crate::runtime::tasks::spawn;
+use crate::runtime::background::spawn_steady;
 
 type Outcome = Result<Position, ClientError>;
 
-/// Open waits, by the log index that they wait for.
+/// Open waits, by the log index before the one that they wait for.
 #[derive(Default)]
 pub(super) struct Waits(Mutex<BTreeMap<Position, watch::Sender<Option<Outcome>>>>);
 
@@ -28,20 +28,32 @@ impl Drop for Asking {
 }
 
 impl Members {
+    /// Asks once what [`Self::until_changed`] asks. Returns `applied` if nothing changes for a while.
+    pub(super) async fn ask_for_change(&self, applied: Position) -> Outcome {
+        let from = applied.next();
+        let patience = self.retrying.config().patience;
+        let wait = patience / 2;
+        let next = self
+            .ask(Call::Feed { from, wait }, WITHOUT_COMMANDS, patience)
+            .await?;
+        // An older program answers zero if it has dropped the entry already.
+        Ok(next.position.get().checked_sub(1).map_or(from, Position))
+    }
+
     /// Waits until the entry behind `applied` is applied, or the log has lost entries. Returns a
     /// log index that is applied then.
     pub(super) async fn until_changed(self: &Arc<Self>, applied: Position) -> Outcome {
         loop {
             let mut asking = None;
             let mut outcome = lock(&self.waits.0)
-                .entry(applied.next())
+                .entry(applied)
                 .or_insert_with(|| {
-                    asking = Some(Asking(Arc::clone(self), applied.next()));
+                    asking = Some(Asking(Arc::clone(self), applied));
                     watch::Sender::new(None)
                 })
                 .subscribe();
             if let Some(asking) = asking {
-                spawn(asking.run());
+                spawn_steady(asking.run());
             }
             // A task that found nobody waiting has ended without an outcome.
             if let Ok(Some(outcome)) = outcome.wait_for(Option::is_some).await.as_deref() {
@@ -53,22 +65,14 @@ impl Members {
 
 impl Asking {
     async fn run(self) {
-        let Self(members, from) = &self;
-        let sender = lock(&members.waits.0)[from].clone();
-        let patience = members.retrying.config().patience;
-        let call = Call::Feed {
-            from: *from,
-            wait: patience / 2,
-        };
+        let Self(members, applied) = &self;
+        let sender = lock(&members.waits.0)[applied].clone();
         while !sender.is_closed() {
-            let outcome = match members.ask(call, WITHOUT_COMMANDS, patience).await {
-                Ok(next) if next.position == *from => continue,
-                // An older program answers zero if it has dropped the entry already.
-                Ok(next) => Ok(next.position.get().checked_sub(1).map_or(*from, Position)),
-                Err(error) => Err(error),
-            };
-            sender.send_replace(Some(outcome));
-            return;
+            let outcome = members.ask_for_change(*applied).await;
+            if outcome != Ok(*applied) {
+                sender.send_replace(Some(outcome));
+                return;
+            }
         }
     }
 }

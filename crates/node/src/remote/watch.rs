@@ -4,21 +4,22 @@ use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use quorate_core::ReadLevel;
+use quorate_core::{Position, ReadLevel};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ClientError;
 use super::client::decode;
 use super::members::Members;
 use crate::Applied;
-use crate::runtime::Background;
+use crate::log::retries::lock;
+use crate::runtime::background::{Background, steady_runtime};
 
 /// Shortest pause between two queries. It is at least as long as the last query took, so that a
 /// watch leaves a busy log its time.
@@ -55,7 +56,17 @@ struct Answers {
     members: Arc<Members>,
     query: Result<Bytes, ClientError>,
     last: Option<Seen>,
-    next: Background<Result<Seen, ClientError>>,
+    /// Runs from the first poll until the caller takes an answer, or until a final error.
+    task: Background<ClientError>,
+    offer: Arc<Mutex<Offer>>,
+}
+
+/// What the caller gets at its next poll. That may come much later, so the task keeps this up to date.
+#[derive(Default)]
+struct Offer {
+    /// An answer has the time at which it was last known to be the present one.
+    next: Option<Result<(Seen, Instant), ClientError>>,
+    caller: Option<Waker>,
 }
 
 impl<A: DeserializeOwned> Watch<A> {
@@ -65,7 +76,8 @@ impl<A: DeserializeOwned> Watch<A> {
                 members,
                 query,
                 last: None,
-                next: Background::default(),
+                task: Background::default(),
+                offer: Arc::default(),
             },
             has_ended: false,
             answer: PhantomData,
@@ -84,32 +96,98 @@ impl<A: DeserializeOwned> Watch<A> {
 impl Answers {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Applied<Bytes>, ClientError>> {
         let query = self.query.clone()?;
-        let begin = || next_answer(Arc::clone(&self.members), query, self.last.clone());
-        let (answer, _) = self.last.insert(ready!(self.next.poll(context, begin))??);
-        Poll::Ready(Ok(answer.clone()))
+        let begin = || {
+            self.offer = Arc::default();
+            follow(
+                Arc::clone(&self.members),
+                query,
+                self.last.clone(),
+                Arc::clone(&self.offer),
+            )
+        };
+        if let Poll::Ready(error) = self.task.poll(context, &steady_runtime(), begin) {
+            return Poll::Ready(Err(error?));
+        }
+        let age_max = self.members.retrying.config().patience;
+        let mut offer = lock(&self.offer);
+        let next = match offer.next.take() {
+            Some(Ok((seen, confirmed_at))) if confirmed_at.elapsed() <= age_max => Ok(seen),
+            Some(Err(error)) => Err(error),
+            _ => {
+                offer.caller = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+        };
+        drop(offer);
+        self.task = Background::default();
+        Poll::Ready(Ok(self.last.insert(next?).0.clone()))
     }
 }
 
-async fn next_answer(
+/// Offers the present answer whenever it differs from the one that the caller has `taken`. Returns
+/// an error that asking again does not mend.
+async fn follow(
     members: Arc<Members>,
     query: Bytes,
-    last: Option<Seen>,
-) -> Result<Seen, ClientError> {
-    let read = async |options| {
-        let (answer, took) = members.timed_read(options, &query).await?;
-        Ok((answer, Instant::now() + QUERY_GAP.max(took)))
+    taken: Option<Seen>,
+    offer: Arc<Mutex<Offer>>,
+) -> ClientError {
+    let is_new = |seen: &Seen| {
+        taken
+            .as_ref()
+            .is_none_or(|taken| taken.0.reply != seen.0.reply)
     };
-    let Some((mut last, mut not_before)) = last else {
-        return read(members.read_level().into()).await;
-    };
+    let mut last = taken.clone();
+    let mut is_offering = false;
     loop {
-        sleep_until(not_before).await;
-        let applied = members.until_changed(last.position).await?;
-        let seen = read(ReadLevel::Local.after(applied)).await?;
-        if seen.0.reply != last.reply {
-            return Ok(seen);
+        let next = match next_answer(&members, &query, last.as_ref(), is_offering).await {
+            Ok(seen) => {
+                last = Some(seen.clone());
+                is_new(&seen).then(|| Ok((seen, Instant::now())))
+            }
+            Err(error) if error.is_retryable() => Some(Err(error)),
+            Err(error) => return error,
+        };
+        is_offering = next.is_some();
+        lock(&offer).next = next;
+        if is_offering {
+            let caller = lock(&offer).caller.take();
+            caller.into_iter().for_each(Waker::wake);
+            // A caller who waits ends this task meanwhile.
+            sleep(QUERY_GAP).await;
         }
-        (last, not_before) = seen;
+    }
+}
+
+/// Returns the answer after the next change of the log. If `confirms` is set, it returns the `last`
+/// one again when the log has not changed for a while.
+async fn next_answer(
+    members: &Arc<Members>,
+    query: &Bytes,
+    last: Option<&Seen>,
+    confirms: bool,
+) -> Result<Seen, ClientError> {
+    let seen = |(answer, took)| (answer, Instant::now() + QUERY_GAP.max(took));
+    let Some((last, not_before)) = last else {
+        return members.timed_query(Position::ZERO, query).await.map(seen);
+    };
+    let was_away = not_before.elapsed() > members.retrying.config().patience;
+    sleep_until(*not_before).await;
+    let applied = if confirms {
+        members.ask_for_change(last.position).await?
+    } else {
+        members.until_changed(last.position).await?
+    };
+    if applied == last.position {
+        Ok((last.clone(), Instant::now()))
+    } else if was_away {
+        // The member may have applied that change long ago, and be cut off since.
+        members.timed_query(applied, query).await.map(seen)
+    } else {
+        members
+            .timed_read(ReadLevel::Local.after(applied), query)
+            .await
+            .map(seen)
     }
 }
 

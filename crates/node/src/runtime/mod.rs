@@ -1,7 +1,7 @@
 //! Means of the process that logs and hosts use: clocks, threads, disks, links and memory.
 
 pub(crate) mod any_disk;
-mod background;
+pub(crate) mod background;
 pub(crate) mod buffers;
 pub(crate) mod clock;
 pub(crate) mod file_check;
@@ -19,7 +19,6 @@ use std::pin::Pin;
 
 use tracing::Span;
 
-pub(crate) use self::background::Background;
 use crate::error::StartError;
 
 /// Future of a method of a trait object.

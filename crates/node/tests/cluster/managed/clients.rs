@@ -74,13 +74,13 @@ fn counting(queries: &Arc<AtomicU32>) -> impl Fn(ClusterConfig) -> ClusterConfig
     }
 }
 
-async fn create<S: Queryable>(cluster: &TestCluster, policy: &str) -> Client<S> {
+pub(super) async fn create<S: Queryable>(cluster: &TestCluster, policy: &str) -> Client<S> {
     let log = cluster.host(1).create("a", spec(policy)).await.unwrap();
     soon(cluster.host(1).until_settled()).await.unwrap();
     log
 }
 
-async fn connect(cluster: &TestCluster, id: u64) -> ClusterClient {
+pub(super) async fn connect(cluster: &TestCluster, id: u64) -> ClusterClient {
     ClusterClient::connect(cluster.host(id).client_address())
         .await
         .unwrap()
@@ -90,7 +90,7 @@ async fn next<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
     soon(poll_fn(|context| Pin::new(&mut *stream).poll_next(context))).await
 }
 
-fn cut_off(cluster: &TestCluster, id: u64) {
+pub(super) fn cut_off(cluster: &TestCluster, id: u64) {
     for other in (1..=4).map(NodeId) {
         for direction in [TrafficDirection::In, TrafficDirection::Out] {
             cluster

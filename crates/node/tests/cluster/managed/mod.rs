@@ -4,6 +4,7 @@ mod admission;
 mod backups;
 mod clients;
 mod failures;
+mod futures;
 #[cfg(feature = "metrics")]
 mod http;
 mod machines;
