@@ -60,6 +60,9 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// As [`Node::start`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start<L, S>(
         self,
         log: impl FnOnce(Life) -> L::Config + Send + 'static,
@@ -79,6 +82,9 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// [`HostError::Start`] as [`Node::start`], and [`HostError::Unsupported`] with durability `memory`.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start_with_host<L, S>(
         self,
         log: impl FnOnce(Life) -> L::Config + Send + 'static,
@@ -111,6 +117,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`StartError`]. Nothing is left running then, and the member has not voted.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start<L>(
         config: NodeConfig,
         log: L::Config,
@@ -129,6 +138,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::start`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start_with<L>(
         config: NodeConfig,
         log: impl FnOnce(Life) -> L::Config + Send + 'static,
@@ -146,6 +158,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::start`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start_on<D, L>(
         disk: D,
         config: NodeConfig,
@@ -165,6 +180,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::start`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start_with_on<D, L>(
         disk: D,
         config: NodeConfig,

@@ -55,11 +55,17 @@ struct Sources<S: StateMachine> {
 /// A member is live while its event loop answers. It is ready once it has applied everything that
 /// was committed when it started, as long as it knows a leader. It is not ready while it lacks data,
 /// is under repair, or waits for its vote.
+///
+/// # Cancel safety
+/// Safe to cancel: that closes the port.
 pub async fn serve_metrics<S: StateMachine>(node: Node<S>, listener: TcpListener) {
     serve_metrics_with(node, listener, || async { String::new() }).await;
 }
 
 /// Serves as [`serve_metrics`] does, and adds the metrics that `more` returns in the text format of Prometheus.
+///
+/// # Cancel safety
+/// Safe to cancel: that closes the port.
 pub async fn serve_metrics_with<S, F>(
     node: Node<S>,
     listener: TcpListener,
@@ -79,6 +85,9 @@ pub async fn serve_metrics_with<S, F>(
 /// The host is ready once each log has caught up since its start, as long as one of them has a
 /// leader. It is never ready with a log that does not run, is empty or is under repair. A whole copy
 /// of a log without a quorum stops counting after a minute.
+///
+/// # Cancel safety
+/// Safe to cancel: that closes the port.
 pub async fn serve_metrics_of_logs<S, F, G>(
     node: Node<S>,
     listener: TcpListener,
@@ -94,6 +103,9 @@ pub async fn serve_metrics_of_logs<S, F, G>(
 
 /// Serves as [`serve_metrics_of_logs`] does, and with `verdicts` also `/ok-to-stop`, `/health` and
 /// the page.
+///
+/// # Cancel safety
+/// Safe to cancel: that closes the port.
 #[doc(hidden)]
 pub async fn serve_metrics_of_host<S, F, G>(
     node: Node<S>,
@@ -171,6 +183,9 @@ impl<S: StateMachine> Site for Sources<S> {
 
 impl<S: StateMachine> Node<S> {
     /// Returns the metrics of this member in the text format of Prometheus. [`serve_metrics`] serves them over HTTP.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn metrics(&self) -> String {
         self.log_metrics(true).await
     }

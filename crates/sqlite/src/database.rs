@@ -24,6 +24,9 @@ impl Database {
     ///
     /// # Errors
     /// [`Error::Sql`] or [`Error::Log`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the write may still be applied, whole and at most once.
     pub async fn execute(&self, sql: &str, params: Vec<Value>) -> Result<Output, Error> {
         let mut applied = self.transaction([Statement::new(sql, params)]).await?;
         Ok(applied.reply.pop().unwrap_or_default())
@@ -34,6 +37,9 @@ impl Database {
     ///
     /// # Errors
     /// As [`Self::execute`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the write may still be applied, whole and at most once.
     pub async fn transaction(
         &self,
         statements: impl Into<Vec<Statement>>,
@@ -47,6 +53,9 @@ impl Database {
     ///
     /// # Errors
     /// [`Error`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn query<T: DeserializeOwned>(
         &self,
         sql: &str,
@@ -63,6 +72,9 @@ impl Database {
     ///
     /// # Errors
     /// As [`Self::execute`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn read(
         &self,
         options: impl Into<ReadOptions>,
@@ -82,6 +94,9 @@ impl Database {
     ///
     /// # Errors
     /// As [`Self::execute`]. The migrations before the one that has failed stay applied.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still apply the migration that it has sent. It is safe to repeat.
     pub async fn migrate(&self, migrations: &[&str]) -> Result<(), Error> {
         let version = self.read(ReadLevel::Linearizable, "PRAGMA user_version", Vec::new());
         let applied = version

@@ -36,6 +36,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError`]. A former file at `path` is replaced only by a complete one, also if this
     /// call is cancelled, or another one writes to the same path.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: `path` then has the former file, or the complete new one.
     pub async fn backup(
         &self,
         name: &str,

@@ -31,6 +31,9 @@ impl Cluster {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: that closes the port.
     pub fn serve_http(&self, listener: TcpListener) -> impl Future<Output = ()> + Send + use<> {
         let site = Arc::new(Arc::downgrade(&self.0));
         let mut ended = self.0.ended.clone();

@@ -41,6 +41,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::NotFound`] or [`ClusterError::TimedOut`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn leadership(
         &self,
         name: &str,

@@ -24,6 +24,10 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Refused`] if the log exists with another kind or policy, if it would exceed
     /// a limit, or if there are too few hosts. Otherwise as [`Self::log`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still create the log, perhaps without its read copies. Repeating the
+    /// call completes it.
     pub async fn create<S: ClusterMachine>(
         &self,
         name: &str,
@@ -86,6 +90,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::NotFound`], [`ClusterError::Refused`] if the log has another state machine,
     /// or [`ClusterError::TimedOut`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn log<S: ClusterMachine>(&self, name: &str) -> Result<Client<S>, ClusterError> {
         self.client_of(name, MachineType::of::<S>())
             .await

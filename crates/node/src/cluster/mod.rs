@@ -102,6 +102,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Config`] or [`ClusterError::Host`]. Nothing is left running then.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start(config: ClusterConfig) -> Result<Self, ClusterError> {
         Self::starting(config).await
     }
@@ -201,6 +204,9 @@ impl Cluster {
     }
 
     /// Returns the health of the cluster, as this host sees it. It needs no quorum.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn health(&self) -> Health {
         match self.view().await {
             Ok(health) => Arc::unwrap_or_clone(health),
@@ -216,6 +222,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it only waits.
     pub async fn until_settled(&self) -> Result<Health, ClusterError> {
         let mut views = self.0.front.view.clone();
         loop {
@@ -229,6 +238,9 @@ impl Cluster {
 
     /// Returns the [health](Health::metrics) and the [metrics of this host](Host::metrics), in the
     /// text format of Prometheus. In the latter, a log is labelled with `log-` and its number.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     #[cfg(feature = "metrics")]
     pub async fn metrics(&self) -> String {
         let text = self.health().await.metrics() + &self.0.host.metrics().await;
@@ -244,6 +256,9 @@ impl Cluster {
 
     /// Waits for the end of this host. The process should then end with
     /// [`ClusterEnd::exit_code`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it only waits.
     pub async fn stopped(&self) -> ClusterEnd {
         let mut ended = self.0.ended.clone();
         let end = ended
@@ -261,6 +276,9 @@ impl Cluster {
     ///
     /// # Errors
     /// A log that would stop, and the reason.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn ok_to_stop(&self) -> Result<(), String> {
         self.0.driver.ok_to_stop().await
     }
@@ -269,6 +287,9 @@ impl Cluster {
     ///
     /// Afterwards another process may use the directory and the ports. Clients that it has returned
     /// go on through the other hosts.
+    ///
+    /// # Cancel safety
+    /// The stop goes on if the call is cancelled. Call it again to wait for the end.
     pub async fn shutdown(&self) {
         self.0.stop.send_replace(());
         self.stopped().await;

@@ -26,6 +26,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::NotFound`], or as [`Self::drain`]. After [`ClusterError::TimedOut`], the log
     /// may be dropped, and still be served by a host that is behind.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. Look at the health before you repeat it.
     pub async fn drop(&self, name: &str) -> Result<(), ClusterError> {
         self.order(vec![Order::Drop(self.find(name).await?.0)])
             .await?;
@@ -59,6 +62,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Refused`] if a later version is in force, or while a host may run Quorate 0.1.2.
     /// Otherwise as [`Self::drain`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn switch_version<S: Queryable>(&self) -> Result<bool, ClusterError> {
         self.switch_to(MachineType::of::<S>(), S::VERSION).await
     }
@@ -98,6 +104,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::TimedOut`] with the reason, if a copy is not live, cannot commit or cannot
     /// write. Call it again then.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn rewrite_snapshots(&self) -> Result<(), ClusterError> {
         self.ready().await.map_err(ClusterError::TimedOut)?;
         let copies = self.ask(|driver| {
@@ -118,6 +127,9 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::drop`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_copies(&self, name: &str, copies: usize) -> Result<(), ClusterError> {
         let order = Order::Copies(self.find(name).await?.0, copies as u64);
         self.order(vec![order]).await.map(drop)
@@ -137,6 +149,9 @@ impl Cluster {
     /// [`ClusterError::Refused`] if more than the mode and the read level would change with `memory`
     /// on either side, if a log with read copies could lose writes, or while a host may run Quorate
     /// 0.1.2. Otherwise as [`Self::drop`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_policy(&self, name: &str, policy: Policy) -> Result<(), ClusterError> {
         // No host could decode an order with parts that contradict each other.
         let policy = policy
@@ -155,6 +170,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Refused`] if its policy can lose writes, or while a host may run Quorate
     /// 0.1.2. Otherwise as [`Self::drop`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_read_copies(
         &self,
         name: &str,
@@ -202,6 +220,9 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::drop`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn move_to(&self, name: &str, hosts: &[NodeId]) -> Result<(), ClusterError> {
         let order = Order::Move(self.find(name).await?.0, hosts.to_vec());
         self.order(vec![order]).await.map(drop)
@@ -214,6 +235,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Refused`], [`ClusterError::TimedOut`] or [`ClusterError::Unknown`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn drain(&self, host: NodeId) -> Result<(), ClusterError> {
         self.order(vec![Order::Host(host, HostState::Draining)])
             .await
@@ -225,6 +249,9 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::drain`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn remove(&self, host: NodeId) -> Result<(), ClusterError> {
         self.order(vec![Order::Host(host, HostState::Leaving)])
             .await
@@ -236,6 +263,9 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::drain`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn add(&self, host: NodeId, address: impl Into<String>) -> Result<(), ClusterError> {
         let address = address.into();
         check_address(&address).map_err(ClusterError::Refused)?;
@@ -249,6 +279,9 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::drain`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_catalog_voters(&self, voters: usize) -> Result<(), ClusterError> {
         self.order(vec![Order::Voters(voters as u64)])
             .await
@@ -262,6 +295,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if no copy runs here, [`ClusterError::Promotion`], or as [`Self::log`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. Look at the health before you repeat it.
     pub async fn promote(&self, name: &str, force: bool) -> Result<(), ClusterError> {
         let (id, log) = self.find(name).await?;
         let id = CopyId::new(id, log.birth);

@@ -22,6 +22,9 @@ impl Cluster {
     ///
     /// # Errors
     /// The reason for which it is not ready.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn ready(&self) -> Result<(), String> {
         let own = self.id();
         let logs = self.ask(move |driver| counted_logs(driver, own)).await;

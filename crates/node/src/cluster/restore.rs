@@ -71,6 +71,9 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Refused`] if the name is taken, the policy is `memory`, this host is
     /// drained, or the log was dropped. Otherwise as [`Self::create`], or [`ClusterError::Backup`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the restore may go on. Look at the health before you repeat the call.
     pub async fn restore<S: ClusterMachine>(
         &self,
         name: &str,
@@ -97,6 +100,9 @@ impl Cluster {
     /// being replaced already, or if some host may run an older program. It is also refused while
     /// a majority of the log's hosts is silent and not drained, because those may still take
     /// writes. After [`ClusterError::Unknown`], the log may be replaced. Otherwise as [`Self::restore`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the restore may go on. Look at the health before you repeat the call.
     pub async fn restore_replacing<S: ClusterMachine>(
         &self,
         name: &str,

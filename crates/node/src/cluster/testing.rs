@@ -44,6 +44,9 @@ impl TestCluster {
     ///
     /// # Errors
     /// As [`Cluster::start`], or [`ClusterError::TimedOut`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: a host may be left half started or half stopped.
     pub async fn start(
         hosts: u64,
         configure: impl Fn(ClusterConfig) -> ClusterConfig + Send + Sync + 'static,
@@ -85,6 +88,9 @@ impl TestCluster {
     }
 
     /// [Shuts a host down](Cluster::shutdown), if it runs.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: a host may be left half started or half stopped.
     pub async fn stop(&mut self, id: u64) {
         if let Some(host) = self.running.remove(&id) {
             host.shutdown().await;
@@ -95,6 +101,9 @@ impl TestCluster {
     ///
     /// # Errors
     /// As [`Cluster::start`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: a host may be left half started or half stopped.
     pub async fn restart(&mut self, id: u64) -> Result<&Cluster, ClusterError> {
         self.stop(id).await;
         let address = |id| format!("127.0.0.1:{id}");
@@ -121,6 +130,9 @@ impl TestCluster {
     }
 
     /// Stops all hosts, and deletes their directories. A drop does that without waiting for them.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: a host may be left half started or half stopped.
     pub async fn shutdown(self) {
         self.stop_all();
         for host in self.running.values() {

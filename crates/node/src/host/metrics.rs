@@ -13,6 +13,9 @@ use crate::runtime::park::lock;
 impl Host {
     /// Returns the metrics of each log as [`Node::metrics`](crate::Node::metrics) does, with the label `log`, and those of the host.
     /// The shared links appear once, without that label.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn metrics(&self) -> String {
         let mut asked = JoinSet::new();
         for (name, log) in self.state.logs.all() {

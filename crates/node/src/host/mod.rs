@@ -127,6 +127,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`]. Nothing is left running then.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start(config: HostConfig) -> Result<Self, HostError> {
         config.node.check().map_err(StartError::Config)?;
         if !config.node.is_persistent() {
@@ -153,6 +156,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: work on the directory may go on, and keep it locked until that ends.
     pub async fn start_with_first_log<S: StateMachine>(
         config: HostConfig,
         mut log: LogConfig<S>,
@@ -204,6 +210,10 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError::Moved`] if [`Self::remove`] has left a mark and the host does not have the log, or another [`HostError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and [`Self::get`] then finds the log. The log runs on the runtime
+    /// of this call.
     pub async fn found<S: StateMachine>(
         &self,
         name: &str,
@@ -218,6 +228,10 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and [`Self::get`] then finds the log. The log runs on the runtime
+    /// of this call.
     pub async fn join<S: StateMachine>(
         &self,
         name: &str,
@@ -230,6 +244,10 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError::NotFound`] if the host does not have it, or another [`HostError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and [`Self::get`] then finds the log. The log runs on the runtime
+    /// of this call.
     pub async fn open<S: StateMachine>(
         &self,
         name: &str,
@@ -260,6 +278,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`]. [`Self::FIRST_LOG`] cannot be removed.
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub async fn remove(&self, name: &str) -> Result<(), HostError> {
         let named = named(name)?;
         self.call(name, move |state| async move { state.remove(named).await })
@@ -272,6 +293,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub async fn clear_mark(&self, name: &str) -> Result<(), HostError> {
         let named = named(name)?;
         self.call(
@@ -288,6 +312,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`], also if the log exists, or if an [export](Self::export) to `dir` was cut off.
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub async fn import(&self, name: &str, dir: impl Into<PathBuf>) -> Result<(), HostError> {
         let (named, dir) = (named(name)?, dir.into());
         self.call(
@@ -301,6 +328,9 @@ impl Host {
     ///
     /// # Errors
     /// [`HostError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub async fn export(&self, name: &str, dir: impl Into<PathBuf>) -> Result<(), HostError> {
         let (named, dir) = (named(name)?, dir.into());
         self.call(
@@ -367,6 +397,9 @@ impl Host {
     /// Waits for a [failure](Self::failure) of the shared journal. Without one, it never returns.
     ///
     /// The process should then end with [`JournalError::exit_code`], so that its clients turn to other hosts.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it only waits.
     pub async fn failed(&self) -> JournalError {
         let mut changes = self.state.failure.subscribe();
         loop {
@@ -379,6 +412,9 @@ impl Host {
     }
 
     /// Stops all logs as [`Node::stop`] does. Afterwards another process may use the directory and the port.
+    ///
+    /// # Cancel safety
+    /// The stop goes on if the call is cancelled. Call it again to wait for the end.
     pub async fn stop(&self) {
         let state = Arc::clone(&self.state);
         // Fails only at the end of the runtime.

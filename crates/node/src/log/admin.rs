@@ -29,6 +29,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn replication_links(
         &self,
     ) -> impl Future<Output = Result<Vec<LinkStatus>, RequestError>> + Send + use<S> {
@@ -57,6 +60,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As there.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     #[deprecated(note = "renamed to `replication_links`")]
     pub fn flows(
         &self,
@@ -68,6 +74,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn peers(
         &self,
     ) -> impl Future<Output = Result<Vec<PeerProgress>, RequestError>> + Send + use<S> {
@@ -86,6 +95,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`OrderError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled order may still be carried out, and its result is lost.
     pub fn promote(
         &self,
         round: Option<u64>,
@@ -106,6 +118,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`OrderError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled order may still be carried out, and its result is lost.
     pub fn reconfigure(
         &self,
         change: Change,
@@ -118,6 +133,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`OrderError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled order may still be carried out, and its result is lost.
     pub fn transfer(
         &self,
         to: Option<NodeId>,
@@ -130,6 +148,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`OrderError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled order may still be carried out, and its result is lost.
     pub fn snapshot(
         &self,
     ) -> impl Future<Output = Result<SnapshotMeta, OrderError>> + Send + use<S> {

@@ -338,6 +338,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`FoundingError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub async fn found(&self) -> Result<(), FoundingError> {
         let run = self.handle.run();
         run.verifier.found(&run.connections).await

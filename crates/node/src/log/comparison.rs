@@ -60,6 +60,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError`], as for a command.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn compare_states(&self) -> Result<Position, RequestError> {
         match self.close_session(SessionId::ZERO).await {
             Ok(()) | Err(RequestError::Session(_)) => {}

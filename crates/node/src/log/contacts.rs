@@ -84,6 +84,9 @@ impl<S: StateMachine> Node<S> {
     /// Tells all members how to reach this one, for example at which address it takes clients.
     ///
     /// A contact that is empty or has more than 255 bytes is not told.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_contact(&self, contact: impl Into<String>) {
         self.set_contact_with_alias(contact.into(), String::new())
             .await;
@@ -91,6 +94,9 @@ impl<S: StateMachine> Node<S> {
 
     /// Tells a contact together with a second text of up to 255 bytes, such as a host name beside
     /// an address. Members of version 0.1.2 get only the contact.
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn set_contact_with_alias(&self, contact: String, alias: String) {
         let run = self.handle.run();
         {

@@ -24,6 +24,9 @@ impl<S: StateMachine> Node<S> {
     /// another reason.
     ///
     /// After a panic of the state machine, the member still votes, so [`Node::stopped`] keeps waiting.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it only waits.
     pub async fn until_halted(&self) -> Option<Halted> {
         let mut changes = self.handle.halted.0.subscribe();
         let halted = async { changes.wait_for(Option::is_some).await.ok()?.clone() };

@@ -39,6 +39,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn memory_room(&self) -> Result<BTreeMap<NodeId, u64>, RequestError> {
         let (answer, room) = oneshot::channel();
         self.push(Request::MemoryRoom { answer })?;

@@ -127,6 +127,9 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// [`RequestError::Unknown`] if the command may or may not be applied. After any other error it never will be.
     /// [`RequestError::Overloaded`] is returned at once if the member's queue is full.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub fn propose(
         &self,
         command: Bytes,
@@ -142,6 +145,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::propose`], and [`RequestError::Session`].
+    ///
+    /// # Cancel safety
+    /// A cancelled command may still be applied. Repeat it with the same `place` to get its reply.
     pub fn propose_in(
         &self,
         place: (SessionId, u64, u64),
@@ -154,6 +160,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::propose`] and [`Node::propose_in`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub fn propose_at(
         &self,
         place: Option<(SessionId, u64, u64)>,
@@ -223,6 +232,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Session::propose`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that was opened expires.
     pub async fn session(&self) -> Result<Session<S>, RequestError> {
         Session::open(vec![self.clone()], SessionConfig::default()).await
     }
@@ -234,6 +246,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that was opened expires.
     pub fn open_session(
         &self,
         ttl: Duration,
@@ -285,6 +300,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call goes on, and only its result is lost.
     pub fn close_session(
         &self,
         session: SessionId,
@@ -308,6 +326,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError`], but never [`RequestError::Unknown`], because a read has no effect.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn read<C, R, Q>(
         &self,
         call: C,
@@ -328,6 +349,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::read`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn read_in_time<C, R, Q>(
         &self,
         call: C,
@@ -367,6 +391,9 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// [`RequestError::Overloaded`] or [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn inspect<R, Q>(
         &self,
         look: Q,
@@ -392,6 +419,9 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// [`RequestError::Overloaded`], also while the state is [released](StateMachine::release_state),
     /// or [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn digest(&self) -> impl Future<Output = Result<Digest, RequestError>> + Send + use<S> {
         let (answer, fate) = oneshot::channel();
         let pushed = self.push(Request::Digest { answer });
@@ -416,6 +446,9 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// [`RequestError::Overloaded`] if the member's queue is full, nothing was applied yet, or a fetched snapshot is just replacing
     /// the state. [`RequestError::UNDECODABLE`] if the copy could not be read again. [`RequestError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub fn backup(
         &self,
     ) -> impl Future<Output = Result<Backup<S::Snapshot>, RequestError>> + Send + use<S> {
@@ -510,12 +543,18 @@ impl<S: StateMachine> Node<S> {
     /// finish; the rest fails with [`RequestError::Stopped`] or, if already forwarded to a leader, with
     /// [`RequestError::Unknown`]. Then the journal is synced, connections are closed in order, and no task or thread
     /// remains.
+    ///
+    /// # Cancel safety
+    /// The stop goes on if the call is cancelled. Call it again to wait for the end.
     pub async fn stop(&self) {
         self.handle.ask_to_stop();
         self.stopped().await;
     }
 
     /// Waits for the end of the member and returns its reason.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it only waits.
     pub async fn stopped(&self) -> StopReason {
         let mut ended = self.handle.ended.clone();
         let end = ended

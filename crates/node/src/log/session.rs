@@ -50,6 +50,9 @@ impl<S: TypedStateMachine> Session<S> {
     ///
     /// # Errors
     /// As [`Session::propose`] and [`Node::execute`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub async fn execute(&self, command: &S::Command) -> Result<Applied<S::Reply>, RequestError> {
         let (version, bytes) = (S::version_of(command), encode::<S>(command)?);
         self.members.apply(version, bytes).await
@@ -61,6 +64,9 @@ impl<S: StateMachine> Session<S> {
     ///
     /// # Errors
     /// As [`Session::propose`]. [`RequestError::Stopped`] if `members` is empty.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that was opened expires.
     pub async fn open(members: Vec<Node<S>>, config: SessionConfig) -> Result<Self, RequestError> {
         let members = Retrying::new(members, config);
         members.open().await?;
@@ -72,6 +78,9 @@ impl<S: StateMachine> Session<S> {
     /// # Errors
     /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome of an attempt was
     /// unknown. After any other error the command was not and will not be applied.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub async fn propose(&self, command: Bytes) -> Result<Applied<S::Reply>, RequestError> {
         self.members.apply(0, command).await
     }
@@ -85,6 +94,9 @@ impl<S: StateMachine> Session<S> {
     ///
     /// # Errors
     /// [`RequestError`]; the session then expires as well.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that stays open expires.
     pub async fn close(self) -> Result<(), RequestError> {
         self.members.close().await
     }

@@ -28,6 +28,9 @@ impl<S: TypedStateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::propose`], and [`RequestError::UNDECODABLE`] or [`RequestError::NOT_SWITCHED`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub fn execute(
         &self,
         command: &S::Command,
@@ -47,6 +50,9 @@ impl<S: TypedStateMachine> Node<S> {
     /// [`RequestError::OLDER_MEMBER`] unless every member has reported the version within
     /// [`request_timeout`](quorate_core::ReplicaConfig::request_timeout). Otherwise as
     /// [`Node::propose`].
+    ///
+    /// # Cancel safety
+    /// A cancelled call may still be carried out. It is safe to repeat.
     pub async fn switch_version(&self) -> Result<(), RequestError> {
         let until = deadline_after(self.handle.refusal.request_timeout);
         loop {

@@ -114,6 +114,9 @@ impl<S: StateMachine> Client<S> {
     /// [`RequestError::Unknown`] if the deadline passed, or the session expired, while the outcome
     /// was unknown. After [`ClientError::Answer`], the command was applied. After any other error it
     /// never will be.
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub async fn execute(
         &self,
         command: &S::Command,
@@ -129,6 +132,9 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// As [`Self::execute`].
+    ///
+    /// # Cancel safety
+    /// Not safe to cancel: the command may still be applied, at most once, and its reply is lost.
     pub async fn propose(
         &self,
         command: impl Into<Bytes>,
@@ -141,6 +147,9 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// As [`Self::read`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn query(&self, query: &S::Query) -> Result<Applied<S::Answer>, ClientError>
     where
         S: ClusterMachine,
@@ -154,6 +163,9 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// [`ClientError`]. [`RequestError::Stopped`] also if the query panics on every member.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn read(
         &self,
         options: impl Into<ReadOptions>,
@@ -179,6 +191,9 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn state(&self, options: impl Into<ReadOptions>) -> Result<Applied<S>, ClientError>
     where
         S: TypedStateMachine,
@@ -209,6 +224,9 @@ impl<S: StateMachine> Client<S> {
     ///
     /// # Errors
     /// [`ClientError`]; the session then expires.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: a session that stays open expires.
     pub async fn close(self) -> Result<(), ClientError> {
         self.members.close().await
     }

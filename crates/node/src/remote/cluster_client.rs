@@ -34,6 +34,9 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`ClientError`] if it has not answered as a host of a cluster within 30 s.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn connect(address: impl Into<String>) -> Result<Self, ClientError> {
         Self::connect_with(Self::config([address.into()])).await
     }
@@ -47,6 +50,9 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`ClientError`] if no host has answered by the deadline.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn connect_with(config: ClientConfig) -> Result<Self, ClientError> {
         Self::begin(config).await
     }
@@ -70,6 +76,9 @@ impl ClusterClient {
     /// [`ClientError::OtherMachine`] unless `S`, without its modules, has the name of the type on the
     /// hosts, or that of the kind. [`ClientError::NotFound`], or another [`ClientError`] if no host
     /// can tell.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn log<S: StateMachine>(&self, name: &str) -> Result<Client<S>, ClientError> {
         self.members(name, &short_name::<S>()).await.map(Client::of)
     }
@@ -79,6 +88,9 @@ impl ClusterClient {
     ///
     /// # Errors
     /// As [`Self::log`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: it changes nothing.
     pub async fn log_of_kind<S: StateMachine>(
         &self,
         name: &str,

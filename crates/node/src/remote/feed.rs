@@ -280,11 +280,13 @@ impl<S: StateMachine> Feed<S> {
         first.map_or(self.page.next, |(position, _)| *position)
     }
 
-    /// Waits for the next command, and returns it as it was proposed. Nothing is lost if the future
-    /// is dropped.
+    /// Waits for the next command, and returns it as it was proposed.
     ///
     /// # Errors
     /// [`FeedError`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: no command is lost, and the next call continues the same request.
     pub async fn next_bytes(&mut self) -> Result<FeedEntry<Bytes>, FeedError> {
         poll_fn(|context| self.poll_bytes(context)).await
     }
@@ -341,10 +343,13 @@ impl<S: StateMachine> Feed<S> {
 }
 
 impl<S: TypedStateMachine> Feed<S> {
-    /// Waits for the next command. Nothing is lost if the future is dropped.
+    /// Waits for the next command.
     ///
     /// # Errors
     /// [`FeedError`].
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: no command is lost, and the next call continues the same request.
     pub async fn next(&mut self) -> Result<FeedEntry<S::Command>, FeedError> {
         self.next_bytes().await.and_then(Self::decode)
     }
@@ -361,6 +366,9 @@ impl<S: TypedStateMachine> Feed<S> {
     ///
     /// # Errors
     /// [`FeedError`]; the feed then stays where it was.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: the feed stays where it was.
     pub async fn skip_to_state(&mut self) -> Result<S, FeedError> {
         let options = ReadLevel::Local.after(Position(self.position().get() - 1));
         let copy = self.source.checked(self.history, async {

@@ -75,6 +75,9 @@ impl Default for PortConfig {
 /// request may take 256 KiB of stack, and with CBOR also 256 levels. Inside untagged, internally
 /// tagged and flattened types, which serde decodes from a buffer, only the levels count. So such a
 /// type must not contain itself without a level between, as `struct A(Option<Box<A>>)` does.
+///
+/// # Cancel safety
+/// Cancelling closes the port and its connections. Their commands may still be applied.
 pub async fn serve_clients<S: ClusterMachine>(
     node: Node<S>,
     listener: TcpListener,

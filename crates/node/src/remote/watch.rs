@@ -84,10 +84,14 @@ impl<A: DeserializeOwned> Watch<A> {
         }
     }
 
-    /// Waits for the next answer. Nothing is lost if the future is dropped.
+    /// Waits for the next answer.
     ///
     /// # Errors
     /// As [`Client::read`](crate::Client::read). The watch can be asked again after each.
+    ///
+    /// # Cancel safety
+    /// Safe to cancel: the watch goes on following the log. The next call gets an answer that a
+    /// member has given or confirmed within the [`patience`](crate::SessionConfig::patience).
     pub async fn next(&mut self) -> Result<Applied<A>, ClientError> {
         decode(&poll_fn(|context| self.answers.poll(context)).await?)
     }
