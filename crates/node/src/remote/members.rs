@@ -279,6 +279,7 @@ pub(super) fn sendable(mut options: ReadOptions) -> ReadOptions {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicBool, Ordering};
