@@ -269,4 +269,7 @@ pub struct Opening {
     /// Number of the log's latest generation.
     #[doc(hidden)]
     pub generation: u32,
+    /// `true` if every program that can run this catalog understands random ids of sessions.
+    #[doc(hidden)]
+    pub draws_sessions: bool,
 }

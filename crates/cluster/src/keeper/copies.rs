@@ -20,7 +20,7 @@ use quorate_core::{Instant, NodeId, Position};
 use super::leader::Duty;
 use super::progress::Tracker;
 use super::{Keeper, LINGER, TICK};
-use crate::catalog::{CopyId, Log, Order};
+use crate::catalog::{Catalog, CopyId, Log, Order};
 use crate::driver::{CopyState, Local, LogState, Opening, Task};
 use crate::report::{Condition, CopyReport, Phase, Progress};
 use crate::view::thresholds::LINK_CUT;
@@ -254,7 +254,7 @@ impl Keeper {
             }
             founds = false;
         }
-        let mut opening = opening_of(log);
+        let mut opening = opening_of(log, &self.catalog);
         opening.founds = founds && self.is_confirmed();
         if !founds && !is_stored && opening.voters == [own] {
             let others = log.hosts.iter().chain(&log.leaving);
@@ -406,7 +406,7 @@ impl Keeper {
         }
         let Some(state) = &copy.log else {
             let task = if copy.is_stored {
-                Task::Open(opening_of(log))
+                Task::Open(opening_of(log, &self.catalog))
             } else {
                 Task::Remove
             };
@@ -428,7 +428,7 @@ impl Keeper {
                 },
             );
         } else if !copy.is_open {
-            self.give(id, Task::Open(opening_of(log)));
+            self.give(id, Task::Open(opening_of(log, &self.catalog)));
         }
     }
 }
@@ -440,7 +440,7 @@ fn foreign_history(log: &Log, state: &LogState) -> Option<(u64, u64)> {
 }
 
 /// Returns the settings with which a host joins a log, or opens its copy.
-fn opening_of(log: &Log) -> Opening {
+fn opening_of(log: &Log, catalog: &Catalog) -> Opening {
     Opening {
         name: log.final_name().to_owned(),
         kind: log.kind.clone(),
@@ -448,5 +448,6 @@ fn opening_of(log: &Log) -> Opening {
         generation: log.generation_number(),
         voters: log.founders.clone(),
         founds: false,
+        draws_sessions: !catalog.is_inherited,
     }
 }

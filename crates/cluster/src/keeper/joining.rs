@@ -89,6 +89,7 @@ impl Keeper {
             voters,
             founds,
             generation: 0,
+            draws_sessions: true,
         };
         self.open(CopyId::CATALOG, own, opening);
     }

@@ -78,8 +78,16 @@ pub struct Credentials {
 impl Credentials {
     /// Serial number with which a start begins. Programs that know only plain session ids begin with zero.
     pub(super) const FIRST_SERIAL: u64 = 1 << 32;
+    /// Step that the serial number takes once the sender draws the ids of sessions. Older programs
+    /// only compare serial numbers, so they need not know it.
+    pub(super) const DRAWING_SERIAL: u64 = 1 << 48;
 
-    /// Returns `true` if the sender knows session ids that depend on the history.
+    /// Returns `true` if the sender has stored that sessions get random ids.
+    pub(super) const fn draws_sessions(&self) -> bool {
+        self.serial >= Self::DRAWING_SERIAL
+    }
+
+    /// Returns `true` if the sender knows session ids that depend on the history, and random ones.
     pub(super) const fn knows_own_sessions(&self) -> bool {
         self.serial >= Self::FIRST_SERIAL
     }

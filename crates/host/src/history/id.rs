@@ -1,8 +1,8 @@
 //! Id of a history, and the ids of its sessions.
 //!
-//! In the log, a session is known by the index at which it was opened. Another history has the same indexes, so clients get
-//! a number that also depends on the history. Only the member that has the client converts it. The log and the state stay as
-//! every earlier version knows them. A log in memory stores nothing, so it can also use random ids in place of indexes.
+//! In the log, a session is known by a [random id](super::sessions), or by the index at which it
+//! was opened. Another history has the same indexes, so clients get a number that also depends on
+//! the history. Only the member that has the client converts it.
 //!
 //! A history that an older program has begun keeps plain indexes, which its clients and older members know. The last bits of
 //! the id tell the two kinds apart.
@@ -43,10 +43,9 @@ impl HistoryId {
         self == self.with_own_sessions()
     }
 
-    /// Returns the id that a log in memory gives a new session in place of its log index, from a `random` number.
+    /// Returns an id for a new session from a `random` number. No log index is as high.
     ///
-    /// Such a log can lose all entries and keep its history, and then has the same indexes again. `None` if the history may
-    /// have members that know only indexes.
+    /// Returns `None` if an older program has founded the history.
     #[doc(hidden)]
     pub fn draw_session(self, random: u64) -> Option<SessionId> {
         self.has_own_sessions()

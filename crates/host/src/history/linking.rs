@@ -5,6 +5,7 @@ use quorate_journal::Disk;
 
 use super::ballots::Ballots;
 use super::record::{KnownDisk, Record};
+use super::sessions::TOO_OLD;
 use super::{Admission, Credentials, Ending, Standing};
 
 /// Largest number of ids whose disks a member records. Further ones are refused.
@@ -24,12 +25,8 @@ impl<D: Disk> Admission<D> {
         if other.standing != Standing::Admitted {
             return false;
         }
-        let history = self.own.record.history.as_ref();
-        let draws_sessions =
-            self.files.is_none() && history.is_some_and(|it| it.id.has_own_sessions());
-        if draws_sessions && !theirs.knows_own_sessions() {
-            let text = "it runs an older release, which would misread the sessions of this log in memory: update it";
-            self.report(id, text.to_owned());
+        if self.is_too_old(theirs) {
+            self.report(id, TOO_OLD.to_owned());
             return false;
         }
         let record = &self.own.record;

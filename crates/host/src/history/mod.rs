@@ -8,6 +8,7 @@
 //! | `linking.rs` | two members exchange messages if neither knows that the other is outdated |
 //! | `number.rs` | the named logs of a host belong to the cluster whose number its first log has learned |
 //! | `older.rs` | the same for programs that know no history ids |
+//! | `sessions.rs` | sessions get random ids once all members understand them |
 //!
 //! A member stores each change before it shows it. It also shows the change to every peer before its
 //! next message. So whoever has received an entry from a member knows all admissions that it knew,
@@ -23,6 +24,7 @@ mod linking;
 mod number;
 mod older;
 mod record;
+mod sessions;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -143,6 +145,9 @@ pub struct HistoryStatus {
     pub waits_for: Option<String>,
     /// Reason for which the member has to end.
     pub ending: Option<Ending>,
+    /// `true` once this member gives new sessions random ids. Until then, a log that loses
+    /// acknowledged entries can give two clients the same session.
+    pub draws_sessions: bool,
 }
 
 impl<D: Disk> Admission<D> {
@@ -221,7 +226,9 @@ impl<D: Disk> Admission<D> {
     /// Returns the credentials for a peer. `answering` is the start number of the process that is
     /// connected to this member under the id of that peer.
     pub fn credentials(&self, answering: Option<Life>) -> Credentials {
+        let draws_sessions = u64::from(self.own.record.draws_sessions);
         Credentials {
+            serial: self.own.serial + draws_sessions * Credentials::DRAWING_SERIAL,
             offers_cluster: self.own.offers_cluster || self.own.record.restored.is_some(),
             is_settled: self.own.is_settled || !self.own.record.peers.is_empty(),
             answering,
@@ -248,6 +255,8 @@ impl<D: Disk> Admission<D> {
         self.advance(now)?;
         let accepted = self.link(&theirs, answering);
         self.advance(now)?;
+        // The link may have given this member its history.
+        let accepted = accepted && !self.is_too_old(&theirs);
         let wanted = self.own.record.clone();
         let mut outcome = self.commit(before)?;
         outcome.accepted = accepted && self.ending.is_none() && self.has_recorded(&wanted, id);
@@ -370,6 +379,7 @@ impl<D: Disk> Admission<D> {
             standing: record.standing,
             waits_for: self.waiting.as_ref().map(|(text, _)| text.clone()),
             ending: self.ending.clone(),
+            draws_sessions: record.draws_sessions,
         }
     }
 
@@ -418,6 +428,7 @@ impl<D: Disk> Admission<D> {
                 self.restart_above(later, view.leader.unwrap_or(id));
             }
         }
+        self.decide_on_sessions();
         Ok(())
     }
 
@@ -436,6 +447,7 @@ impl<D: Disk> Admission<D> {
                     let is_awaited = self.start.settings.repairs || self.files.is_none();
                     outcome.has_founded = has_founded && is_awaited;
                     outcome.disconnect = self.own.record.replaced_since(&before);
+                    outcome.disconnect.extend(self.too_old_peers());
                     self.log_change(&before);
                 }
                 Err(error) => {

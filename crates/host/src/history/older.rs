@@ -7,6 +7,7 @@ use quorate_journal::{Disk, JournalError, PeerDiskCheck};
 
 use super::ballots::Ballots;
 use super::record::KnownDisk;
+use super::sessions::TOO_OLD;
 use super::{Admission, Ending, HEARD_MAX, Outcome, Standing};
 
 /// Facts that members exchange in wire version 2.
@@ -91,8 +92,8 @@ impl<D: Disk> Admission<D> {
 
     /// Compares the disk id of peer `id` with the known one. Does not use the disk.
     ///
-    /// Returns [`PeerDiskCheck::NoRoom`] until [`Self::meet_older`] has admitted this member, and for
-    /// an unknown peer of a history with an id.
+    /// Returns [`PeerDiskCheck::NoRoom`] until [`Self::meet_older`] has admitted this member, for an
+    /// unknown peer of a history with an id, and once sessions on disk get random ids.
     pub fn recognise_older(&self, id: NodeId, disk: Incarnation) -> PeerDiskCheck {
         let said = self
             .older
@@ -104,7 +105,12 @@ impl<D: Disk> Admission<D> {
             Some(KnownDisk { disk: known, .. }) if *known != disk && !is_replaced(known) => {
                 PeerDiskCheck::Other(*known)
             }
-            None if self.is_closed_to_older() => PeerDiskCheck::NoRoom,
+            known
+                if self.is_closed_to_older()
+                    && (known.is_none() || self.own.record.draws_sessions) =>
+            {
+                PeerDiskCheck::NoRoom
+            }
             _ if self.ending.is_some() || self.own.record.standing != Standing::Admitted => {
                 PeerDiskCheck::NoRoom
             }
@@ -133,6 +139,10 @@ impl<D: Disk> Admission<D> {
             let text = "it runs an older release, so nothing shows that its directory belongs to \
                         this history: update it";
             self.report(id, text.to_owned());
+            return Ok(Outcome::default());
+        }
+        if self.is_closed_to_older() && self.own.record.draws_sessions {
+            self.report(id, TOO_OLD.to_owned());
             return Ok(Outcome::default());
         }
         self.heard.remove(&id);

@@ -119,6 +119,10 @@ pub(crate) struct Record {
     pub(crate) is_sole_voter: bool,
     pub(super) peers: BTreeMap<NodeId, KnownDisk>,
     pub(super) ballots: Ballots,
+    /// `true` once sessions get random ids. The file has it as a byte behind the other fields,
+    /// and credentials have it in their serial number.
+    #[serde(skip)]
+    pub(super) draws_sessions: bool,
 }
 
 impl Record {
@@ -142,16 +146,24 @@ impl Record {
     }
 
     pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self, JournalError> {
-        postcard::from_bytes(bytes).map_err(|error| JournalError::Corrupt {
-            file: "history".to_owned(),
-            offset: 0,
-            mark: None,
-            why: error.to_string(),
-        })
+        let (mut record, rest) =
+            postcard::take_from_bytes::<Self>(bytes).map_err(|error| JournalError::Corrupt {
+                file: "history".to_owned(),
+                offset: 0,
+                mark: None,
+                why: error.to_string(),
+            })?;
+        record.draws_sessions = rest.first() == Some(&1);
+        Ok(record)
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("numbers and lists can be encoded")
+        let mut bytes = postcard::to_allocvec(self).expect("numbers and lists can be encoded");
+        if self.draws_sessions {
+            // Releases up to 0.1.3 ignore what follows the fields that they know.
+            bytes.push(1);
+        }
+        bytes
     }
 
     /// Returns the cluster number with which the files of a directory are opened.
@@ -349,7 +361,17 @@ mod tests {
             &[1, 1, 10],
         ];
         assert_eq!(record.to_bytes(), golden.concat());
-        assert_eq!(Record::from_bytes(&golden.concat()).ok(), Some(record));
+        assert_eq!(
+            Record::from_bytes(&golden.concat()).ok().as_ref(),
+            Some(&record)
+        );
+
+        let drawing = [&golden.concat()[..], &[1]].concat();
+        let as_older_releases_read_it = postcard::from_bytes::<Record>(&drawing);
+        assert_eq!(as_older_releases_read_it.as_ref(), Ok(&record));
+        record.draws_sessions = true;
+        assert_eq!(record.to_bytes(), drawing);
+        assert_eq!(Record::from_bytes(&drawing).ok(), Some(record));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod joining;
 mod older;
+mod sessions;
 mod snapshots;
 mod starts;
 

@@ -118,6 +118,7 @@ impl Program for Typed {
                 factory,
             );
             log.label = Some(opening.name);
+            let log = log.draws_sessions(opening.draws_sessions);
             let node = open_copy(&host, &Self::name(id), log, opening.founds).await?;
             let receiver = match kind {
                 Some(kind) => Receiver::Clients(

@@ -22,6 +22,7 @@ pub struct LogConfig<S: StateMachine> {
     changes: Vec<Adjust>,
     /// Name of the log in log lines, if its user knows it by another than the host does.
     pub(crate) label: Option<String>,
+    pub(super) draws_sessions: bool,
 }
 
 impl<S: StateMachine> LogConfig<S> {
@@ -58,6 +59,7 @@ impl<S: StateMachine> LogConfig<S> {
             supervision: Supervision::Host,
             changes: Vec::new(),
             label: None,
+            draws_sessions: false,
         }
     }
 
@@ -74,6 +76,7 @@ impl<S: StateMachine> LogConfig<S> {
             supervision: Supervision::None,
             changes: Vec::new(),
             label: None,
+            draws_sessions: false,
         }
     }
 
@@ -95,6 +98,13 @@ impl<S: StateMachine> LogConfig<S> {
             change(&mut config.replica);
             config.replica.budget = budget;
         }));
+        self
+    }
+
+    /// Sets [`Settings::draws_sessions`](quorate_host::Settings::draws_sessions).
+    #[doc(hidden)]
+    pub const fn draws_sessions(mut self, at_once: bool) -> Self {
+        self.draws_sessions = at_once;
         self
     }
 

@@ -270,6 +270,7 @@ impl State {
                 .transpose()?;
             let claim = self.logs.claim(name)?.closed()?;
             let supervision = log.supervision;
+            let draws_sessions = log.draws_sessions;
             let (config, program) = log.apply(lock(&self.config).clone());
             let _head = match named {
                 Some(_) => None,
@@ -290,7 +291,8 @@ impl State {
             }
             self.check_opening(named.as_ref(), &config, absent)?;
             let parts = self.parts(named.clone(), config, absent, supervision);
-            let parts = parts.await?;
+            let mut parts = parts.await?;
+            parts.settings.draws_sessions = draws_sessions;
             let _permit = self.openings.acquire().await;
             if is_new {
                 self.shared().await?.router.await_decisions().await;

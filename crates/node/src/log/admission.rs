@@ -268,11 +268,6 @@ impl Verifier {
         })
     }
 
-    /// Returns `true` if the member writes nothing to disk.
-    pub(crate) const fn is_in_memory(&self) -> bool {
-        self.replaced.is_some()
-    }
-
     pub(crate) fn needs_restart(&self) -> bool {
         matches!(self.status.borrow().ending, Some(Ending::Restart { .. }))
     }

@@ -261,7 +261,7 @@ impl<S: StateMachine> Node<S> {
             let opened = match queued {
                 Ok(opened) => opened,
                 Err((NO_ANSWER, node)) => {
-                    node.until_it_has_a_history().await;
+                    node.until_it_has_a_history().await?;
                     node.queue_opening(ttl)?
                 }
                 Err((error, _)) => return Err(error),
@@ -272,28 +272,32 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Queues the opening of a session. In memory, that fails until the member knows its history.
+    /// Queues the opening of a session. That fails until the member knows its history.
     fn queue_opening(
         &self,
         ttl: Duration,
     ) -> Result<oneshot::Receiver<Result<SessionId, RequestError>>, RequestError> {
         let (run, (answer, opened)) = (self.handle.run(), oneshot::channel());
-        let history = if run.verifier.is_in_memory() {
-            run.history()?
-        } else {
-            None
+        let drawn = {
+            let status = run.verifier.status.borrow();
+            if status.awaits_history() {
+                return Err(NO_ANSWER);
+            }
+            status.draw_session(random())
         };
-        let drawn = history.and_then(|history| history.draw_session(random()));
         self.push(Request::Open { ttl, drawn, answer })?;
         Ok(opened)
     }
 
     /// Waits until the member has founded or joined a history, at most for the timeout of a request.
-    async fn until_it_has_a_history(&self) {
+    async fn until_it_has_a_history(&self) -> Result<(), RequestError> {
         let mut status = self.handle.run().verifier.status.subscribe();
-        let joined = status.wait_for(|status| status.standing != Standing::Empty);
-        // The caller looks at the history again.
-        let _ = timeout(self.handle.refusal.request_timeout, joined).await;
+        let joined = async { drop(status.wait_for(|status| !status.awaits_history()).await) };
+        tokio::select! {
+            // The caller looks at the history again.
+            _ = timeout(self.handle.refusal.request_timeout, joined) => Ok(()),
+            _ = self.stopped() => Err(RequestError::Stopped),
+        }
     }
 
     /// Closes a session.

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_core::{
-    Position, ReadLevel, ReadStamp, RequestError, SessionCall, SessionError, SessionId, Ticket,
+    Position, ReadLevel, ReadStamp, RequestError, Rng, SessionCall, SessionError, SessionId, Ticket,
 };
 use quorate_host::engine::{Request, WriteKind};
 
 use super::engine::Input;
 use super::io::Answering;
 use super::phases::Phase;
-use super::{At, Event, Load, World};
+use super::{At, Event, Family, Load, World};
 use crate::checker::{Verdict, fingerprint};
 use crate::client::{Answer, Ask, Next, Read};
 
@@ -108,6 +109,9 @@ impl World<'_> {
                 return Ok(Request::Read(ticket, options.unwrap_or(level.into())));
             }
             Ask::Apply(command) => (WriteKind::Plain, command),
+            Ask::Call(call @ SessionCall::Open { .. }, _) => {
+                (WriteKind::Session(call), self.draw_session(at)?)
+            }
             Ask::Call(mut call, command) => {
                 if let SessionCall::Apply { session, .. } = &mut call {
                     let history = self.history(at).ok_or(RequestError::Stopped)?;
@@ -134,6 +138,25 @@ impl World<'_> {
         Ok(Request::Write(ticket, kind, command))
     }
 
+    /// Returns the id of a new session as the log holds it, or nothing if its log index is its id.
+    fn draw_session(&mut self, at: At) -> Result<Bytes, RequestError> {
+        let random = Rng::new(self.events).next();
+        let drawn = if self.family == Family::Faults {
+            // These members meet no admission. Every other run stands for a history that is too old.
+            (self.plan.seed & 1 == 0).then_some(SessionId(random | 1 << 51))
+        } else {
+            let status = self.running(at).admission.status();
+            if status.awaits_history() {
+                return Err(RequestError::Stopped);
+            }
+            status.draw_session(random)
+        };
+        if let Some(history) = self.history_mut(at) {
+            history.has_plain_sessions |= drawn.is_none();
+        }
+        Ok(drawn.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_le_bytes())))
+    }
+
     /// Lets a client repeat its request before the first answer.
     pub(super) fn on_again(&mut self, log: usize, request: usize) {
         if self.logs[log].crowd.again(request) {
@@ -143,13 +166,21 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn on_opened(&mut self, at: At, request: usize, session: SessionId) {
+    pub(super) fn on_opened(&mut self, at: At, request: usize, session: SessionId) -> Verdict {
         self.trace.mark("a session was opened");
         self.line(at, |_| format!("opened {session} for #{request}"));
+        // Only a log that loses entries gives out a log index twice.
+        let holds = self.history_mut(at).is_none_or(|history| {
+            history.sessions.insert(session)
+                || (history.has_plain_sessions && history.checkers.is_lossy())
+        });
+        let what = || format!("session {session} was opened before");
+        self.ensure(holds, at, "no two sessions have one id (S8)", what)?;
         let id = self.history(at).and_then(|history| history.id);
         let session = id.map_or(session, |id| id.session_for_clients(session));
         let next = self.logs[at.log].crowd.on_opened(request, session);
         self.on_next(at.log, request, next);
+        Ok(())
     }
 
     pub(super) fn on_reply(

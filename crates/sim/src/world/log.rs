@@ -1,9 +1,9 @@
 //! A log of the world, and its histories: it has a new one whenever it is founded again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::{Epoch, Incarnation, Life, NodeId, Position, Rng};
+use quorate_core::{Epoch, Incarnation, Life, NodeId, Position, Rng, SessionId};
 use quorate_host::{HistoryId, LogName};
 
 use super::directory::Task;
@@ -127,6 +127,10 @@ pub(super) struct History {
     pub(super) freshness: Freshness,
     pub(super) log_times: LogTimes,
     pub(super) reads: Vec<Read>,
+    /// Ids of all sessions that clients have got.
+    pub(super) sessions: BTreeSet<SessionId>,
+    /// `true` if a member has asked for a session without drawing its id.
+    pub(super) has_plain_sessions: bool,
     /// Operator that promotes leaders, if the protocol needs one.
     pub(super) operator: Option<Operator>,
     /// Last disk that has voted for each member, and the last position that it has committed.
@@ -188,6 +192,8 @@ impl World<'_> {
             freshness: Freshness::default(),
             log_times: LogTimes::new(self.plan, self.knows_clocks()),
             reads: Vec::new(),
+            sessions: BTreeSet::new(),
+            has_plain_sessions: false,
             operator: None,
             voters: BTreeMap::new(),
             rested_in: None,

@@ -195,7 +195,7 @@ impl World<'_> {
                 output,
                 by,
             } => self.on_read(at, request, &stamp, output, by)?,
-            Output::Opened { request, session } => self.on_opened(at, request, session),
+            Output::Opened { request, session } => self.on_opened(at, request, session)?,
             Output::Failed { request, failure } => self.refuse(at, request, failure),
             Output::ForKeeper(ticket, answer) => {
                 self.on_keeper_answer(at.host, ticket, answer);

@@ -132,6 +132,29 @@ async fn the_sessions_of_a_log_in_memory_do_not_follow_its_indexes() {
     node.stop().await;
 }
 
+/// An older copy of the only directory loses the entries, as a failover at `one` can.
+#[tokio::test]
+async fn a_lost_session_is_not_given_to_another_client() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let node = alone::<Words>(dirs[0].path()).await;
+    node.execute(&"kept".into()).await.unwrap();
+    node.stop().await;
+    copy(&dirs[0].path().join("1"), &dirs[1].path().join("1"));
+
+    let old = alone::<Words>(dirs[0].path()).await;
+    let new = alone::<Words>(dirs[1].path()).await;
+    let mut lost = Vec::new();
+    for _ in 0..10 {
+        lost.push(old.open_session(HOUR).await.unwrap());
+        new.open_session(HOUR).await.unwrap();
+    }
+    for session in lost {
+        let sent = new.propose_in((session, 1, 0), encode_command("lost"));
+        assert_eq!(sent.await.err(), Some(SessionError::Expired.into()));
+    }
+    tokio::join!(old.stop(), new.stop());
+}
+
 /// Here an older copy of the only directory loses the entries. A promotion or a log in memory can, too.
 #[tokio::test]
 async fn a_feed_that_has_read_lost_commands_does_not_continue_with_those_in_their_place() {

@@ -62,6 +62,8 @@ pub(in crate::world) struct Facts {
     /// `true` once it has opened this directory without founding.
     pub joins: bool,
     pub is_admitted: bool,
+    /// `true` if it has decided to draw the ids of sessions.
+    pub draws_sessions: bool,
     /// `true` while it votes, or did when it stopped.
     pub is_voting: bool,
     /// `true` if it has ever voted.

@@ -80,6 +80,7 @@ impl World<'_> {
                 )?;
             }
         }
+        self.check_drawing(at, status)?;
         let (now, is_admitted) = (self.now, status.standing == Standing::Admitted);
         let facts = &mut self[at].facts;
         if !is_admitted {
@@ -103,6 +104,21 @@ impl World<'_> {
             has_successor || self.any_rival(at, |rival| rival.is_admitted);
         self[at].facts.retired = has_successor.then(Vec::new);
         Ok(())
+    }
+
+    /// Checks that a directory draws the ids of sessions for good, and in a cluster from the start.
+    fn check_drawing(&mut self, at: At, status: &HistoryStatus) -> Verdict {
+        let has_drawn =
+            std::mem::replace(&mut self[at].facts.draws_sessions, status.draws_sessions);
+        if status.draws_sessions && !has_drawn {
+            self.trace.mark("a member began to draw session ids");
+        }
+        // A repair can lose the decision, but only together with the id of the history.
+        let is_due = status.id.is_some() && (has_drawn || self.managed.is_some());
+        let holds = status.draws_sessions || !is_due;
+        self.ensure(holds, at, "a member keeps drawing session ids (S8)", || {
+            format!("{status:?}")
+        })
     }
 
     /// Checks that a directory takes its id only from one that its peers no longer hear.
