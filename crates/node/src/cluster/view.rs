@@ -251,13 +251,19 @@ impl Front {
         (has_begun || copy.presence != Presence::Absent).then(|| Arc::clone(&copy.calls))
     }
 
-    /// Returns `true` if the version of a command is in force for its kind, so that its log is about
-    /// to switch.
-    fn is_in_force(&self, target: Target, call: Call) -> bool {
+    /// Lets a command need at least the version that is in force for its kind. A new or restored log
+    /// begins in a former version, and must apply no command before its leader has switched it.
+    ///
+    /// Returns `true` if the command needs no later version, so that it only has to wait.
+    fn require_version(&self, target: Target, call: &mut Call) -> bool {
+        let Call::Apply { version, .. } = call else {
+            return false;
+        };
         let catalog = &self.view.borrow().catalog;
         let log = catalog.logs.get(&LogId::new(target.log));
         let in_force = log.map_or(0, |log| catalog.version_of(&log.kind));
-        matches!(call, Call::Apply { version, .. } if (1..=in_force).contains(&version))
+        *version = in_force.max(*version);
+        *version == in_force
     }
 
     /// Gives a query the read level of its log's policy, if this host follows the catalog.
@@ -283,7 +289,8 @@ impl Front {
             return Ok((0, found.ok_or(NO_ANSWER)?.encode()));
         };
         let Request { call, body, .. } = request;
-        let call = self.with_read_level(target, call);
+        let mut call = self.with_read_level(target, call);
+        let is_in_force = self.require_version(target, &mut call);
         match self
             .copy_for(target, call)
             .ok_or(NO_ANSWER)?
@@ -292,11 +299,9 @@ impl Front {
         {
             // The copy has left this host, and the log goes on elsewhere.
             Err(RequestError::Stopped) if self.copy_for(target, call).is_none() => Err(NO_ANSWER),
-            Err(RequestError::NOT_SWITCHED) if self.is_in_force(target, call) => {
-                Err(RequestError::Overloaded {
-                    retry_after: RETRY_AFTER,
-                })
-            }
+            Err(RequestError::NOT_SWITCHED) if is_in_force => Err(RequestError::Overloaded {
+                retry_after: RETRY_AFTER,
+            }),
             answer => answer,
         }
     }

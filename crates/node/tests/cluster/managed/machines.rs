@@ -228,6 +228,34 @@ async fn one_call_switches_all_logs_also_later_ones_and_the_health_names_older_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_made_after_the_switch_runs_no_command_as_the_former_version() {
+    let cluster = TestCluster::start(3, release::<2>).await.unwrap();
+    let host = cluster.host(1);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    let old = host
+        .create::<Release<2>>("old", spec("raft"))
+        .await
+        .unwrap();
+    assert_eq!(old.execute(&1).await.unwrap().reply, 1);
+    host.backup("old", ReadLevel::Linearizable, &file)
+        .await
+        .unwrap();
+    eventually(async || host.switch_version::<Release<2>>().await.unwrap()).await;
+    assert_eq!(old.execute(&1).await.unwrap().reply, 2);
+
+    // Both versions know the command 1, so only the catalog says that it has to wait.
+    for policy in ["raft", "paxos", "primary-backup"] {
+        let created = host.create::<Release<2>>(policy, spec(policy)).await;
+        assert_eq!(created.unwrap().execute(&1).await.unwrap().reply, 2);
+        let restored =
+            soon(host.restore_replacing::<Release<2>>(policy, spec(policy), &file)).await;
+        assert_eq!(restored.unwrap().execute(&1).await.unwrap().reply, 2);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_rewritten_snapshots_a_machine_may_get_attributes_that_postcard_cannot_read() {
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Plain {
