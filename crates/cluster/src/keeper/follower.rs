@@ -74,7 +74,8 @@ impl Keeper {
         if has_quorum && is_first {
             return self.give(id, Task::Promote);
         }
-        if !has_quorum || !self.catalog.is_managed || log.policy.write_ack != WriteAck::Quorum {
+        let may_lose = matches!(log.policy.write_ack, WriteAck::None | WriteAck::One);
+        if !has_quorum || !self.catalog.is_managed || may_lose {
             return;
         }
         // The longest log may be of an earlier epoch, so each gets its turn.

@@ -108,11 +108,15 @@ impl Tracker {
             Leader::Committed(index) if status.committed < index => Some(Stall::GetsNoData),
             Leader::Committed(_) | Leader::Missing => None,
         };
-        let lack = lack.filter(|_| is_idle && !has_commands);
-        let received = (
-            status.durable.max(status.committed),
-            state.fetch.map_or(0, |fetch| fetch.stored),
-        );
+        // The entries that a replaced primary writes by itself are no progress.
+        let is_replaced = state.leads() && matches!(leader, Leader::Unheard(_));
+        let lack = lack.filter(|_| is_replaced || (is_idle && !has_commands));
+        let stored = if is_replaced {
+            Position::ZERO
+        } else {
+            status.durable.max(status.committed)
+        };
+        let received = (stored, state.fetch.map_or(0, |fetch| fetch.stored));
         let unapplied_for = self
             .applying
             .note(now, (is_idle && has_commands).then_some(state.applied));
@@ -166,9 +170,7 @@ impl Keeper {
         let now = self.now();
         let lead = self.describe_lead(state, tracker);
         let leader = match &lead {
-            Some(lead) => lead
-                .committed
-                .map_or(Leader::Missing, |index| Leader::Committed(index.0)),
+            Some(lead) => self.latest_leader(id, lead),
             None => self.leader_of(id, state),
         };
         if state.is_returning {
@@ -230,6 +232,19 @@ impl Keeper {
             voters.extend(members.is_joint().then(|| members.outgoing().to_vec()));
         }
         voters
+    }
+
+    /// Returns the leader by which a copy with this `lead` is judged: itself, or its successor. A
+    /// primary that is cut off from its backups never steps back.
+    fn latest_leader(&self, id: CopyId, lead: &Lead) -> Leader {
+        let others = self.heard.reports().filter(|report| report.id != self.id());
+        let leaders =
+            others.filter_map(|report| Some((report.copies.get(&id)?.lead()?.epoch, report.id)));
+        match (leaders.max(), lead.committed) {
+            (Some((epoch, host)), _) if epoch > lead.epoch => Leader::Unheard(host),
+            (_, Some(index)) => Leader::Committed(index.0),
+            (_, None) => Leader::Missing,
+        }
     }
 
     /// Returns what a copy that does not lead knows about its leader.

@@ -1,6 +1,7 @@
 //! Tests of the decisions on copies and reports that simulated runs lack.
 
 mod joining;
+mod primaries;
 
 use quorate_core::{Durability, Epoch, Position, RoleKind, Status};
 

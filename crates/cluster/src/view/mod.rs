@@ -199,11 +199,13 @@ impl<'a> View<'a> {
 
     /// Returns a host that says that it leads a log, and can move it.
     pub(crate) fn leader(&self, copy: CopyId, log: &Log) -> Option<NodeId> {
-        self.hosts_of(log).find(|host| {
-            self.heard
-                .copy(*host, copy)
-                .is_some_and(|report| report.leads)
-        })
+        // A primary that was replaced may still lead its own epoch.
+        let leading = self.hosts_of(log).filter_map(|host| {
+            let report = self.heard.copy(host, copy).filter(|report| report.leads)?;
+            Some((host, report.lead().map(|lead| lead.epoch)))
+        });
+        let latest = leading.min_by_key(|(_, epoch)| std::cmp::Reverse(*epoch));
+        latest.map(|(host, _)| host)
     }
 
     /// Returns the size of a log in MiB: that of its last snapshot, and at least one.

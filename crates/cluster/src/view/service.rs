@@ -6,7 +6,7 @@ use super::View;
 use super::standing::{CopyHealth, Standing};
 use crate::catalog::{CopyId, Log};
 use crate::planner::Plan;
-use crate::report::{Condition, Lead};
+use crate::report::{Condition, CopyReport, Lead};
 
 /// Reason for which a log takes no writes.
 pub(super) struct Outage {
@@ -169,6 +169,9 @@ impl View<'_> {
                 let is_alone = lead.is_none() || !is_moving;
                 with_data == 0 || (is_alone && log.policy.write_ack == WriteAck::Quorum)
             };
+            // At `all`, a copy that has lost its data counts again only once there is a primary.
+            let lacks_primary =
+                lead.is_none() && present > 0 && log.policy.write_ack == WriteAck::All;
             let needs_rescue = is_stuck && !log.is_in_memory() && with_data < needed;
             if needs_rescue {
                 why += ". Too many copies have lost data to catch up: if that stays so, \
@@ -178,6 +181,8 @@ impl View<'_> {
                     "{why}. Host {host} has got a vote in a move, and is silent: start it, or \
                      rescue the log"
                 );
+            } else if lacks_primary && !self.needs_no_operator(copy, log) {
+                why = format!("{why}. It {}", self.advise_promotion(copy, log));
             }
             Some(Outage { why, needs_rescue })
         })
@@ -196,7 +201,6 @@ impl View<'_> {
     }
 
     fn missing_leader(&self, copy: CopyId, log: &Log) -> Option<Outage> {
-        let policy = log.policy;
         let is_full = |host| self.is_full(host);
         let why = match self.lead(copy, log) {
             Some((host, Some(lead))) if lead.is_blocked && !self.hosts_of(log).any(is_full) => {
@@ -204,21 +208,39 @@ impl View<'_> {
             }
             Some(_) => return None,
             None if self.lacks_only_room(copy, log) => return None,
-            None if policy.protocol.is_consensus()
-                || (policy.write_ack == WriteAck::Quorum && self.catalog.is_managed) =>
-            {
+            None if self.needs_no_operator(copy, log) => {
                 "it has no leader, and is about to get one".to_owned()
             }
-            None => {
-                let last = |host: &NodeId| Some((self.heard.copy(*host, copy)?.orphan?, *host));
-                match log.hosts.iter().filter_map(last).max() {
-                    Some((_, host)) => {
-                        format!("it has no primary: start that, or promote the copy on host {host}")
-                    }
-                    None => "it has no primary".to_owned(),
-                }
-            }
+            None => format!("it {}", self.advise_promotion(copy, log)),
         };
         Some(Outage::new(why))
+    }
+
+    /// Returns `true` if a log that has the copies for a write also gets a leader by itself, or if
+    /// the keepers can promote a backup at the level `all`.
+    fn needs_no_operator(&self, copy: CopyId, log: &Log) -> bool {
+        let stores = |host: &&NodeId| {
+            let report = self.heard.copy(**host, copy);
+            report.is_some_and(CopyReport::stores)
+        };
+        let has_majority =
+            |voters: &Vec<NodeId>| voters.iter().filter(stores).count() > voters.len() / 2;
+        let is_safe = match log.policy.write_ack {
+            WriteAck::None | WriteAck::One => false,
+            WriteAck::Quorum => true,
+            WriteAck::All => self.voters(copy, log).iter().all(has_majority),
+        };
+        log.policy.protocol.is_consensus() || (is_safe && self.catalog.is_managed)
+    }
+
+    /// Returns the advice for a log without a primary, as a sentence without its subject.
+    fn advise_promotion(&self, copy: CopyId, log: &Log) -> String {
+        let last = |host: &NodeId| Some((self.heard.copy(*host, copy)?.orphan?, *host));
+        match log.hosts.iter().filter_map(last).max() {
+            Some((_, host)) => {
+                format!("has no primary: start that, or promote the copy on host {host}")
+            }
+            None => "has no primary".to_owned(),
+        }
     }
 }

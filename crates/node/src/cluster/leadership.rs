@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_cluster::{CopyId, LogId};
-use quorate_core::{Epoch, Position, RoleKind};
+use quorate_core::{Epoch, NodeId, Position, RoleKind};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
@@ -50,8 +50,9 @@ impl Cluster {
     ) -> Result<watch::Receiver<Option<Position>>, ClusterError> {
         let (id, _) = self.find(name).await?;
         let views = self.0.front.view.clone();
+        let own = self.id();
         // The task begins on the runtime of the host, because that of the caller may end first.
-        self.ask(move |_| follow(views, id)).await
+        self.ask(move |_| follow(views, own, id)).await
     }
 }
 
@@ -85,12 +86,16 @@ impl Fence {
     }
 }
 
-fn follow(views: watch::Receiver<View>, log: LogId) -> watch::Receiver<Option<Position>> {
+fn follow(
+    views: watch::Receiver<View>,
+    own: NodeId,
+    log: LogId,
+) -> watch::Receiver<Option<Position>> {
     let (sender, receiver) = watch::channel(None);
     spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
-            _ = publish(views, log, &sender) => {}
+            _ = publish(views, own, log, &sender) => {}
         }
         set(&sender, None);
     });
@@ -104,6 +109,7 @@ fn set(sender: &watch::Sender<Option<Position>>, fence: Option<Position>) {
 /// Keeps the channel up to date, until the log or this host has ended.
 async fn publish(
     mut views: watch::Receiver<View>,
+    own: NodeId,
     log: LogId,
     sender: &watch::Sender<Option<Position>>,
 ) -> Option<()> {
@@ -116,8 +122,13 @@ async fn publish(
         let copy = {
             let view = views.borrow_and_update();
             view.catalog.log_of(id)?;
-            // A primary goes on leading without its quorum.
-            let serving = view.serving.get(&id).filter(|copy| copy.takes_writes);
+            // A primary goes on leading without its quorum, and also once it has a successor.
+            let leader = view.health.log_with_id(log).and_then(|log| log.leader);
+            let is_replaced = leader.is_some_and(|leader| leader != own);
+            let serving = view
+                .serving
+                .get(&id)
+                .filter(|copy| copy.takes_writes && !is_replaced);
             serving.map(|copy| Arc::clone(&copy.fence))
         };
         let Some(copy) = copy else {

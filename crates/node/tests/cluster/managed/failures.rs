@@ -118,3 +118,29 @@ async fn a_host_is_ready_without_another_but_not_without_its_own_data() {
     until(&hosts[2], Ok(())).await;
     hosts.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_that_learns_of_its_successor_gives_up_its_fence() {
+    use quorate_transport::{LinkFault, TrafficDirection};
+
+    let hosts = Hosts::start(5).await;
+    let place = spec("primary-backup").hosts([3, 4, 5].map(NodeId));
+    hosts[1].create::<Sum>("a", place).await.unwrap();
+    let mut fence = hosts[3].leadership("a").await.unwrap();
+    soon(fence.wait_for(Option::is_some)).await.unwrap();
+    hosts.until(1, Health::is_settled).await;
+
+    // The other hosts still pass the reports of its backups on.
+    for backup in [4, 5].map(NodeId) {
+        for direction in [TrafficDirection::In, TrafficDirection::Out] {
+            hosts[3].faults().set(backup, direction, LinkFault::cut());
+        }
+    }
+    let is_replaced = |health: &Health| {
+        let log = health.log("a").unwrap();
+        log.serves && log.leader > Some(NodeId(3)) && log.live_copies == 2
+    };
+    hosts.until(3, is_replaced).await;
+    soon(fence.wait_for(Option::is_none)).await.unwrap();
+    hosts.stop().await;
+}
