@@ -128,6 +128,10 @@ impl PrimaryBackup {
 
     /// Handles the primary's request to take over.
     pub(crate) fn on_handover(&mut self, now: Instant, from: NodeId, last: Point, out: &mut Out) {
+        // A primary that serves has an entry of its own epoch.
+        if last.epoch < self.agreed.standing.epoch && self.asks_a_quorum() {
+            return self.inherit(now, last, out);
+        }
         if !self.follow(now, from, last.position, out) || self.last() != last {
             return;
         }

@@ -33,6 +33,9 @@
 //! `quorum`, if no quorum answers. A promotion by force asks nobody. [`Report::Promoted`](quorate_core::Report::Promoted)
 //! contains the number of entries that are known to be missing.
 //!
+//! **Restarts.** With `quorum` and `all`, a restarted primary asks the voters to agree to its new
+//! epoch. If one of them has more entries, that voter becomes the primary ([`Message::Handover`]).
+//!
 //! **Diverged states.** A backup or an old primary may have committed entries that the new primary does not have. It removes
 //! them from its log and continues replication at once. But its state machine cannot undo them, so its state has *diverged*.
 //! It receives no entries until a snapshot from beyond its last position has replaced it. The primary requests such a
@@ -73,7 +76,8 @@
 //! | `epoch.rs` | epochs, and positions with their epochs |
 //! | `member.rs` | handling of inputs, check of epochs, sending of messages |
 //! | `role.rs`, `transitions.rs` | the roles of a member, and the transitions between them |
-//! | `promotion.rs` | promotions, and restarts of a primary |
+//! | `promotion.rs` | promotions |
+//! | `restart.rs` | restarts of a primary |
 //! | `outdated.rs` | a primary that restarts on an older disk |
 //! | `handover.rs` | leadership transfers |
 //! | `membership.rs` | changes of members |
@@ -167,6 +171,7 @@ mod primary;
 mod promotion;
 mod reads;
 mod record;
+mod restart;
 mod restore;
 mod role;
 mod surviving;

@@ -70,11 +70,11 @@ pub enum Message {
         configured: Option<Configured>,
     },
     /// Asks the receiver to take over as primary, because it has the whole log up to `last`. The sender accepts no proposals
-    /// for a while. Sent only by the primary of `epoch`.
+    /// for a while. Sent only by the primary of `epoch`, also if it has restarted and is behind.
     Handover {
         /// Epoch of the primary.
         epoch: Epoch,
-        /// Last entry of the primary.
+        /// Last entry of the primary, or of the receiver if that has more.
         last: Point,
     },
     /// States that the backup's log agrees with the primary's so far.

@@ -1,8 +1,7 @@
 //! Exposure of a primary that restarts on an older copy of its disk.
 //!
-//! A restarted primary replaces the entries of its own appointment that it lacks, because it commits
-//! nothing without its own disk. So a backup that knows such an entry to be committed has proof
-//! that this disk has lost it.
+//! A primary commits nothing without its own disk. So if it lacks an entry of its own appointment,
+//! a backup that knows this entry to be committed has proof that the disk needs a repair.
 
 use quorate_core::{Epoch, Life, NodeId, Participation, Position, SenderInfo};
 

@@ -1,4 +1,4 @@
-//! Promotion of a member to primary by its operator, and restart of a primary.
+//! Promotion of a member to primary by its operator.
 //!
 //! Without force, a promotion asks the other members two questions. The first one has no effect on them, except that a
 //! running primary accepts no writes for a moment, so that this member can catch up. It shows whether another member has
@@ -11,6 +11,8 @@
 //! rejected as soon as it knows that its removal is committed. Until then, it may be the only one with all entries. The same
 //! applies to a member that another one has asked, because that one knows a configuration in which this member has a vote.
 
+use core::time::Duration;
+
 use quorate_core::parts::RoundTrips;
 use quorate_core::{
     Epoch, Instant, LeadershipError, NodeId, Output, Participation, Position, Rejection, Report,
@@ -18,9 +20,9 @@ use quorate_core::{
 };
 use smallvec::SmallVec;
 
-use crate::epoch::{RESTORED, again, appoint, appointment};
+use crate::epoch::{appoint, appointment};
 use crate::member::{Out, PrimaryBackup};
-use crate::role::{Appointing, Campaign, Cause, Role};
+use crate::role::{Appointing, Backup, Campaign, Cause, Role};
 use crate::{Message, Point, Standing};
 
 impl PrimaryBackup {
@@ -44,6 +46,9 @@ impl PrimaryBackup {
             self.agree(Standing { epoch, appointed }, out);
             return self.appoint(now, cause, missing, out);
         }
+        if let Role::Fencing(_) = self.role {
+            self.role = Role::Backup(Backup::new(now));
+        }
         self.inquire(now, cause, epoch, out);
     }
 
@@ -62,8 +67,12 @@ impl PrimaryBackup {
         let busy = match &self.role {
             Role::Backup(backup) => backup.asking.is_some(),
             // A restarted primary may wait for a quorum that never returns. Only force can end that.
-            Role::Fencing(campaign) => campaign.cause != Cause::Start || !force,
-            Role::Appointing(_) | Role::Primary(_) => true,
+            // If it waits for a successor, the promotion finds out whether that is still there.
+            Role::Fencing(campaign) if campaign.cause == Cause::Start => {
+                let successor = campaign.ahead(self.last(), |member| self.members.votes(member));
+                !force && successor.is_none()
+            }
+            Role::Fencing(_) | Role::Appointing(_) | Role::Primary(_) => true,
         };
         if busy {
             return Err(LeadershipError::Busy.into());
@@ -90,39 +99,28 @@ impl PrimaryBackup {
         epoch.ok_or(LeadershipError::Stale { known }.into())
     }
 
-    fn campaign(&self, now: Instant, cause: Cause, epoch: Epoch) -> Campaign {
+    /// Returns the time that the voters get to answer a question.
+    pub(crate) fn answer_timeout(&self) -> Duration {
         let quorum = self.members.quorum().members().into_iter();
         let trip = quorum.map(|id| self.trips.to(id)).max().unwrap_or_default();
-        let patience = now + RoundTrips::timeout(self.config.patience, trip);
+        RoundTrips::timeout(self.config.patience, trip)
+    }
+
+    fn campaign(&self, now: Instant, cause: Cause, epoch: Epoch) -> Campaign {
         Campaign {
             cause,
             epoch,
             answers: SmallVec::new(),
             due: now + self.config.heartbeat_interval,
             begun: now,
-            deadline: (cause != Cause::Start).then_some(patience),
+            deadline: (cause != Cause::Start).then(|| now + self.answer_timeout()),
             late: false,
         }
     }
 
-    /// Resumes as primary after a restart, in a new epoch of the same appointment.
-    pub(crate) fn resume(&mut self, now: Instant, out: &mut Out) {
-        let epoch = match self.agreed.standing.epoch {
-            Epoch { round: 0, .. } => appoint(1, self.config.id),
-            RESTORED => appoint(1, self.config.id).and_then(again),
-            epoch if epoch.node == self.config.id => again(epoch),
-            // It was replaced. A snapshot can show that, if a crash has lost the record of the new epoch.
-            _ => None,
-        };
-        let Some(epoch) = epoch else {
-            return;
-        };
-        let appointed = true;
-        self.agree(Standing { epoch, appointed }, out);
-        if !self.asks_a_quorum() {
-            return self.appoint(now, Cause::Start, None, out);
-        }
-        self.role = Role::Fencing(self.campaign(now, Cause::Start, epoch));
+    /// Asks the others to agree to `epoch`.
+    pub(crate) fn fence(&mut self, now: Instant, cause: Cause, epoch: Epoch, out: &mut Out) {
+        self.role = Role::Fencing(self.campaign(now, cause, epoch));
         self.ask(out);
         self.consider(now, out);
     }
@@ -135,7 +133,8 @@ impl PrimaryBackup {
         };
         let (former, epoch) = (campaign.cause.former(), campaign.epoch);
         // A primary that has answered serves again while others are waited for, so it is not asked again.
-        let answered = campaign.answers.iter().filter(|_| campaign.late);
+        let skips = campaign.late && campaign.cause != Cause::Start;
+        let answered = campaign.answers.iter().filter(|_| skips);
         let answered: SmallVec<[NodeId; 8]> = answered.map(|(id, _)| *id).collect();
         let question = if fencing {
             Message::Fence { epoch }
@@ -265,8 +264,8 @@ impl PrimaryBackup {
             // The primary has shown meanwhile that committed entries of this member are lost.
             return self.give_up(now, LeadershipError::Diverged, out);
         }
-        if campaign.cause == Cause::Start && self.disproved_by.is_some() {
-            return self.give_up(now, LeadershipError::NoVote(id), out);
+        if campaign.cause == Cause::Start {
+            return self.consider_start(now, &campaign, out);
         }
         let answered = |member| member == id || campaign.has(member);
         // If writes need a quorum and one has agreed, a former primary that is not heard can do no harm.
@@ -290,18 +289,12 @@ impl PrimaryBackup {
                     out,
                 );
             }
-        } else if agreed && enough && !self.may_have_served(&campaign) {
+        } else if agreed && enough {
             self.proceed(now, &campaign, out);
         } else if overdue && (handed || now.since(campaign.begun) >= longest) {
             // Late answers may still come from far away.
             self.give_up(now, LeadershipError::NoQuorum, out);
         }
-    }
-
-    /// Returns `true` if an earlier process of this member may have committed entries with those that are silent.
-    fn may_have_served(&self, campaign: &Campaign) -> bool {
-        let is_silent = |member| !campaign.has(member);
-        self.participation == Participation::Unproven && self.members.quorum().reached(is_silent)
     }
 
     /// Returns `true` if this member may be primary even if too few answer.
@@ -320,7 +313,7 @@ impl PrimaryBackup {
         }
     }
 
-    fn proceed(&mut self, now: Instant, campaign: &Campaign, out: &mut Out) {
+    pub(crate) fn proceed(&mut self, now: Instant, campaign: &Campaign, out: &mut Out) {
         let Campaign { cause, epoch, .. } = *campaign;
         if let Role::Fencing(_) = self.role {
             let missing = self.missing(&campaign.answers);
@@ -332,9 +325,7 @@ impl PrimaryBackup {
         }
         let appointed = false;
         self.agree(Standing { epoch, appointed }, out);
-        self.role = Role::Fencing(self.campaign(now, cause, epoch));
-        self.ask(out);
-        self.consider(now, out);
+        self.fence(now, cause, epoch, out);
     }
 
     /// Stays backup. An epoch that was fenced stays so, without a primary, until another member is promoted.
@@ -359,7 +350,13 @@ impl PrimaryBackup {
     }
 
     /// Waits until its appointment is on disk. Nothing is left to decide.
-    fn appoint(&mut self, now: Instant, cause: Cause, missing: Option<u64>, out: &mut Out) {
+    pub(crate) fn appoint(
+        &mut self,
+        now: Instant,
+        cause: Cause,
+        missing: Option<u64>,
+        out: &mut Out,
+    ) {
         let mark = self.agreed.mark;
         self.role = Role::Appointing(Appointing {
             cause,

@@ -20,7 +20,6 @@ use quorate_core::parts::{Proposals, ReadRounds, RoundTrips};
 use quorate_core::{Epoch, Instant, Mark, NodeId, Position, SnapshotMeta, Ticket};
 use smallvec::SmallVec;
 
-use crate::epoch::is_same_appointment;
 use crate::peer::Peer;
 use crate::{Configured, Point};
 
@@ -96,7 +95,7 @@ pub(crate) struct Campaign {
     pub(crate) answers: SmallVec<[(NodeId, Point); 8]>,
     /// The time to ask again.
     pub(crate) due: Instant,
-    /// The time of the first question.
+    /// The time of the first question. After a restart, the time at which a quorum had answered.
     pub(crate) begun: Instant,
     /// The time from which the present answers are enough, and entries of other members are waited for no longer. `None`:
     /// never.
@@ -110,7 +109,7 @@ pub(crate) struct Campaign {
 pub(crate) enum Cause {
     /// Request of an operator.
     Order(Ticket),
-    /// The member was primary when it stopped.
+    /// The member was primary when it stopped, or has the appointment from such a member.
     Start,
     /// This primary transfers leadership.
     Handover(NodeId),
@@ -199,20 +198,16 @@ impl Campaign {
 
     /// Returns a voter with more entries than a log that ends at `own`, and its last entry.
     ///
-    /// A restarted primary ignores missing entries of its own appointment. Its own disk always counts, so it cannot have
-    /// acknowledged them. Members without a vote are ignored, because they could not be promoted instead.
+    /// Members without a vote are ignored, because they could not be promoted instead.
     pub(crate) fn ahead(
         &self,
         own: Point,
         counts: impl Fn(NodeId) -> bool,
     ) -> Option<(NodeId, Point)> {
-        let minded = |last: &Point| {
-            self.cause != Cause::Start || !is_same_appointment(last.epoch, self.epoch)
-        };
         let answers = self.answers.iter();
         let ahead = answers.filter(|(id, _)| counts(*id) || self.cause.former() == Some(*id));
         ahead
-            .filter(|(_, last)| last.is_ahead_of(own) && minded(last))
+            .filter(|(_, last)| last.is_ahead_of(own))
             .max_by_key(|(_, last)| (last.epoch, last.position))
             .copied()
     }

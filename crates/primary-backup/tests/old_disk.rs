@@ -49,7 +49,7 @@ fn a_snapshot_that_arrives_before_the_first_answer_does_not_hide_lost_entries() 
 /// Restarts a primary whose disk ends at `durable`, beside a backup that has committed nine of its
 /// entries. Returns the primary after the backup's answer.
 fn restart_primary(durable: u64) -> PrimaryBackup {
-    let ids = [NodeId(1), NodeId(2), NodeId(3)];
+    let ids = [NodeId(1), NodeId(2)];
     let epoch = appoint(1, ids[0]).unwrap();
     let [mut primary, mut backup] = [(ids[0], durable), (ids[1], 9)].map(|(id, last)| {
         let snapshot = kit::snapshot(last, epoch);

@@ -106,3 +106,6 @@ pub(crate) const HISTORIES: &[&str] = &[
 
 /// Rare state of Multi-Paxos.
 pub(crate) const UNEQUAL_READMISSION: &str = "a new disk was readmitted by unequal quorums";
+
+/// Rare state of primary-backup.
+pub(crate) const OLD_PRIMARY: &str = "a backup took over from a primary on an unnoticed older disk";

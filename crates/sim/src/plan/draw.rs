@@ -9,9 +9,9 @@ use quorate_core::parts::SharedSort;
 pub(super) use super::dice::{LEASE_PPM, millis, pick};
 use super::strikes::Draw;
 use super::{
-    Around, Clients, ExtendedPlan, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan, bandwidth,
-    catching_up, changes, clocks, damage, deposed, disks, distance, leases, orders, outages,
-    promises, renames, repairs, returns, shortage, traps, votes,
+    Around, Clients, ExtendedPlan, ExtraFaultKind, HOSTS_MAX, MEMBERS_MAX, NetworkMix, Plan,
+    bandwidth, catching_up, changes, clocks, damage, deposed, disks, distance, leases, orders,
+    outages, promises, renames, repairs, returns, shortage, traps, votes,
 };
 use crate::{Limits, Moment, Protocol};
 
@@ -99,7 +99,8 @@ impl ExtendedPlan {
         }
         let extra = returns::draw(&mut Rng::new(seed ^ 0x7265_7475_726e), &mut plan);
         let mut extended = Self { plan, extra };
-        disks::draw(&mut Rng::new(seed ^ 0x6f6c_6464_6973_6d00), &mut extended);
+        let mut rng = Rng::new(seed ^ 0x6f6c_6464_6973_6d00);
+        disks::draw(&mut rng, &mut extended, ExtraFaultKind::OldDisk, 24);
         changes::draw(&mut Rng::new(seed ^ 0x6368_616e_6765_8500), &mut extended);
         let mut dice = Rng::new(seed ^ 0x766f_7465_7300);
         votes::draw(&mut dice, &mut extended, options.transfers);
@@ -117,6 +118,10 @@ impl ExtendedPlan {
             let mut rng = Rng::new(seed ^ 0x6f75_7461_6765);
             outages::draw(&mut rng, &mut extended, options.learners);
             catching_up::draw(&mut Rng::new(seed ^ 0x6361_7463_6800), &mut extended);
+        }
+        if options.appointed && extended.extra.is_empty() {
+            let mut rng = Rng::new(seed ^ 0x6f6c_6470_7269_6d00);
+            disks::draw(&mut rng, &mut extended, ExtraFaultKind::OldPrimaryDisk, 8);
         }
         extended
     }

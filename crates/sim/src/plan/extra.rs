@@ -102,6 +102,11 @@ pub enum ExtraFaultKind {
         /// Rate at which each member sends snapshots.
         snapshot_bytes_per_second: u64,
     },
+    /// At the end, all members restart, and the directory of the appointed leader reverts to its
+    /// content at the start. That leader has not restarted meanwhile, so its start number is right.
+    ///
+    /// The end waits until every quorum has a backup with all that the leader has stored.
+    OldPrimaryDisk,
 }
 
 /// Data that a disk has lost although the member had confirmed it.
@@ -125,7 +130,7 @@ impl ExtraFaultKind {
     pub const fn class(&self) -> &'static str {
         match self {
             Self::Forget { .. } => "returns with less",
-            Self::OldDisk => "old disk",
+            Self::OldDisk | Self::OldPrimaryDisk => "old disk",
             Self::History(_) => "several directories",
             Self::Host { .. } => "host with several logs",
             Self::Cluster(_) => "cluster",
@@ -181,7 +186,7 @@ impl ExtendedPlan {
                 1 << member
             }
             // The member is chosen at the start of the fault. Any one stands for it here.
-            ExtraFaultKind::OldDisk => 1,
+            ExtraFaultKind::OldDisk | ExtraFaultKind::OldPrimaryDisk => 1,
             ExtraFaultKind::ReplaceVoters
             | ExtraFaultKind::CutFromVoters
             | ExtraFaultKind::History(_)

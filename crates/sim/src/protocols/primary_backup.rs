@@ -2,11 +2,11 @@
 //!
 //! If a quorum acknowledges and no promotion is forced, the rules for chained logs apply. An epoch names its primary, so a
 //! member that agrees to it votes for it. A quorum must agree, durably, before a promoted or restarted member leads. As in
-//! Raft's elections, the log of the new primary must be at least as up to date as those of the quorum, except for entries of
-//! its own appointment that it cannot have committed.
+//! Raft's elections, the log of the new primary must be at least as up to date as those of the quorum.
 
 use std::collections::BTreeMap;
 
+use crate::rare::OLD_PRIMARY;
 use crate::{
     Claim, Cluster, Guarantee, JOINT, Member, PROMOTIONS, Protocol, Remembered, Rules, Run,
 };
@@ -183,9 +183,11 @@ impl Protocol for PrimaryBackupProtocol {
             Message::Position { asked, .. } if *asked == epoch => {
                 claims(&[Claim::Vote { epoch, vote: to }])
             }
-            Message::Position { .. } | Message::Missing(_) | Message::NewEpoch { .. } => {
-                claims(&[])
-            }
+            // A restarted primary hands over without having led its epoch.
+            Message::Handover { .. }
+            | Message::Position { .. }
+            | Message::Missing(_)
+            | Message::NewEpoch { .. } => claims(&[]),
             Message::Accepted { holding, .. } | Message::HeartbeatReply { holding, .. } => {
                 let upto = holding.matched;
                 claims(&[Claim::Holds { upto }])
@@ -198,7 +200,6 @@ impl Protocol for PrimaryBackupProtocol {
                 let upto = *commit;
                 claims(&[Claim::Leads(epoch), Claim::Chosen { upto }])
             }
-            Message::Handover { .. } => claims(&[Claim::Leads(epoch)]),
             Message::Snapshot { meta, .. } => {
                 let upto = meta.position;
                 claims(&[Claim::Leads(epoch), Claim::Covers { upto }])
@@ -218,6 +219,7 @@ impl Protocol for PrimaryBackupProtocol {
                 let first = *fenced.entry(appointment(*epoch)).or_insert(from);
                 (first != from).then_some(TWO)
             }
+            Message::Handover { epoch, last } if last.epoch < *epoch => Some(BEHIND),
             Message::Missing(_) => Some(MISSING),
             Message::Snapshot { .. } => Some(OFFERED),
             Message::NewEpoch { .. } => Some(FENCED),
@@ -238,7 +240,7 @@ impl Protocol for PrimaryBackupProtocol {
     }
 
     fn rare(&self) -> Vec<&'static str> {
-        let own = [TWO, MISSING, OFFERED, FENCED, AGAIN];
+        let own = [TWO, MISSING, OFFERED, FENCED, AGAIN, BEHIND];
         let levels = [
             "a member reported that committed entries are lost",
             "a member was promoted by force",
@@ -249,7 +251,8 @@ impl Protocol for PrimaryBackupProtocol {
             "another leader completed a change of members",
         ];
         let more: &[_] = if self.levels { &levels } else { JOINT };
-        [&own, PROMOTIONS, more].concat()
+        let disks: &[_] = if self.levels { &[] } else { &[OLD_PRIMARY] };
+        [&own, PROMOTIONS, more, disks].concat()
     }
 
     fn describe(&self, message: &Message) -> String {
@@ -261,6 +264,7 @@ const TWO: &str = "primary-backup: two sought the same round";
 const MISSING: &str = "primary-backup: a log did not fit";
 const OFFERED: &str = "primary-backup: a snapshot was offered";
 const FENCED: &str = "primary-backup: a fenced primary was told so";
+const BEHIND: &str = "primary-backup: a restarted primary was behind a backup";
 const AGAIN: &str = "primary-backup: a primary went on after a start";
 
 /// Converts an epoch to a vote for its primary.

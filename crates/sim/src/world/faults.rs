@@ -23,12 +23,12 @@ pub(super) enum Aside {
     OldDisk(Box<OldDisk>),
 }
 
-/// Copy of a follower's directory.
+/// Copy of a member's directory.
 pub(super) struct OldDisk {
     host: usize,
     /// Leader at that time, with its epoch.
     led: (Epoch, usize),
-    /// Last entry of the follower at that time.
+    /// Last entry of the member at that time.
     last: Position,
     image: DiskCopy,
 }

@@ -18,6 +18,7 @@ use super::phases::Phase;
 use super::{At, Event, World, index};
 use crate::campaign::PROMOTIONS;
 use crate::checker::Verdict;
+use crate::rare::OLD_PRIMARY;
 use crate::{ExtraFaultKind, Guarantee, Moment};
 
 /// Operator of one history. It knows members by their indices.
@@ -54,6 +55,9 @@ pub(super) struct Operator {
     behind: Vec<(usize, usize)>,
     /// Time at which all of them were restarted.
     pub(super) restarted: Option<Moment>,
+    /// Primary that has restarted on an older disk, until that is refused or the log has a leader.
+    /// It looks like a crash, so the operator promotes nobody.
+    pub(super) old_primary: Option<usize>,
 }
 
 impl Operator {
@@ -85,6 +89,7 @@ impl Operator {
             unaware: 0,
             behind: Vec::new(),
             restarted: None,
+            old_primary: None,
             rng,
         }
     }
@@ -212,7 +217,11 @@ impl World<'_> {
         let forced = force.then(|| targets[operator.rng.below(targets.len() as u64) as usize]);
         let voters = voting.iter().fold(0, |all, member| all | 1 << member);
         let dead_end = !led && in_need && voters & !operator.barred() == 0;
-        let chosen = if led || dead_end {
+        if let Some(host) = operator.old_primary.take_if(|_| led) {
+            self.hosts[host].losses.is_outdated = false;
+            self.trace.mark(OLD_PRIMARY);
+        }
+        let chosen = if led || dead_end || operator.old_primary.is_some() {
             (operator.due, operator.named, operator.diverged) = (None, None, 0);
             operator.unaware = 0;
             operator.behind.clear();

@@ -47,7 +47,8 @@ impl World<'_> {
                 host.losses.image = (loss == Loss::Latest).then(|| host.disk.image());
             }
             ExtraFaultKind::LargeState { .. } => self.set_catching_up_goal(),
-            ExtraFaultKind::OldDisk => self.copy_follower(index),
+            ExtraFaultKind::OldDisk => self.copy_voter(index, 1),
+            ExtraFaultKind::OldPrimaryDisk => self.copy_voter(index, 0),
             ExtraFaultKind::DamageRecords { member } => self.hosts[member].disk.watch_writes(),
             ExtraFaultKind::DamageSnapshots => self.damage_snapshots(),
             ExtraFaultKind::DamageJournals => self.damage_journals(),
@@ -69,6 +70,7 @@ impl World<'_> {
             _ if self.family != Family::Faults => {}
             ExtraFaultKind::Forget { member, loss } => self.forget(member, loss),
             ExtraFaultKind::OldDisk => self.revert_follower(index),
+            ExtraFaultKind::OldPrimaryDisk => self.revert_primary(index),
             ExtraFaultKind::DamageRecords { member } => {
                 self.decay(member, SimDisk::rot_watched);
                 self.after(Duration::ZERO, Event::Start(member));
@@ -181,8 +183,8 @@ impl World<'_> {
         self.restart_with_less(host, Duration::from_millis(100));
     }
 
-    /// Copies the directory of a follower.
-    fn copy_follower(&mut self, index: usize) {
+    /// Copies the directory of the voter that comes `offset` places after the leader.
+    fn copy_voter(&mut self, index: usize, offset: usize) {
         let Some(led) = self
             .leaders(0)
             .max()
@@ -190,7 +192,7 @@ impl World<'_> {
         else {
             return;
         };
-        let host = (led.1 + 1) % self.plan.voters();
+        let host = (led.1 + offset) % self.plan.voters();
         if let Some(running) = &self[At::only(host)].running {
             let (last, image) = (running.state.status.last, self.hosts[host].disk.image());
             let copy = Box::new(OldDisk {
@@ -223,6 +225,38 @@ impl World<'_> {
         self.restart_with_less(old.host, Duration::ZERO);
     }
 
+    /// Restarts all members, and the primary on the copy. The backups forget what is committed.
+    fn revert_primary(&mut self, index: usize) {
+        let Some(Aside::OldDisk(old)) = self.aside.remove(&index) else {
+            return;
+        };
+        if self.leaders(0).max() != Some(old.led) || self.now >= self.plan.heals {
+            return;
+        }
+        let primary = self.running(At::only(old.host));
+        let status = primary.state.status;
+        let lacks =
+            |member| member == id(old.host) || primary.engine.matched(member) < status.durable;
+        let quorum = primary.engine.configuration().quorum();
+        // No protocol keeps an entry that a whole quorum lacks, if the others answer too late.
+        if status.committed <= old.last || quorum.is_ok_and(|quorum| quorum.reached(lacks)) {
+            self.aside.insert(index, Aside::OldDisk(old));
+            return self.after(Duration::from_millis(1), Event::End(index));
+        }
+        for backup in (0..self.hosts.len()).filter(|host| *host != old.host) {
+            self.kill(backup);
+            self.within(200, Event::Start(backup));
+        }
+        let one = &mut self.hosts[old.host];
+        one.disk.go_back(old.image);
+        one.losses.is_outdated = true;
+        one.losses.put_back = Some(self.now);
+        self.restart_with_less(old.host, Duration::from_millis(100));
+        if let Some(operator) = &mut self.histories[0].operator {
+            operator.old_primary = Some(old.host);
+        }
+    }
+
     /// Cuts the links between the other voters that the leader knows and all remaining members.
     fn cut_from_voters(&mut self, fault: usize) {
         let Some(leader) = self.newest_leader(0) else {
@@ -247,6 +281,9 @@ impl World<'_> {
         self.hosts[at.host].losses.is_refused = true;
         self.kill(at.host);
         self.trace.mark("a disk of an earlier state was refused");
+        if let Some(operator) = &mut self.histories[0].operator {
+            operator.old_primary = None;
+        }
         if self.has_repairs() {
             self.return_repaired(at.host);
         } else {
