@@ -11,14 +11,24 @@ use tokio::time::timeout;
 const LAST_ANSWER_AFTER: Duration = Duration::from_millis(200);
 /// Time after which an attempt without any answer fails. The next attempt waits for the same one.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of names whose answers a resolver keeps. The addresses of a peer are dialled in turn.
+const NAMES_MAX: usize = 8;
 
 type Answer = io::Result<Vec<SocketAddr>>;
 
 /// Resolver for the attempts to connect to one peer.
 ///
-/// A look-up outlives the attempt that has begun it, so that a slow answer is not lost.
+/// A look-up outlives the attempt that has begun it, so that a slow answer is not lost. While
+/// the name server is slow or fails, the last answer serves.
 #[derive(Debug, Default)]
 pub struct Resolver {
+    /// The name that was used last is at the end.
+    names: Vec<Name>,
+}
+
+/// Look-ups of one name.
+#[derive(Debug, Default)]
+struct Name {
     address: String,
     last: Vec<SocketAddr>,
     pending: Option<JoinHandle<Answer>>,
@@ -28,7 +38,7 @@ impl Resolver {
     /// Returns the sockets for `host:port`. Nothing is lost if the future is dropped.
     ///
     /// # Errors
-    /// If the name is unknown, or no answer arrives within 30 s.
+    /// If the name has never had an answer, and is unknown or gets none within 30 s.
     pub async fn resolve(&mut self, address: &str) -> Answer {
         let begin = |address: String| spawn_blocking(move || look_up(&address));
         self.resolve_with(address, begin).await
@@ -42,13 +52,23 @@ impl Resolver {
         if let Ok(socket) = address.parse() {
             return Ok(vec![socket]);
         }
-        if self.address != address {
-            *self = Self::default();
-            address.clone_into(&mut self.address);
+        let known = self.names.iter().position(|name| name.address == address);
+        let mut name = known.map_or_else(Name::default, |index| self.names.remove(index));
+        address.clone_into(&mut name.address);
+        if self.names.len() == NAMES_MAX {
+            self.names.remove(0);
         }
+        let index = self.names.len();
+        self.names.push(name);
+        self.names[index].resolve(begin).await
+    }
+}
+
+impl Name {
+    async fn resolve(&mut self, begin: impl FnOnce(String) -> JoinHandle<Answer>) -> Answer {
         let pending = self
             .pending
-            .get_or_insert_with(|| begin(address.to_owned()));
+            .get_or_insert_with(|| begin(self.address.clone()));
         let answer = if self.last.is_empty() {
             timeout(FIRST_ANSWER_TIMEOUT, pending).await?
         } else if let Ok(answer) = timeout(LAST_ANSWER_AFTER, pending).await {
@@ -58,8 +78,13 @@ impl Resolver {
             return Ok(self.last.clone());
         };
         self.pending = None;
-        self.last.clear();
-        self.last = answer??;
+        match answer? {
+            Ok(sockets) => self.last = sockets,
+            Err(error) if self.last.is_empty() => return Err(error),
+            // A failing name server may also deny that the name exists. If another host has the
+            // address by now, the handshake shows that.
+            Err(error) => tracing::debug!(address = self.address, %error, "using the last answer"),
+        }
         Ok(self.last.clone())
     }
 }
@@ -151,6 +176,25 @@ mod tests {
         sleep(Duration::from_secs(5)).await;
         assert_eq!(attempt("a:1", 4).await, Some(sockets(3)));
         assert_eq!(attempt("b:1", 5).await, None, "another name");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_name_keeps_its_last_answer_while_the_name_server_fails() {
+        let mut resolver = Resolver::default();
+        let mut attempt = async |address, port: Option<u16>| {
+            let sockets = port.map(|port| vec![SocketAddr::from(([127, 0, 0, 1], port))]);
+            let answer = sockets.ok_or_else(|| ErrorKind::AddrNotAvailable.into());
+            let found = resolver.resolve_with(address, |_| tokio::spawn(async { answer }));
+            Some(found.await.ok()?[0].port())
+        };
+        assert_eq!(attempt("a:1", Some(1)).await, Some(1));
+        assert_eq!(attempt("b:1", Some(2)).await, Some(2));
+        for _ in 0..NAMES_MAX {
+            assert_eq!(attempt("a:1", None).await, Some(1));
+            assert_eq!(attempt("b:1", None).await, Some(2));
+            assert_eq!(attempt("c:1", None).await, None);
+        }
+        assert_eq!(attempt("a:1", Some(3)).await, Some(3));
     }
 
     #[test]
