@@ -49,6 +49,7 @@ Commands:
 const DEMO_HELP: &str = include_str!("demo_help.txt");
 const UPGRADE: &str =
     "test --package quorate-kv --test operations upgrade -- --ignored --nocapture";
+const UPGRADE_LIBRARY: &str = "test --package quorate --test upgrade -- --ignored --nocapture";
 /// The hosts of these demos are programs on the library, which the lab does not link. Without
 /// optimisation, they would overload a small machine.
 const LIBRARY_DEMO: &str = "run --release --package quorate --features metrics --example";
@@ -125,7 +126,7 @@ fn carry_out(words: &[OsString]) -> Result<u8> {
         "cross" => run::script("cross", &[])?,
         "tidy" => run::run("run --quiet --package xtask --example tidy")?,
         "loom" => run::loom()?,
-        "upgrade" => run::run(UPGRADE)?,
+        "upgrade" => run::run(UPGRADE_LIBRARY)? && run::run(UPGRADE)?,
         "counts" => run::run(COUNTS)?,
         "semver" => run::semver()?,
         flag if flag.starts_with('-') => {
