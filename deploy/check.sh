@@ -14,6 +14,13 @@ said=$(systemd-analyze verify --man=no --recursive-errors=no "$work/quorate.serv
 
 grep -q '^ExecReload=.* -HUP $MAINPID$' quorate.service
 
+# The unit provides each key that the settings name, and also starts without it.
+for setting in peer-tls-key tls-key; do
+    key=$(sed -n "s|^# $setting = \"/run/credentials/quorate.service/\(.*\)\"|\1|p" member.toml)
+    grep -qxF "LoadCredential=$key:/etc/quorate/$key" quorate.service
+    grep -q "^SetCredential=$key:." quorate.service
+done
+
 # The image gets its defaults only without any setting. Here they are moved to loopback.
 grep -qxF '**/target' ../.dockerignore
 mkdir "$work/bin"

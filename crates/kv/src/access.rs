@@ -7,9 +7,9 @@ use quorate_kv::config::{Options, Settings};
 use quorate_kv::server::Users;
 use quorate_node::tasks::spawn;
 use quorate_transport::Network;
-use tokio::signal::unix::SignalKind;
+use tokio::signal::unix::Signal;
 
-use crate::{End, Signals};
+use crate::End;
 
 /// Reads the users that these options name.
 pub(crate) fn users(options: &Options) -> Result<Option<Users>, End> {
@@ -38,11 +38,8 @@ fn reload(path: &Path, users: &Users) -> Result<(), End> {
 
 /// Reads the file of `users` again at each SIGHUP, which no longer ends the process. Certificates
 /// need no signal: each handshake looks whether their files have changed.
-pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Result<(), End> {
-    let (mut hangups, file) = (
-        Signals::take(SignalKind::hangup())?,
-        options.users.clone().zip(users),
-    );
+pub(crate) fn reload_on_hangup(mut hangups: Signal, options: &Options, users: Option<Users>) {
+    let file = options.users.clone().zip(users);
     spawn(async move {
         while hangups.recv().await.is_some() {
             match file.as_ref().map(|(path, users)| reload(path, users)) {
@@ -52,7 +49,6 @@ pub(crate) fn reload_on_hangup(options: &Options, users: Option<Users>) -> Resul
             }
         }
     });
-    Ok(())
 }
 
 /// Warns of each port that others can reach and that asks nobody who they are.

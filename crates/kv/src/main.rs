@@ -60,13 +60,32 @@ fn main() -> ExitCode {
 
 /// Runs the member until it ends.
 fn serve_until_stopped() -> Result<(), End> {
-    let (options, settings, surroundings, _logging) = prepare()?;
+    // The settings say how many threads the server gets, but they may have to wait for names. The
+    // first process of a container ignores each signal that it does not handle meanwhile.
+    let early = runtime(1)?;
+    let (mut signals, hangups) = {
+        let _entered = early.enter();
+        (take_signals()?, Signals::take(SignalKind::hangup())?)
+    };
+    let prepared = early.block_on(async {
+        tokio::select! {
+            prepared = spawn_blocking(prepare) => Some(prepared.expect("the settings cause no panic")),
+            _ = signals.next() => None,
+        }
+    });
+    // A look-up cannot be interrupted.
+    early.shutdown_background();
+    let Some((options, settings, surroundings, _logging)) = prepared.transpose()? else {
+        return Ok(());
+    };
     if let Err(error) = keep_spare_memory() {
         tracing::warn!(%error, "no thread prepares memory: new keys take longer");
     }
     let runtime = runtime(settings.threads)?;
-    runtime.block_on(async { access::reload_on_hangup(&options, surroundings.users.clone()) })?;
-    let end = runtime.block_on(run(&options, &settings, surroundings));
+    runtime.block_on(async {
+        access::reload_on_hangup(hangups, &options, surroundings.users.clone());
+    });
+    let end = runtime.block_on(run(&options, &settings, surroundings, signals));
     // A start or a repair may have been cut off, or a disk may not respond.
     runtime.shutdown_timeout(EXIT_GRACE);
     end
@@ -178,8 +197,9 @@ async fn run(
     options: &Options,
     settings: &Settings,
     surroundings: Surroundings,
+    mut signals: Signals,
 ) -> Result<(), End> {
-    let mut signals = prepare_process()?;
+    raise_descriptor_limit();
     let disk = SyncDelay::default();
     let (host, node) = tokio::select! {
         started = start::start(options, settings, &disk, &surroundings.cluster) => started?,
@@ -243,13 +263,12 @@ async fn run(
     Err(end_after_failure(&node, &stopped, failure))
 }
 
-/// Takes the signals that would end the process, and raises its limit for open files.
-fn prepare_process() -> Result<Signals, End> {
+/// Takes the signals that would end the process.
+fn take_signals() -> Result<Signals, End> {
     let signals = Signals::listen()?;
     // Without a handler, a write beyond the limit for file sizes would end the process without a
     // message. With one, it is an error that the journal reports.
     drop(Signals::take(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
-    raise_descriptor_limit();
     Ok(signals)
 }
 

@@ -2,11 +2,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::thread;
 
 use crate::cluster::Cluster;
 use crate::metrics::get;
-use crate::process::{Member, NEW, command, peers, refused, until};
+use crate::process::{Member, NEW, command, member, peers, refused, until};
 
 const OK: &str = "+OK\r\n";
 
@@ -92,4 +93,25 @@ fn a_primary_that_stops_under_load_leaves_no_outcome_unknown() {
     primary.stop();
     let acknowledged: u64 = writer.join().unwrap();
     assert_eq!(hosts.increment(), acknowledged + 1);
+}
+
+#[test]
+fn a_server_that_waits_for_names_outlasts_a_reload_and_obeys_sigterm() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("member.toml");
+    // This name fails without a question to a name server.
+    std::fs::write(&file, r#"seeds = "1=\u0000:1""#).unwrap();
+    let mut command = member(
+        NEW,
+        1,
+        &dir.path().join("data"),
+        &["--config", file.to_str().unwrap()],
+    );
+    let mut server = Member::spawn(command.stderr(Stdio::piped()));
+    let mut lines = BufReader::new(server.child.stderr.take().unwrap()).lines();
+    let said = lines.next().unwrap().unwrap();
+    assert!(said.contains("waiting up to"), "{said}");
+    server.signal("-HUP");
+    // Only a handler ends it with code 0, and only a handler works in a container.
+    server.stop();
 }
