@@ -15,6 +15,9 @@ use super::{At, Event, Family, Load, World};
 use crate::checker::{Verdict, fingerprint};
 use crate::client::{Answer, Ask, Next, Read};
 
+/// Smallest id that a member draws for a session.
+const DRAWN_MIN: u64 = 1 << 51;
+
 impl World<'_> {
     pub(super) fn on_client(&mut self, log: usize, client: u64) {
         let one = &mut self.logs[log];
@@ -143,7 +146,7 @@ impl World<'_> {
         let random = Rng::new(self.events).next();
         let drawn = if self.family == Family::Faults {
             // These members meet no admission. Every other run stands for a history that is too old.
-            (self.plan.seed & 1 == 0).then_some(SessionId(random | 1 << 51))
+            (self.plan.seed & 1 == 0).then_some(SessionId(random | DRAWN_MIN))
         } else {
             let status = self.running(at).admission.status();
             if status.awaits_history() {
@@ -169,12 +172,17 @@ impl World<'_> {
     pub(super) fn on_opened(&mut self, at: At, request: usize, session: SessionId) -> Verdict {
         self.trace.mark("a session was opened");
         self.line(at, |_| format!("opened {session} for #{request}"));
-        // Only a log that loses entries gives out a log index twice.
         let holds = self.history_mut(at).is_none_or(|history| {
-            history.sessions.insert(session)
-                || (history.has_plain_sessions && history.checkers.is_lossy())
+            let is_new = history.sessions.insert(session);
+            if history.has_plain_sessions {
+                // Only a log that loses entries gives out a log index twice.
+                is_new || history.checkers.is_lossy()
+            } else {
+                // Few runs open two sessions at one log index, so already the first one counts.
+                is_new && session.0 >= DRAWN_MIN
+            }
         });
-        let what = || format!("session {session} was opened before");
+        let what = || format!("session {session} was opened before, or its id is a log index");
         self.ensure(holds, at, "no two sessions have one id (S8)", what)?;
         let id = self.history(at).and_then(|history| history.id);
         let session = id.map_or(session, |id| id.session_for_clients(session));
