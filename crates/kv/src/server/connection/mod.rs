@@ -305,9 +305,11 @@ impl<M: Member> Connection<M> {
             ];
             // All logs of a host are on one disk.
             let mut routes = self.routing.map.routes.values();
-            if stalls.iter().any(|word| text.starts_with(word))
-                && routes.any(|route| route.member.is_disk_full())
-            {
+            let is_stalled = stalls.iter().any(|word| text.starts_with(word));
+            if is_stalled {
+                self.routing.add_outages(text);
+            }
+            if is_stalled && routes.any(|route| route.member.is_disk_full()) {
                 text.push_str(". This member has no room on disk");
             }
         }

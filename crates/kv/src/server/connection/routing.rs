@@ -13,7 +13,7 @@ use crate::catalog::ShardId;
 use crate::server::commands::answer::{Answer, MOVING, NO_ANSWER, refused};
 use crate::server::shard::Shard;
 use crate::server::shard::address::Entrance;
-use crate::server::shard::router::{LOOK_EVERY, Map, Route, Router};
+use crate::server::shard::router::{DOES_NOT_SERVE, LOOK_EVERY, Map, Route, Router};
 use crate::server::support::Deadline;
 use crate::store::KvStore;
 
@@ -104,6 +104,25 @@ impl<M: Shard> Routing<M> {
         Answer::Error(format!(
             "{word} {why}{outage}: nothing was done. Connect to another member{other}"
         ))
+    }
+
+    /// Adds to an error why shards of the data set on this host do not serve, unless it says so.
+    /// A log that has a leader, such as a sealed one, knows only that the request has timed out.
+    pub(super) fn add_outages(&self, error: &mut String) {
+        /// As many logs can be sealed at once.
+        const OUTAGES_MAX: usize = 4;
+
+        // The map of the round is as old as the request.
+        let map = self.router.map();
+        if !map.is_stored || error.contains(DOES_NOT_SERVE) {
+            return;
+        }
+        let held = map
+            .shards(self.database)
+            .filter(|(_, shard)| map.holds(shard));
+        for outage in held.filter_map(|(id, _)| map.outage(id)).take(OUTAGES_MAX) {
+            error.extend([" (", &outage, ")"]);
+        }
     }
 
     /// Takes the latest map, and makes sure that there is no catalog if it has none.

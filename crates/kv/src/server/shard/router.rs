@@ -214,7 +214,7 @@ impl<M: super::Shard> Map<M> {
             return None;
         };
         let why = why.replace(char::is_control, " ");
-        Some(format!("shard {id} does not serve: {why}"))
+        Some(format!("shard {id} {DOES_NOT_SERVE}: {why}"))
     }
 
     /// Returns `true` if the shard of a slot moves here, or with `None` any shard of the data set.
@@ -338,6 +338,9 @@ impl<M: super::Shard> Map<M> {
         })
     }
 }
+
+/// Words between a shard and the reason for its outage.
+pub(crate) const DOES_NOT_SERVE: &str = "does not serve";
 
 /// Shards of a server.
 #[derive(Debug)]

@@ -548,3 +548,26 @@ async fn a_host_that_stops_proposes_nothing_and_gives_answers_that_clients_repea
     let mut logs = host.shards.iter().chain([&host.router.first]);
     assert!(logs.all(|route| !route.member.seen().contains('w')));
 }
+
+#[tokio::test]
+async fn a_shard_that_has_a_leader_but_is_sealed_gives_the_reason_of_the_health() {
+    let mut host = Host::new([&[1, 2, 3], &[2, 3, 4]]).await;
+    host.judge(1, Availability::Down("it is sealed".to_owned()));
+    let late = quorate_core::RequestError::NotLeader {
+        leader: Some(NodeId(1)),
+        epoch: quorate_core::Epoch::default(),
+    };
+    host.shards[0]
+        .member
+        .state
+        .lock()
+        .unwrap()
+        .failures
+        .extend([late]);
+    let said = host.ask("SET b 2").await;
+    assert!(said.starts_with("-CLUSTERDOWN "), "{said}");
+    assert!(
+        said.ends_with("(shard 1 does not serve: it is sealed)"),
+        "{said}"
+    );
+}
