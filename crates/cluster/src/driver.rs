@@ -97,6 +97,12 @@ pub struct LogState {
     /// Host for which it slows the writes down, if it leads.
     #[doc(hidden)]
     pub slows_writes_for: Option<NodeId>,
+    /// Future voter whose gap does not shrink, if it leads and slows no writes down for that.
+    #[doc(hidden)]
+    pub outpaced: Option<NodeId>,
+    /// `true` if its disk is full, so that it keeps no entries there for other copies.
+    #[doc(hidden)]
+    pub is_disk_full: bool,
     /// Log index since which the states differ, while no majority agrees on one.
     #[doc(hidden)]
     pub undecided_since: Option<Position>,
@@ -127,6 +133,8 @@ impl LogState {
             state_failure: None,
             lacks_room_to_fetch: false,
             slows_writes_for: None,
+            outpaced: None,
+            is_disk_full: false,
             undecided_since: None,
             sealing: SealStatus::IMPOSSIBLE,
         }
@@ -250,6 +258,12 @@ pub enum Task {
     /// Tells it of a later generation.
     #[doc(hidden)]
     Succeed(Arc<Generation>),
+    /// Says whether a seal is planned, before which it has to store a snapshot.
+    #[doc(hidden)]
+    ExpectSeal(bool),
+    /// Tells a leader which hosts are going to vote.
+    #[doc(hidden)]
+    ExpectVoters(Vec<NodeId>),
 }
 
 /// Settings with which a copy is opened.

@@ -82,6 +82,10 @@ pub(crate) struct Details {
     pub(crate) timing: Option<Timing>,
     /// Last log that its catalog has created.
     pub(crate) last_log: LogId,
+    /// Latest version of the catalog that its program knows. It travels behind the last [`Progress`],
+    /// and is `None` from 0.1.3, also if that has only passed the report on.
+    #[serde(skip)]
+    pub(crate) catalog_version: Option<u16>,
 }
 
 /// Step of a planned stop.
@@ -100,6 +104,12 @@ impl Report {
         self.details
             .as_ref()
             .map_or(Phase::Running, |details| details.phase)
+    }
+
+    /// Returns the latest version of the catalog that the host is known to read.
+    pub(crate) fn catalog_version(&self) -> u16 {
+        let details = self.details.as_ref();
+        details.map_or(1, |details| details.catalog_version.unwrap_or(2))
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -157,8 +167,8 @@ pub(crate) struct Sealing {
 pub(crate) enum SealStep {
     /// Its program has only one protocol, or its epochs are used up.
     Impossible,
-    /// It writes a large snapshot. A seal would wait for that, and with it the clients.
-    WritesSnapshot,
+    /// It has yet to store a snapshot. From 0.1.3, it means that a large one is being written.
+    Unproven,
     Ready,
     /// It knows that a seal is committed.
     Storing,
@@ -325,6 +335,7 @@ impl Message {
             for copy in report.copies.values() {
                 bytes = append(&copy.progress, bytes);
             }
+            bytes = append(&details.catalog_version, bytes);
         }
         bytes.into()
     }
@@ -332,13 +343,14 @@ impl Message {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
         if let Self::Report(_, report) | Self::Relay(_, report) = &mut message
-            && let Ok((details, mut rest)) = postcard::take_from_bytes(rest)
+            && let Ok((mut details, mut rest)) = postcard::take_from_bytes::<Details>(rest)
         {
             let report = Arc::make_mut(report);
-            report.details = Some(details);
             for copy in report.copies.values_mut() {
                 (copy.progress, rest) = postcard::take_from_bytes(rest).ok()?;
             }
+            details.catalog_version = postcard::from_bytes(rest).unwrap_or(None);
+            report.details = Some(details);
         }
         Some(message)
     }
@@ -399,6 +411,7 @@ mod tests {
             reuses_id: true,
             refusals: ["a".to_owned()].into(),
             last_log: LogId::new(9),
+            catalog_version: None,
             versions: [("k".to_owned(), 3)].into(),
             timing: Some(Timing {
                 election_timeout: std::time::Duration::from_secs(2),
@@ -410,6 +423,17 @@ mod tests {
             b"\x01\x02\x02\x07\x01\0\x01\x01\0\0\x01\x09\x01\x03\x01\x05\x01\x08\x01\x01\x01\x01\x04";
         let sealing = b"\x01\x02\x04\x09\0\0\x07\x06\x01";
         let bytes = [&older[..], details, progress, sealing].concat();
+        assert_eq!(
+            Message::decode(&bytes),
+            Some(Message::Report(1, report.clone().into()))
+        );
+
+        report
+            .details
+            .as_mut()
+            .expect("it has them")
+            .catalog_version = Some(3);
+        let bytes = [&bytes[..], b"\x01\x03"].concat();
         let message = Message::Report(1, report.into());
         assert_eq!(message.encode(), bytes);
         assert_eq!(

@@ -116,7 +116,8 @@ impl Batch {
     }
 
     /// Creates the no-op behind which the entries of a generation are void.
-    pub(crate) fn seal() -> Self {
+    #[doc(hidden)]
+    pub fn seal() -> Self {
         Self::noop_of(CommandId {
             sequence: Self::SEAL,
             ..CommandId::default()

@@ -97,8 +97,24 @@ pub struct SealStatus {
     pub is_stored: bool,
     /// Its start number.
     pub life: Life,
-    /// `true` while it writes a large snapshot, which a seal would have to wait for.
-    pub is_writing_snapshot: bool,
+    /// Its proof that it could store a seal.
+    pub proof: SealProof,
+    /// `true` if that proof waits for an entry, because the newest snapshot has all that is applied.
+    pub needs_entry: bool,
+}
+
+/// Progress of the snapshot by which a member shows that it could store a seal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SealProof {
+    /// No seal is planned.
+    #[default]
+    Unwanted,
+    /// The snapshot has yet to begin, or has failed.
+    Wanted,
+    /// It is being written.
+    Writing,
+    /// It is stored, and no later snapshot has failed.
+    Stored,
 }
 
 impl SealStatus {
@@ -112,6 +128,7 @@ impl SealStatus {
         seal: None,
         is_stored: false,
         life: Life(0),
-        is_writing_snapshot: false,
+        proof: SealProof::Unwanted,
+        needs_entry: false,
     };
 }

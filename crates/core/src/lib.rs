@@ -119,7 +119,7 @@ pub use durability::{Durability, UnknownDurability};
 pub use error_kind::ErrorKind;
 pub use founders::{Founders, FoundersError, KnownMembers};
 #[doc(hidden)]
-pub use generation::{Generation, RunningGeneration, Seal, SealStatus};
+pub use generation::{Generation, RunningGeneration, Seal, SealProof, SealStatus};
 pub use id::{
     ClusterId, Epoch, Incarnation, Life, Mark, NodeId, Position, Serial, SessionId, Ticket,
 };

@@ -1,7 +1,7 @@
 //! Catalog of a cluster: its hosts, its logs, and the changes of them.
 //!
 //! It is the only opinion on who has what. Its types are stored in snapshots and commands, so their
-//! fields and variants never change. `stored.rs` stores the fields that version 2 adds.
+//! fields and variants never change. `stored.rs` stores the fields that later versions add.
 
 mod copies;
 mod order;
@@ -123,6 +123,8 @@ pub struct Catalog {
     /// `true` from [`Order::Upgrade`] on. Until then, each order has exactly the effect that it has
     /// in programs that know only version 1.
     pub is_upgraded: bool,
+    /// `true` in version 3, which lists the former policies of each name.
+    pub(crate) remembers_policies: bool,
     /// Versions of the kinds of state machine.
     pub(crate) versions: BTreeMap<String, Versions>,
 }
@@ -257,6 +259,9 @@ pub struct Log {
     /// Policy of its first generation, once it has a later one.
     #[serde(skip)]
     pub(crate) founding_policy: Option<Policy>,
+    /// Policies that its name has had or was to get, the latest last. Empty before version 3.
+    #[serde(skip)]
+    pub(crate) former_policies: Vec<Policy>,
 }
 
 /// One attempt to move a log, to change its policy, or to fill a new one. A log has at most one
@@ -343,6 +348,7 @@ impl Default for Catalog {
             voters: 3,
             is_inherited: false,
             is_upgraded: false,
+            remembers_policies: false,
             versions: BTreeMap::new(),
         }
     }
@@ -456,7 +462,7 @@ impl TypedStateMachine for Catalog {
     type Command = Vec<Order>;
     type Reply = Vec<Outcome>;
 
-    const VERSION: u16 = 2;
+    const VERSION: u16 = 3;
     const KNOWS_CBOR: bool = false;
 
     fn apply(&mut self, at: ApplyContext, orders: Vec<Order>) -> Vec<Outcome> {
@@ -466,8 +472,8 @@ impl TypedStateMachine for Catalog {
 
     fn upgrade(version: u16, state: &[u8]) -> Result<Self, MalformedSnapshot> {
         match postcard::take_from_bytes(state) {
-            Ok((catalog, [])) if version == 1 => Ok(catalog),
-            _ => Err(MalformedSnapshot("not a catalog of version 1")),
+            Ok((catalog, [])) if matches!(version, 1 | 2) => Ok(catalog),
+            _ => Err(MalformedSnapshot("not a catalog of version 1 or 2")),
         }
     }
 
@@ -476,12 +482,15 @@ impl TypedStateMachine for Catalog {
     }
 
     fn version_in_force(&self) -> u16 {
-        1 + u16::from(self.is_upgraded)
+        1 + u16::from(self.is_upgraded) + u16::from(self.remembers_policies)
     }
 
     // Keepers switch by an order, because that also reaches a catalog within another state machine.
-    fn on_switch(&mut self, _: ApplyContext, _: u16) {
+    fn on_switch(&mut self, _: ApplyContext, version: u16) {
         self.is_upgraded = true;
+        if version >= 3 {
+            self.remember_policies();
+        }
     }
 }
 

@@ -152,6 +152,9 @@ pub enum Order {
     /// Completes the change that has sealed a log, and begins the next generation.
     #[doc(hidden)]
     Succeed(u32, Succession),
+    /// Puts version 3 in force. Programs that know only version 2 stop at this order.
+    #[doc(hidden)]
+    RememberPolicies,
 }
 
 impl Order {
@@ -168,6 +171,7 @@ impl Order {
             | Self::Readers { .. }
             | Self::Seal { .. }
             | Self::Succeed(..) => 2,
+            Self::RememberPolicies => 3,
             _ => 1,
         }
     }
@@ -278,6 +282,7 @@ impl Catalog {
                 unreachable!("they make a number")
             }
             Order::Upgrade => self.is_upgraded = true,
+            Order::RememberPolicies => self.remember_policies(),
             Order::WantVersion(kind, version) => self.want_version(kind, version)?,
             Order::SwitchVersion(kind, version) => self.switch_version(&kind, version)?,
             Order::SetPolicy(id, policy) => self.set_policy(id, policy)?,

@@ -22,6 +22,9 @@ use super::{Catalog, Change, ChangeState, Log, LogId, ReadCopies};
 /// lower digits of a round, so a generation begins at a multiple of this.
 const ROUND_STEP: u64 = 1_000_000_000;
 
+/// Number of former policies that the catalog lists for a name. The first one always stays.
+const FORMER_POLICIES_MAX: usize = 256;
+
 /// Seal that a majority of a log's voters has stored, and the first leader behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Succession {
@@ -66,10 +69,39 @@ impl Change {
 }
 
 impl Log {
-    /// Returns `true` if it has this policy, is to get it, or was created with it.
+    /// Returns `true` if its name has this policy, is to get it, or has had it.
     #[doc(hidden)]
     pub fn answers_to(&self, policy: Policy) -> bool {
         [Some(self.policy), self.wanted_policy, self.first_policy].contains(&Some(policy))
+            || self.former_policies.contains(&policy)
+    }
+
+    /// Returns the policies that its name is known to have had or to get, in the order of time.
+    pub(super) fn known_policies(&self) -> Vec<Policy> {
+        let mut known = self.former_policies.clone();
+        // Version 2 has kept only these.
+        let earlier = [self.first_policy, self.founding_policy]
+            .into_iter()
+            .flatten();
+        known.extend(earlier.filter(|policy| !self.former_policies.contains(policy)));
+        known.push(self.policy);
+        known.extend(self.wanted_policy);
+        known
+    }
+
+    /// Makes these policies, given in the order of time, its former ones.
+    pub(super) fn set_former_policies(&mut self, policies: Vec<Policy>) {
+        let mut former = Vec::new();
+        for policy in policies {
+            if former.first() != Some(&policy) {
+                former.retain(|other| *other != policy);
+                former.push(policy);
+            }
+            if former.len() > FORMER_POLICIES_MAX {
+                former.remove(1);
+            }
+        }
+        self.former_policies = former;
     }
 
     /// Returns the number of its seals since its founding.
@@ -144,8 +176,25 @@ impl Catalog {
         self.add_switch(id, ChangeState::Done);
     }
 
+    /// Puts version 3 in force, with the former policies that version 2 still knows.
+    pub(super) fn remember_policies(&mut self) {
+        self.remembers_policies = true;
+        for log in self
+            .logs
+            .values_mut()
+            .filter(|log| log.first_policy.is_some())
+        {
+            let log = Arc::make_mut(log);
+            log.set_former_policies(log.known_policies());
+        }
+    }
+
     pub(super) fn set_policy(&mut self, id: LogId, policy: Policy) -> Checked {
         self.log(id)?.check_policy(policy)?;
+        if self.remembers_policies {
+            let log = self.log(id)?;
+            log.set_former_policies(log.known_policies());
+        }
         let switch = self.switch_of(&self.logs[&id]);
         let is_sealing = self.is_sealing(&self.logs[&id]);
         let log = self.log(id)?;

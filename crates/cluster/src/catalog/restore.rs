@@ -101,6 +101,11 @@ impl Catalog {
 
     pub(super) fn release(&mut self, id: LogId) -> Checked {
         if let Some(former) = self.log(id)?.replaces {
+            if self.remembers_policies {
+                let earlier = self.log(former)?.known_policies();
+                let log = self.log(id)?;
+                log.set_former_policies([earlier, log.known_policies()].concat());
+            }
             let name = self.log(former)?.name.clone();
             let log = self.log(id)?;
             log.name = name;

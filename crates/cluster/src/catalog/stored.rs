@@ -1,8 +1,8 @@
 //! Stored form of the catalog.
 //!
-//! In postcard, version 1 ends with the byte of `is_inherited`, 0 or 1. Version 2 has a 2 there,
-//! followed by what it adds. So the bytes tell their version wherever they stand, and a catalog
-//! that is not upgraded has exactly the bytes, and the digest, that older programs give it.
+//! In postcard, version 1 ends with the byte of `is_inherited`, 0 or 1. Later versions have their
+//! number there, followed by what they add. So the bytes tell their version wherever they stand, and
+//! a catalog that is not upgraded has exactly the bytes, and the digest, that older programs give it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -35,6 +35,8 @@ enum Version {
     First,
     Inherited,
     Second(Box<Additions>),
+    /// It adds the logs with their [`Log::former_policies`].
+    Third(Box<Additions>, Vec<(LogId, Vec<Policy>)>),
 }
 
 /// Fields that version 2 adds.
@@ -139,6 +141,12 @@ impl<'a, Inherited> Stored<'a, Inherited, Version> {
             is_inherited,
             version: if catalog.is_inherited {
                 Version::Inherited
+            } else if catalog.remembers_policies {
+                let logs = catalog
+                    .all_logs()
+                    .filter(|(_, log)| !log.former_policies.is_empty());
+                let former = logs.map(|(id, log)| (id, log.former_policies.clone()));
+                Version::Third(Box::new(Additions::of(catalog)), former.collect())
             } else if catalog.is_upgraded {
                 Version::Second(Box::new(Additions::of(catalog)))
             } else {
@@ -161,10 +169,17 @@ impl<Inherited, Added: Into<Option<Version>>> Stored<'_, Inherited, Added> {
             is_managed: self.is_managed,
             voters: self.voters,
             is_inherited: is_inherited || matches!(version, Some(Version::Inherited)),
-            is_upgraded: matches!(version, Some(Version::Second(_))),
+            is_upgraded: matches!(version, Some(Version::Second(_) | Version::Third(..))),
+            remembers_policies: matches!(version, Some(Version::Third(..))),
             versions: BTreeMap::new(),
         };
-        if let Some(Version::Second(additions)) = version {
+        if let Some(Version::Third(_, former)) = &version {
+            for (id, policies) in former {
+                let log = Arc::make_mut(catalog.logs.get_mut(id)?);
+                log.former_policies.clone_from(policies);
+            }
+        }
+        if let Some(Version::Second(additions) | Version::Third(additions, _)) = version {
             additions.add_to(&mut catalog)?;
         }
         Some(catalog)

@@ -74,14 +74,18 @@ impl Kept {
         let pause = match task {
             Task::Open(_) if self.failed_since.is_some() => REOPEN_AFTER,
             Task::SetAside => REOPEN_AFTER,
-            Task::Remove | Task::Found | Task::Transfer(_) | Task::Promote | Task::Switch(_) => {
-                LINGER
-            }
+            Task::Remove
+            | Task::Found
+            | Task::Transfer(_)
+            | Task::Promote
+            | Task::Switch(_)
+            | Task::ExpectVoters(_) => LINGER,
             Task::Touch => Duration::ZERO,
             Task::Open(_)
             | Task::Close
             | Task::Reconfigure(_)
             | Task::SetMode(_)
+            | Task::ExpectSeal(_)
             | Task::Seal(_)
             | Task::Succeed(_) => TICK.0,
         };
@@ -136,6 +140,7 @@ impl Keeper {
             self.keep(CopyId::new(id, log.birth), log, local);
         }
         self.hold_replaced_logs();
+        self.prepare_seals(local);
     }
 
     /// Serves no log that is about to be replaced while this host might not learn of that. It stops

@@ -16,8 +16,8 @@ use crate::view::thresholds::{MOVE_STALLED, MOVE_UNREACHABLE};
 
 /// Time between the signs of life of a host that runs a change.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Number of snapshots after which a new host counts as too slow: the log has dropped the entries
-/// behind each before it had arrived.
+/// Number of fetches without a shorter one after which a new host counts as too slow, even if each
+/// is too short for the leader to measure, or the host is too old to report what it receives.
 const ATTEMPTS_MAX: u64 = 4;
 
 /// Notes of a leader, for one epoch.
@@ -205,7 +205,9 @@ impl Keeper {
             None
         };
         let needed: Vec<_> = new.clone().chain(awaited).collect();
-        let unfit = new.clone().find_map(|host| self.unfit(id, host));
+        let unfit = new
+            .clone()
+            .find_map(|host| self.unfit(id, log, state, host));
         let unreached = self.unreached(id, &needed, duty);
         let stalled = self.stalled(id, state, &needed, duty);
         if let Some(why) = unfit.or(unreached).or(stalled) {
@@ -234,10 +236,39 @@ impl Keeper {
                 _ => self.order(Order::Finish(number, state.status.configured)),
             }
         }
+        self.announce_voters(id, state, &change.hosts);
+    }
+
+    /// Names the future `voters` while one of them fetches. A leader cannot tell them from read
+    /// copies, for which it must slow no writes down.
+    fn announce_voters(&mut self, id: CopyId, state: &LogState, voters: &[NodeId]) {
+        let new = voters
+            .iter()
+            .filter(|host| !state.configuration.votes(**host));
+        let mut copies = new.filter_map(|host| self.heard.copy(*host, id));
+        if copies.any(|copy| matches!(copy.condition, Condition::Fetching { .. })) {
+            self.give(id, Task::ExpectVoters(voters.to_vec()));
+        }
+    }
+
+    /// Returns the reason for which the gap of a new host does not shrink.
+    fn explain_gap(&self, log: &Log, state: &LogState, host: NodeId) -> String {
+        let shortage = if log.is_in_memory() {
+            "memory is short for the entries of one fetch: raise the memory budget".to_owned()
+        } else if state.is_disk_full {
+            let own = self.id();
+            format!("the disk of host {own} is too full to keep entries for it: add space")
+        } else {
+            "the link is too narrow: widen it, raise the limit on snapshot bytes per second"
+                .to_owned()
+        };
+        format!(
+            "host {host} gets the data more slowly than clients write, as {shortage}, or write less"
+        )
     }
 
     /// Returns the reason for which a new host will not get its copy, if it has told one.
-    fn unfit(&self, id: CopyId, host: NodeId) -> Option<String> {
+    fn unfit(&self, id: CopyId, log: &Log, state: &LogState, host: NodeId) -> Option<String> {
         let report = self.heard.report(host)?;
         if report.is_full {
             return Some(format!(
@@ -245,13 +276,19 @@ impl Keeper {
             ));
         }
         let copy = report.copies.get(&id)?;
+        // One round may meet a burst of writes. So the gap must not shrink in the next one either.
+        let attempts_max = if state.outpaced == Some(host) {
+            1
+        } else {
+            ATTEMPTS_MAX
+        };
         match (&copy.condition, copy.pace()) {
             (Condition::Failed { .. }, _) | (_, Some(Pace::Stalled(Stall::NoRoomToFetch))) => {
                 Some(copy.explain(host))
             }
-            (Condition::Fetching { attempt, .. }, _) if *attempt > ATTEMPTS_MAX => Some(format!(
-                "host {host} gets the data more slowly than clients write"
-            )),
+            (Condition::Fetching { attempt, .. }, _) if *attempt > attempts_max => {
+                Some(self.explain_gap(log, state, host))
+            }
             _ => self
                 .heard
                 .is_in_crash_loop(host, id)
@@ -446,6 +483,7 @@ impl Keeper {
             if let Some(task) = task {
                 self.give(id, task);
             }
+            self.announce_voters(id, state, voters);
         }
     }
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::parts::CollectTree;
-use quorate_core::{Instant, NodeId, Position};
+use quorate_core::{Instant, NodeId, Position, TypedStateMachine};
 
 use super::Keeper;
 use super::copies::Kept;
-use crate::catalog::{CopyId, HostState};
+use crate::catalog::{Catalog, CopyId, HostState};
 use crate::driver::{Action, CopyState, Local};
 use crate::report::{Condition, CopyReport, Details, Message, Report};
 
@@ -257,6 +257,7 @@ impl Keeper {
                 versions: self.settings.versions.clone(),
                 timing: self.settings.timing,
                 last_log: self.catalog.last_log,
+                catalog_version: Some(Catalog::VERSION),
             }),
         }
     }

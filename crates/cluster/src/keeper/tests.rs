@@ -388,6 +388,45 @@ fn a_move_is_undone_if_the_new_host_is_full_or_too_slow_but_not_while_data_arriv
     assert!(is_undone(&mut bench, 20));
 }
 
+/// Returns the reason for undoing a move whose gap does not shrink in this `attempt`.
+fn reason_for_gap(attempt: u64, durability: Durability, is_disk_full: bool) -> Option<String> {
+    let mut bench = moving(report(Condition::Fetching {
+        stored: 1,
+        size: 9,
+        attempt,
+    }));
+    let catalog = Arc::make_mut(bench.local.catalog.as_mut()?);
+    Arc::make_mut(catalog.logs.get_mut(&COPY.log)?)
+        .policy
+        .durability = durability;
+    let mut copy = running(HISTORY, &[1], 1);
+    let state = copy.log.as_mut()?;
+    state.status.role = RoleKind::Leader;
+    state.configuration = Configuration::founding(&[NodeId(1)], &[NodeId(2)]).into();
+    state.is_disk_full = is_disk_full;
+    bench.local.copies.insert(COPY, copy);
+    assert!(bench.run(2).contains(&Task::ExpectVoters(vec![NodeId(2)])));
+    bench.local.copies.get_mut(&COPY)?.log.as_mut()?.outpaced = Some(NodeId(2));
+    bench.run(1);
+    bench.orders.into_iter().find_map(|order| match order {
+        Order::Undo(_, why) => Some(why),
+        _ => None,
+    })
+}
+
+#[test]
+fn a_move_whose_gap_does_not_shrink_is_undone_in_its_second_round_with_what_is_short() {
+    assert_eq!(reason_for_gap(1, Durability::Fsync, false), None);
+    for (durability, is_disk_full, shortage) in [
+        (Durability::Fsync, false, "the link"),
+        (Durability::Fsync, true, "the disk of host 1"),
+        (Durability::Memory, false, "memory is short"),
+    ] {
+        let why = reason_for_gap(2, durability, is_disk_full).expect("it is undone");
+        assert!(why.contains(shortage), "{why}");
+    }
+}
+
 #[test]
 fn a_member_that_the_catalog_does_not_reach_loses_its_priority_in_a_move() {
     let mut bench = moving(report(Condition::Whole));

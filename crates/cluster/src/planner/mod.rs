@@ -139,7 +139,7 @@ impl Planner {
             self.braked_at = now;
         }
         // It precedes the first hosts, so that a new cluster takes no order in version 1.
-        orders.extend(upgrade::is_due(view, members).then_some(Order::Upgrade));
+        upgrade::switch_catalog(view, members, orders);
         upgrade::switch_machines(view, orders);
         self.watch(view, orders);
         self.restores.cancel_overdue(view, orders);

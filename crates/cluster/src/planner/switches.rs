@@ -7,7 +7,8 @@ use crate::catalog::{CopyId, Log, Order, Succession};
 use crate::report::{SealStep, StoredSeal};
 use crate::view::{Failures, Standing, View};
 
-/// Number of logs that are sealed at once. More would lengthen each other's pauses.
+/// Number of logs that are sealed at once. More would lengthen each other's pauses. Seals
+/// that are stuck count, too, so that one cause cannot stop all logs.
 const SEALS_MAX: usize = 4;
 
 /// Orders the seals that can begin.
@@ -17,13 +18,7 @@ pub(super) fn seal(view: &View<'_>, plan: &mut Plan<'_>) {
         .all_logs()
         .filter(|(_, log)| log.wanted_policy.is_some());
     let logs = logs.map(|(id, log)| (CopyId::new(id, log.birth), log));
-    // A log that has lost its quorum must not hold up the others.
-    let running = logs.clone().filter(|(copy, log)| {
-        catalog.is_sealing(log)
-            && view.live(*copy, log) == log.hosts.len()
-            && !view.is_long_sealed(*copy, log)
-    });
-    let mut room = SEALS_MAX.saturating_sub(running.count());
+    let mut room = view.room_for_seals();
     for (copy, log) in logs.filter(|(_, log)| !catalog.is_sealing(log)) {
         match (view.sealer(copy, log), catalog.switch_of(log)) {
             (Ok(leader), _) if room > 0 => {
@@ -67,6 +62,12 @@ pub(super) fn succeed(view: &View<'_>, orders: &mut Vec<Order>) {
 }
 
 impl View<'_> {
+    /// Returns the number of further logs that may be sealed now.
+    pub(crate) fn room_for_seals(&self) -> usize {
+        let changes = self.catalog.open_changes();
+        SEALS_MAX.saturating_sub(changes.filter(|(_, change)| change.is_sealing()).count())
+    }
+
     /// Returns the host that can seal a log now, or the reason to wait.
     pub(crate) fn sealer(&self, copy: CopyId, log: &Log) -> Result<NodeId, String> {
         if log.change != self.catalog.switch_of(log) || !log.may_be_sealed() {
@@ -82,7 +83,7 @@ impl View<'_> {
         for &host in &log.hosts {
             let why = match self.seal_step(host, copy, log) {
                 Some(SealStep::Ready) => continue,
-                Some(SealStep::WritesSnapshot) => "writes a snapshot",
+                Some(SealStep::Unproven) => "has yet to show that it can store a snapshot",
                 Some(SealStep::Impossible) => "cannot change its protocol",
                 _ => "has not heard of that",
             };

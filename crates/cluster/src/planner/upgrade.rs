@@ -1,18 +1,26 @@
-//! The steps to version 2 of the catalog, and to later versions of state machines.
+//! The steps to later versions of the catalog and of state machines.
 
 use quorate_core::Configuration;
 
 use crate::catalog::Order;
+use crate::report::Report;
 use crate::view::View;
 
-/// Returns `true` if the catalog has version 1, and all hosts know version 2. `members` are those of
-/// the catalog's log, which has its founders before the catalog lists them.
-pub(super) fn is_due(view: &View<'_>, members: &Configuration) -> bool {
+/// Puts the latest version of the catalog in force that all hosts know. `members` are those of the
+/// catalog's log, which has its founders before the catalog lists them.
+pub(super) fn switch_catalog(view: &View<'_>, members: &Configuration, orders: &mut Vec<Order>) {
     let logged = members.members().iter().map(|member| member.id);
-    let mut hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
+    let hosts = view.catalog.members().map(|(id, _)| id).chain(logged);
     // A silent host may be on its way back to an older program.
-    let is_current = |id| view.heard.report(id).is_some() && view.heard.is_current(id);
-    !view.catalog.is_upgraded && hosts.all(is_current)
+    let version_of = |id| view.heard.report(id).map_or(1, Report::catalog_version);
+    let known = hosts.map(version_of).min().unwrap_or(1);
+    if known >= 2 && !view.catalog.is_upgraded {
+        orders.push(Order::Upgrade);
+    }
+    // A program that embeds the catalog has formats of its own, and finds no log by its policy.
+    if known >= 3 && !view.catalog.remembers_policies && !view.settings.is_embedded {
+        orders.push(Order::RememberPolicies);
+    }
 }
 
 /// Puts the wanted versions in force that all hosts have.

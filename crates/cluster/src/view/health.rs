@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 
 use quorate_core::parts::CollectTree;
-use quorate_core::{NodeId, Policy};
+use quorate_core::{NodeId, Policy, TypedStateMachine};
 
 use super::View;
 use super::programs::list;
@@ -375,6 +375,9 @@ fn lacking_policy(view: &View<'_>, copy: CopyId, log: &Log) -> Option<String> {
             Err(why) if !view.catalog.is_sealing(log) => {
                 format!("it has to get the policy {wanted}, but {why}")
             }
+            Ok(_) if !view.catalog.is_sealing(log) && view.room_for_seals() == 0 => {
+                format!("it has to get the policy {wanted}, but waits for the logs that are sealed")
+            }
             _ => format!("it is changing to the policy {wanted}"),
         });
     }
@@ -404,7 +407,7 @@ fn state_of_machine(view: &View<'_>, copy: CopyId, log: &Log) -> Option<UnmetGoa
 fn failed_catalog(view: &View<'_>, report: &Report) -> Option<String> {
     let host = report.id;
     match &report.copies.get(&CopyId::CATALOG)?.condition {
-        Condition::Failed { .. } if view.catalog.is_upgraded && !view.heard.is_current(host) => {
+        Condition::Failed { .. } if report.catalog_version() < view.catalog.version_in_force() => {
             Some(format!(
                 "host {host} cannot read the catalog: update Quorate on it"
             ))

@@ -3,7 +3,8 @@
 //! The idea is that of stoppable Paxos (Lamport, Malkhi and Zhou, 2008) and of virtual consensus in
 //! Delos (Balakrishnan et al., 2020).
 //!
-//! 1. The leader proposes a seal ([`Replica::seal`]). Entries behind it are void.
+//! 1. Each voter shows that it can store a snapshot ([`Replica::expect_seal`]), because nothing
+//!    lifts a seal. The leader then proposes one ([`Replica::seal`]). Entries behind it are void.
 //! 2. A member that has applied it stores a snapshot, which usually holds only entries. Requests
 //!    wait. The old protocol runs on, so that the other members learn of the seal.
 //! 3. The cluster's catalog decides on the next [`Generation`] once a majority has stored one seal.
@@ -28,7 +29,7 @@ use super::{Replica, ReplicaMessage};
 use crate::parts::MemberMap;
 use crate::{
     Batch, CommandId, Committed, Epoch, Generation, Input, Instant, NodeId, Position,
-    ReplicatedLog, Seal, SealStatus, SenderInfo, SnapshotMeta, StateMachine,
+    ReplicatedLog, Seal, SealProof, SealStatus, SenderInfo, SnapshotMeta, StateMachine,
 };
 
 /// Description that marks a [`ReplicaMessage::Chunk`] with an [`Offer`].
@@ -73,6 +74,18 @@ impl<M> Default for Sealing<M> {
 }
 
 impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
+    /// Says whether a seal is planned. If so, this member stores a snapshot as a proof that it can.
+    #[doc(hidden)]
+    pub fn expect_seal(&mut self, is_expected: bool) {
+        self.snapshots.want_proof(is_expected);
+    }
+
+    /// Returns `true` if the last snapshot was begun only for a seal that is not planned any more.
+    #[doc(hidden)]
+    pub fn is_last_snapshot_needless(&self) -> bool {
+        self.snapshots.is_last_needless()
+    }
+
     /// Proposes the seal of this `generation`, if this member leads that.
     #[doc(hidden)]
     pub fn seal(&mut self, clock: Clock, generation: u32, out: &mut Effects<L, S>) {
@@ -124,7 +137,9 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
                 && self.has_stored_state()
                 && !self.is_catching_up(),
             life: self.config.life,
-            is_writing_snapshot: self.snapshots.is_writing_much(),
+            proof: self.snapshots.proof,
+            needs_entry: self.snapshots.proof == SealProof::Wanted
+                && !self.snapshots.is_proof_due(self.state.applied),
         }
     }
 
@@ -240,6 +255,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let Some((next, snapshot)) = book.generation.clone().zip(self.snapshots.newest()) else {
             return;
         };
+        self.snapshots.want_proof(false);
         let sealing = core::mem::take(&mut self.sealing);
         if sealing.committed == Some(next.seal) {
             self.keep_entries_for_feeds(next.first_entry());

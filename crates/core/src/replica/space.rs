@@ -121,7 +121,7 @@ struct Waiting {
 /// Reports about disks since the start of this member, and the proposals that depend on them.
 #[derive(Debug, Default)]
 pub(super) struct Disks {
-    is_full: bool,
+    pub(super) is_full: bool,
     reserve: Option<u64>,
     memory_room: Option<u64>,
     /// Time at which the memory of the last start or fetch is free. `None` before the first message.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Effect, Event, Instant, MalformedSnapshot, Restored, SnapshotMeta, SnapshotSource,
+    Effect, Event, MalformedSnapshot, Restored, SealProof, SnapshotMeta, SnapshotSource,
     StateMachine, joined_head,
 };
 
@@ -93,33 +93,43 @@ impl Member {
     }
 }
 
-#[test]
-fn a_member_is_not_ready_for_a_seal_while_it_writes_a_large_snapshot() {
-    let mut member = Member::new();
-    for number in 0..30 {
-        let line = Order::Commit(foreign(2, number, &[&LINE]));
-        member.bench.order(line);
-        let was_writing = member.bench.replica.seal_status().is_writing_snapshot;
-        let before = member.stored.len();
-        member.store();
-        assert_eq!(was_writing, member.stored.len() > before);
+impl Member {
+    fn proof(&self) -> SealProof {
+        self.bench.replica.seal_status().proof
     }
-    assert!(member.stored.iter().any(|one| one.follows.is_some()));
 }
 
 #[test]
-fn a_small_snapshot_that_frees_memory_does_not_put_off_a_seal() {
+fn a_member_is_ready_for_a_seal_once_it_has_stored_a_snapshot_and_stays_so_under_load() {
     let mut member = Member::new();
-    member.write(0..60);
-    member.bench.replica.request_snapshot();
-    member.write(60..62);
-    member.stored.clear();
-    let Bench { replica, out, .. } = &mut member.bench;
-    replica.shrink_log(Instant::ZERO, 0, out);
-    member.bench.order(Order::Commit(foreign(2, 62, &[b"x"])));
-    assert!(!member.bench.replica.seal_status().is_writing_snapshot);
+    member.bench.replica.expect_seal(true);
+    assert!(member.bench.replica.seal_status().needs_entry);
+    member.bench.order(Order::Commit(foreign(2, 0, &[&LINE])));
+    assert_eq!(member.proof(), SealProof::Writing);
+    for number in 1..30 {
+        member.store();
+        member
+            .bench
+            .order(Order::Commit(foreign(2, number, &[&LINE])));
+        assert_eq!(member.proof(), SealProof::Stored);
+    }
+    assert!(member.stored.len() > 2);
+}
+
+#[test]
+fn a_seal_behind_its_proof_needs_no_snapshot_of_the_state() {
+    let mut member = Member::new();
+    member.bench.replica.expect_seal(true);
+    member.bench.order(Order::Commit(foreign(2, 0, &[b"x"])));
     member.store();
-    assert!(member.stored[0].follows.is_some());
+    // These entries outweigh the last snapshot.
+    member.write(1..3);
+    member
+        .bench
+        .order(Order::Commit(quorate_core::Batch::seal()));
+    member.store();
+    assert!(member.bench.replica.seal_status().is_stored);
+    assert_eq!(member.stored[1].follows, Some(member.stored[0].meta));
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_core::{Configuration, NodeId, ReplicaMessage, SenderInfo};
+use quorate_core::{
+    AutoPromotion, Change, Configuration, Member, NodeId, ReplicaMessage, SenderInfo,
+};
 
 use crate::order::Order;
 use crate::support::Bench;
@@ -112,8 +114,32 @@ fn a_new_copy_slows_writes_only_in_the_place_of_a_silent_voter() {
     let mut beside_healthy = Leader::of(&[1, 2], &[3]);
     assert_eq!([(); 2].map(|()| beside_healthy.fetching(40_000)), [100; 2]);
 
+    assert_eq!(beside_healthy.bench.replica.outpaced(), None);
+    beside_healthy.bench.replica.expect_voters(&[RECEIVER]);
+    assert_eq!(beside_healthy.fetching(40_000), 100);
+    assert_eq!(beside_healthy.bench.replica.outpaced(), Some(RECEIVER));
+    beside_healthy.fetching(4_000_000);
+    assert_eq!(beside_healthy.bench.replica.outpaced(), None);
+
+    assert!(slows_beside_a_silent_voter(None, &[NodeId(4)]));
+    assert!(slows_beside_a_silent_voter(Some(AutoPromotion::Vote), &[]));
+}
+
+#[test]
+fn a_read_copy_slows_no_writes() {
+    assert!(!slows_beside_a_silent_voter(None, &[NodeId(5)]));
+}
+
+/// Returns `true` if writes are slowed for learner 4, which has this `promotion`.
+fn slows_beside_a_silent_voter(promotion: Option<AutoPromotion>, expected: &[NodeId]) -> bool {
     // The scripted log knows only member 3 as a peer. Here that is the silent voter.
-    let mut replacing = Leader::of(&[1, 2, 3], &[4]);
+    let mut replacing = Leader::of(&[1, 2, 3], &[]);
+    let mut learner = Member::learner(NodeId(4), "");
+    learner.wish = promotion;
+    let members = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
+    replacing.bench.order(Order::Members(
+        members.changed(&Change::Add(learner)).unwrap(),
+    ));
     let Bench {
         replica,
         clock,
@@ -126,8 +152,10 @@ fn a_new_copy_slows_writes_only_in_the_place_of_a_silent_voter() {
         info.fetched = Some((received, 1 << 40));
         let message = (ReplicaMessage::Log(Order::Doubt(false)), info);
         replica.receive(*clock, NodeId(4), message, out);
+        replica.expect_voters(expected);
     }
-    assert_eq!(replica.slows_writes_for(), Some(NodeId(4)));
+    assert_eq!(replica.outpaced(), None);
+    replica.slows_writes_for() == Some(NodeId(4))
 }
 
 #[test]

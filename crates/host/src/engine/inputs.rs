@@ -159,6 +159,12 @@ pub enum Request {
     /// Tells the member of the generation that follows a seal. It has no answer.
     #[doc(hidden)]
     Succeed(Arc<Generation>),
+    /// Says whether a seal is planned. It has no answer.
+    #[doc(hidden)]
+    ExpectSeal(bool),
+    /// Tells a leader who is going to vote. It has no answer.
+    #[doc(hidden)]
+    ExpectVoters(Vec<NodeId>),
 }
 
 /// Way in which a command is passed to the replica.
@@ -306,6 +312,8 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
             }
             Request::Seal(generation) => replica.seal(clock, generation, out),
             Request::Succeed(next) => _ = replica.succeed(&next, out),
+            Request::ExpectSeal(is_expected) => replica.expect_seal(is_expected),
+            Request::ExpectVoters(voters) => replica.expect_voters(&voters),
             Request::Switch(ticket) => replica.switch_version(clock, ticket, out),
             Request::Promote {
                 ticket,

@@ -42,6 +42,8 @@ pub struct Troubles {
     pub lacks_room_to_fetch: bool,
     /// Member for which this leader slows the writes down.
     pub slows_writes_for: Option<NodeId>,
+    /// Future voter whose gap does not shrink, and for which this leader slows no writes down.
+    pub outpaced: Option<NodeId>,
     /// Log index since which the states differ, while no majority agrees on one.
     pub undecided_since: Option<Position>,
     /// Its way to the next generation of its log.
@@ -117,11 +119,14 @@ impl<L: ReplicatedLog, S: StateMachine> Engine<L, S> {
         };
         let undecodable = lasts(space.undecodable).then_some(UNDECODABLE);
         let differs = self.replica.differs_since().map(|_| DIFFERS);
+        let snapshot = undecodable.or(lasts(space.snapshot_failed).then_some(NO_ROOM));
         Troubles {
-            snapshot: undecodable.or(lasts(space.snapshot_failed).then_some(NO_ROOM)),
+            // Nothing would repeat a needless snapshot, so its failure would never end.
+            snapshot: snapshot.filter(|_| !self.replica.is_last_snapshot_needless()),
             state: differs.or(undecodable.filter(|_| space.is_unstorable)),
             lacks_room_to_fetch: lasts(space.unfetched),
             slows_writes_for: self.replica.slows_writes_for(),
+            outpaced: self.replica.outpaced(),
             undecided_since: self.replica.undecided_since(),
             sealing: self.replica.seal_status(),
         }

@@ -22,8 +22,9 @@ impl Cluster {
     /// gets the read copies of `spec` only if nobody has chosen any for it before.
     ///
     /// # Errors
-    /// [`ClusterError::Refused`] if the log exists with another kind or policy, if it would exceed
-    /// a limit, or if there are too few hosts. Otherwise as [`Self::log`].
+    /// [`ClusterError::Refused`] if the log exists with another kind, if it exists and its name has
+    /// never had this policy, if it would exceed a limit, or if there are too few hosts.
+    /// Otherwise as [`Self::log`].
     ///
     /// # Cancel safety
     /// A cancelled call may still create the log, perhaps without its read copies. Repeating the

@@ -138,12 +138,12 @@ impl Cluster {
     /// Changes the policy of a running log. Its clients, sessions, feeds, watches and fences go on.
     ///
     /// The mode and the read level change at once. Another protocol or acknowledgement is a goal:
-    /// as soon as all voters are live, the log changes in place, and requests wait for a moment.
-    /// [`Self::until_settled`] waits for that.
+    /// as soon as all voters are live and have stored a snapshot, the log changes in place, and
+    /// requests wait for a moment. [`Self::until_settled`] waits for that.
     ///
     /// [`Client::query`](crate::Client::query) uses the new level on all hosts that follow the catalog.
     /// That includes the queries that they get from other processes.
-    /// [`Self::create`] still finds the log by its first policy.
+    /// [`Self::create`] still finds the log by its former policies.
     ///
     /// # Errors
     /// [`ClusterError::Refused`] if more than the mode and the read level would change with `memory`

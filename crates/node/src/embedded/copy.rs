@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use quorate_cluster::{LogState, Peer, Task};
 use quorate_core::{Encoding, ReadLevel, RequestError, SessionId, StateMachine};
 use quorate_host::HistoryId;
+use quorate_host::engine::Request as Call;
 
 use super::folders;
 use crate::log::request::Request;
@@ -53,9 +54,11 @@ impl<S: StateMachine> AnyNode for Node<S> {
         state.state_failure = troubles.state;
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.slows_writes_for = troubles.slows_writes_for;
+        state.outpaced = troubles.outpaced;
         state.undecided_since = troubles.undecided_since;
         state.sealing = troubles.sealing;
         state.is_full = space.is_full || space.is_memory_full;
+        state.is_disk_full = space.is_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         state
     }
@@ -81,6 +84,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn perform(&self, task: Task) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            let tell = |call| drop(self.push(Request::Tell(call)));
             match task {
                 Task::Found => drop(self.found().await),
                 Task::Reconfigure(change) => drop(self.reconfigure(change).await),
@@ -92,8 +96,10 @@ impl<S: StateMachine> AnyNode for Node<S> {
                     let run = self.handle.run();
                     *lock(&run.mode) = self.set_replication_mode(None, mode).ok().map(|()| mode);
                 }
-                Task::Seal(generation) => drop(self.push(Request::Seal(generation))),
-                Task::Succeed(next) => drop(self.push(Request::Succeed(next))),
+                Task::Seal(generation) => tell(Call::Seal(generation)),
+                Task::Succeed(next) => tell(Call::Succeed(next)),
+                Task::ExpectSeal(is_expected) => tell(Call::ExpectSeal(is_expected)),
+                Task::ExpectVoters(voters) => tell(Call::ExpectVoters(voters)),
                 task => unreachable!("{task:?} is no order to a log"),
             }
             // The status follows the answer, at the end of that iteration of the event loop.

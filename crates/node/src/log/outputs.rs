@@ -88,8 +88,7 @@ impl<S: StateMachine> Outputs<S> {
             Request::SetReplicationMode { peer, direction } => {
                 Call::SetReplicationMode(peer, direction)
             }
-            Request::Seal(generation) => Call::Seal(generation),
-            Request::Succeed(next) => Call::Succeed(next),
+            Request::Tell(call) => call,
             Request::Order(order) => self.io.orders.call_of(order),
             question => return Err(question),
         })

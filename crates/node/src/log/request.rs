@@ -1,13 +1,12 @@
 //! Requests on their way from a [`Node`](crate::Node) handle to the event loop.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Generation, Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp,
-    ReplicationMode, RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
+    Instant, LinkStatus, NodeId, PeerStatus, Position, ReadOptions, ReadStamp, ReplicationMode,
+    RequestError, SessionId, SnapshotMeta, StateMachine, Timestamp,
 };
 pub(crate) use quorate_host::engine::WriteKind;
 use quorate_journal::JournalError;
@@ -137,10 +136,9 @@ pub(crate) enum Request<S: StateMachine> {
         outcome: Outcome<SnapshotMeta>,
     },
     Order(Order),
+    /// Request of a keeper that has no answer.
     #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
-    Seal(u32),
-    #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "for the keeper"))]
-    Succeed(Arc<Generation>),
+    Tell(quorate_host::engine::Request),
 }
 
 impl<S: StateMachine> Request<S> {
@@ -167,8 +165,7 @@ impl<S: StateMachine> Request<S> {
                 | Self::MemoryRoom { .. }
                 | Self::MarkBesideLogs { .. }
                 | Self::Snapshot { .. }
-                | Self::Seal(_)
-                | Self::Succeed(_)
+                | Self::Tell(_)
                 | Self::Order(_) => 0,
             }
     }
@@ -192,8 +189,7 @@ impl<S: StateMachine> Request<S> {
             | Self::MemoryRoom { .. }
             | Self::MarkBesideLogs { .. }
             | Self::Snapshot { .. }
-            | Self::Seal(_)
-            | Self::Succeed(_)
+            | Self::Tell(_)
             | Self::Order(_) => {}
         }
     }

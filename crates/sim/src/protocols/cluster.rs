@@ -1,12 +1,9 @@
 //! Hosts that found a cluster, and place their logs by themselves.
 
-use quorate_core::{Policy, Protocol, ReplicationMode};
+use quorate_core::{Policy, Protocol};
 
+use super::AnyProtocol;
 use super::switchable::SwitchableProtocol;
-use super::{
-    AnyProtocol, PAXOS_LINKED, PRIMARY_BACKUP, PRIMARY_BACKUP_LINKED, PaxosProtocol, RAFT_LINKED,
-    RaftProtocol,
-};
 use crate::differential::Trial;
 use crate::world::{Family, LogType, Managed, World};
 use crate::{Campaign, ExtendedPlan, Ledger, Options, Report, Summary};
@@ -14,7 +11,7 @@ use crate::{Campaign, ExtendedPlan, Ledger, Options, Report, Summary};
 /// Cluster with logs of Raft, Multi-Paxos and primary-backup.
 pub const CLUSTER: ManagedHosts = ManagedHosts {
     name: "cluster",
-    protocol_of,
+    protocol_of: switchable,
     draw: ExtendedPlan::draw_for_cluster,
     rare: RARE,
 };
@@ -40,18 +37,6 @@ pub struct ManagedHosts {
 
 // Otherwise this crate would compile all protocols, for all its users.
 #[inline]
-fn protocol_of(policy: Policy) -> &'static dyn LogType {
-    match (policy.protocol, policy.strategy == ReplicationMode::Auto) {
-        (Protocol::Raft, false) => &RaftProtocol,
-        (Protocol::Raft, true) => &RAFT_LINKED,
-        (Protocol::Paxos, false) => &PaxosProtocol,
-        (Protocol::Paxos, true) => &PAXOS_LINKED,
-        (Protocol::PrimaryBackup, false) => &PRIMARY_BACKUP,
-        (Protocol::PrimaryBackup, true) => &PRIMARY_BACKUP_LINKED,
-    }
-}
-
-#[inline]
 fn switchable(policy: Policy) -> &'static dyn LogType {
     match policy.protocol {
         Protocol::Raft => &SwitchableProtocol(Protocol::Raft),
@@ -62,6 +47,7 @@ fn switchable(policy: Policy) -> &'static dyn LogType {
 
 /// Rare states that a campaign of [`SWITCHES`] has to reach.
 const RARE_IN_SWITCHES: &[&str] = &[
+    "a copy could not prove that it can be sealed",
     "a copy fetched a later generation",
     "a copy started between two generations",
     "a disk was lost during a switch",

@@ -395,9 +395,11 @@ impl<P: Protocol> AnyEngine for Driven<'_, P> {
         state.state_failure = troubles.state;
         state.lacks_room_to_fetch = troubles.lacks_room_to_fetch;
         state.slows_writes_for = troubles.slows_writes_for;
+        state.outpaced = troubles.outpaced;
         state.undecided_since = troubles.undecided_since;
         state.sealing = troubles.sealing;
         let space = replica.disk_space(Instant::ZERO);
+        state.is_disk_full = space.is_full;
         state.is_exhausted = space.is_full && space.is_exhausted;
         if let Some(now) = now {
             let peers = replica.peers().into_iter();

@@ -77,8 +77,11 @@ impl World<'_> {
     pub(super) fn on_snapshot_task(&mut self, at: At, task: SnapshotTask<AnySnapshot>) -> Step {
         self.enter_program(at);
         let mut loader = Loader(self.plan.session_limits());
-        let worker = &mut self.running_mut(at).snapshots;
         let is_take = matches!(task, SnapshotTask::Take { .. });
+        if is_take && self.fails_to_save(at) {
+            return self.on_snapshot_outcome(at, Ok(Some(Notice::SnapshotFailed)));
+        }
+        let worker = &mut self.running_mut(at).snapshots;
         let outcome = worker.execute(task, &mut loader);
         if is_take && worker.is_writing() {
             // Other tasks may come between.
@@ -123,6 +126,9 @@ impl World<'_> {
                 self.line(at, |_| format!("not fetched: {snapshot:?}"));
             }
             _ => {}
+        }
+        if let Notice::SnapshotStored(_) = &notice {
+            self[at].copy.saved_at = Some(self.now);
         }
         if let Notice::Fetched(snapshot) = &notice {
             self.check_fetched(at, snapshot)?;

@@ -422,3 +422,87 @@ fn read_copies_and_a_policy_that_loses_writes_exclude_each_other_in_any_order() 
         assert!(catalog.order(orders[1 - first].clone()).is_err());
     }
 }
+
+impl Catalog {
+    fn set_policies(&mut self, log: LogId, policies: &[&str]) {
+        let order = |text: &&str| Order::SetPolicy(log, text.parse().expect("a policy"));
+        self.accept(policies.iter().map(order));
+    }
+
+    /// Returns `true` if `create` gets this log by its name and this policy.
+    fn is_found_by(&mut self, id: LogId, policy: &str) -> bool {
+        let spec = LogSpec::new(policy.parse().expect("a policy"));
+        let log = &self.logs[&id];
+        self.order(Order::create(&log.name, &log.kind, spec)) == Ok(id.get())
+    }
+}
+
+#[test]
+fn create_gets_a_log_by_each_policy_that_its_name_has_had() {
+    let mut catalog = with_replacement();
+    catalog.accept([Order::RememberPolicies]);
+    let policies = ["raft/pull", "raft/auto", "paxos", "raft/mixed"];
+    catalog.set_policies(LOG, &policies);
+    assert!(
+        policies
+            .iter()
+            .all(|policy| catalog.is_found_by(LOG, policy))
+    );
+    catalog.accept([Order::Release(NEW)]);
+    assert!(
+        policies
+            .iter()
+            .all(|policy| catalog.is_found_by(NEW, policy))
+    );
+    assert!(!catalog.is_found_by(NEW, "primary-backup"));
+}
+
+#[test]
+fn version_2_forgets_policies_as_older_programs_do() {
+    let mut catalog = with_replacement();
+    catalog.set_policies(LOG, &["raft/pull", "raft/auto"]);
+    assert!(!catalog.is_found_by(LOG, "raft/pull"));
+    catalog.accept([Order::Release(NEW)]);
+    assert!(!catalog.is_found_by(NEW, "raft/auto"));
+}
+
+#[test]
+fn a_name_keeps_its_first_policy_and_the_latest_ones() {
+    let mut catalog = with_replacement();
+    catalog.accept([Order::RememberPolicies]);
+    let bounded = |millis| format!("raft/push/quorum/bounded:{millis}ms");
+    for millis in 1..=300 {
+        catalog.set_policies(LOG, &[&bounded(millis)]);
+    }
+    assert!(catalog.is_found_by(LOG, "raft") && catalog.is_found_by(LOG, &bounded(45)));
+    assert!(!catalog.is_found_by(LOG, &bounded(44)));
+}
+
+/// All later versions must read these.
+#[test]
+fn version_3_has_these_bytes() {
+    assert_eq!(encode_command(&Order::RememberPolicies), "\x21");
+    let mut catalog = with_a_log();
+    catalog.accept([Order::Upgrade, Order::RememberPolicies]);
+    catalog.set_policies(LOG, &["raft/pull"]);
+    let older = encode_command(&Catalog {
+        is_upgraded: false,
+        remembers_policies: false,
+        ..catalog.clone()
+    });
+    let golden = [
+        b"\x03\0",
+        &older[..older.len() - 1],
+        b"\x03\0\0\0\0\x01\x01\x23raft/push/quorum/linearizable/fsync\0\0\0\0",
+        b"\x01\x01\x01\x23raft/push/quorum/linearizable/fsync",
+    ];
+    let bytes = catalog
+        .snapshot()
+        .next_chunk(usize::MAX)
+        .expect("it is not empty");
+    assert_eq!(bytes, golden.concat());
+    assert_eq!(
+        Catalog::restore(&mut [bytes].into_iter()).ok(),
+        Some(catalog)
+    );
+}

@@ -102,3 +102,20 @@ fn catalog_is_upgraded_only_while_all_members_run_a_program_that_knows_how() {
     assert!(!upgrades(&reports, 4), "a founder is not listed yet");
     assert!(!upgrades(&reports[..2], 3), "a host is silent");
 }
+
+#[test]
+fn version_3_of_the_catalog_waits_for_the_last_host() {
+    let mut bench = Bench::new(&[]);
+    let mut reports = bench.reports();
+    let members = Configuration::founding(&[1, 2, 3].map(NodeId), &[]);
+    for updated in 0..=3 {
+        for (host, report) in reports.iter_mut().enumerate() {
+            report.details = Some(Details {
+                catalog_version: (host < updated).then_some(3),
+                ..Details::default()
+            });
+        }
+        let orders = bench.orders(&reports, &members);
+        assert_eq!(orders.contains(&Order::RememberPolicies), updated == 3);
+    }
+}

@@ -122,10 +122,10 @@ fn of_the_seals_of_rival_primaries_only_one_with_a_majority_counts() {
 }
 
 #[test]
-fn only_some_logs_are_sealed_at_once_and_none_beside_a_large_snapshot() {
+fn only_some_logs_are_sealed_at_once_and_none_without_all_proofs() {
     let mut catalog = catalog_with(6);
     for (third, sealed) in [
-        (SealStep::WritesSnapshot, 0),
+        (SealStep::Unproven, 0),
         (SealStep::Impossible, 0),
         (SealStep::Ready, 4),
         (SealStep::Ready, 4),
@@ -162,4 +162,29 @@ fn late_reports_of_a_seal_do_not_end_the_next_generation() {
     }
     plan(&mut catalog, [stored(1); 3]);
     assert_eq!(catalog.logs[&log].generation_number(), 1);
+}
+
+#[test]
+fn seals_that_are_stuck_keep_further_logs_from_being_sealed() {
+    let mut catalog = catalog_with(6);
+    plan(&mut catalog, [SealStep::Ready; 3]);
+    let health = plan(&mut catalog, [SealStep::Ready; 3]).to_string();
+    assert_eq!(
+        health.matches("waits for the logs that are sealed").count(),
+        2,
+        "{health}"
+    );
+
+    // The sealed logs lose a voter.
+    for log in catalog.logs.values_mut().take(4) {
+        Arc::make_mut(log).hosts.push(NodeId(4));
+    }
+    plan(&mut catalog, [SealStep::Ready; 3]);
+    assert_eq!(
+        catalog
+            .all_logs()
+            .filter(|(_, log)| catalog.is_sealing(log))
+            .count(),
+        4
+    );
 }

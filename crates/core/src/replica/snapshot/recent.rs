@@ -16,6 +16,7 @@ use crate::{Committed, Position, SnapshotMeta};
 
 /// Entries applied since a snapshot.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct RecentEntries {
     /// Largest weight of all entries since the last complete snapshot, in percent of its length. Zero if the driver cannot store
     /// entries.
@@ -24,12 +25,15 @@ pub(crate) struct RecentEntries {
     pub(super) stores_replaced: bool,
     /// `true` if the next snapshot has to be complete.
     pub(super) is_complete_due: bool,
+    /// `true` while a seal is expected. Its snapshot should hold only entries, because a state may
+    /// be slow to encode, or fail to.
+    pub(super) expects_seal: bool,
     /// Log index before the first entry. `None` if entries are missing, or will not be stored.
     after: Option<Position>,
     runs: Vec<Committed>,
     weight: u64,
     /// Weight of the entries in the snapshot that is being written.
-    pub(super) taken: u64,
+    taken: u64,
     /// `true` while a complete snapshot is being written, whose length is not known yet.
     is_copying: bool,
     /// Size of the state after the last entry, if the machine tells it.
@@ -93,7 +97,8 @@ impl RecentEntries {
         let entries = entries + self.weight;
         let saves_space = state_bytes.is_none_or(|state| state < (complete + entries) / 3 * 2);
         self.is_complete_due |= saves_space && entries > complete / 100 * self.percent;
-        if self.is_complete_due && (is_state_smaller || !self.stores_replaced) {
+        let is_useless = is_state_smaller || !self.stores_replaced;
+        if self.is_complete_due && is_useless && !self.expects_seal {
             self.restart(None);
         }
     }

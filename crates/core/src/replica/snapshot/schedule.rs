@@ -4,7 +4,7 @@ use super::entries::EntryStream;
 use super::fetch_progress::{Fetch, Rounds, Seeking};
 use super::recent::{RecentEntries, SnapshotSizes};
 use crate::replica::ReplicaConfig;
-use crate::{Committed, Instant, Position, SnapshotMeta};
+use crate::{Committed, Instant, Position, SealProof, SnapshotMeta};
 
 /// Content of a snapshot that is due.
 #[derive(Debug)]
@@ -31,6 +31,9 @@ pub(crate) struct Snapshots {
     wanted: Option<Position>,
     /// Log index that a snapshot with the whole state should include.
     copy_wanted: Option<Position>,
+    pub(crate) proof: SealProof,
+    /// Value of `since` when the last snapshot began, if only the proof had asked for that one.
+    since_before_proof: Option<u64>,
     newest: Option<SnapshotMeta>,
     /// `true` if the newest snapshot does not contain the whole state.
     lacks_state: bool,
@@ -69,6 +72,8 @@ impl Snapshots {
             again: None,
             wanted: None,
             copy_wanted: None,
+            proof: SealProof::Unwanted,
+            since_before_proof: None,
             newest,
             lacks_state,
             is_unreadable: false,
@@ -167,11 +172,32 @@ impl Snapshots {
         self.since
     }
 
-    /// Returns `true` while a snapshot of the whole state, or of a full interval of entries, is
-    /// written. Smaller ones are quick, and follow each other without a break if memory is short.
-    pub(crate) fn is_writing_much(&self) -> bool {
-        self.taking
-            .is_some_and(|is_copy| is_copy || self.recent.taken >= self.every)
+    /// Requests a snapshot as the proof before a seal, or takes that request back.
+    pub(crate) fn want_proof(&mut self, is_wanted: bool) {
+        self.recent.expects_seal = is_wanted;
+        if !is_wanted {
+            self.proof = SealProof::Unwanted;
+        } else if self.proof == SealProof::Unwanted {
+            self.proof = SealProof::Wanted;
+        }
+    }
+
+    /// Begins the proof anew, because a seal could no longer continue its snapshot.
+    const fn repeat_proof(&mut self) {
+        if !matches!(self.proof, SealProof::Unwanted) {
+            self.proof = SealProof::Wanted;
+        }
+    }
+
+    /// Returns `true` if the proof lacks its snapshot, and one at `applied` would be new.
+    pub(crate) fn is_proof_due(&self, applied: Position) -> bool {
+        self.proof == SealProof::Wanted
+            && applied > self.newest.map_or(Position::ZERO, |newest| newest.position)
+    }
+
+    /// Returns `true` if the last snapshot was begun only for a proof that nobody wants any more.
+    pub(crate) fn is_last_needless(&self) -> bool {
+        self.proof == SealProof::Unwanted && self.since_before_proof.is_some()
     }
 
     /// Returns `true` if the log waits for a snapshot to be compacted.
@@ -188,7 +214,12 @@ impl Snapshots {
     /// Returns `true` if a snapshot at `applied` is due.
     pub(crate) fn is_due(&self, applied: Position) -> bool {
         let is_idle = self.taking.is_none() && self.again.is_none();
-        is_idle && (self.is_wanted(applied) || self.since >= self.every)
+        is_idle && (self.is_needed(applied) || self.is_proof_due(applied))
+    }
+
+    /// Returns `true` if a snapshot at `applied` has another purpose than the proof.
+    fn is_needed(&self, applied: Position) -> bool {
+        self.is_wanted(applied) || self.since >= self.every
     }
 
     /// Lets the next snapshot continue no other.
@@ -208,6 +239,10 @@ impl Snapshots {
     ) -> Option<SnapshotContent> {
         if !self.is_due(applied) {
             return None;
+        }
+        self.since_before_proof = (!self.is_needed(applied)).then_some(self.since);
+        if self.proof == SealProof::Wanted {
+            self.proof = SealProof::Writing;
         }
         let is_wanted = self.copy_wanted.is_some_and(|from| from <= applied);
         let follows = self.newest.filter(|_| self.recent.follow(self.newest));
@@ -234,6 +269,9 @@ impl Snapshots {
     ///
     /// This is the end of the snapshot before, which stays as a replacement in case the new one gets damaged.
     pub(crate) fn on_stored(&mut self, snapshot: SnapshotMeta) -> Option<Position> {
+        if self.proof == SealProof::Writing {
+            self.proof = SealProof::Stored;
+        }
         let is_copy = self.taking.take().unwrap_or(true);
         let position = |newest: SnapshotMeta| newest.position;
         let newest = self.newest.map_or(Position::ZERO, position);
@@ -268,7 +306,11 @@ impl Snapshots {
     /// will be.
     pub(crate) fn on_failed(&mut self, again: Instant) {
         self.taking = None;
-        self.since = self.since.max(self.every);
+        self.since = match self.since_before_proof {
+            Some(before) => self.since + before,
+            None => self.since.max(self.every),
+        };
+        self.repeat_proof();
         self.again = Some(again);
         // The entries in that snapshot are gone, so the next one is complete.
         self.recent.restart(None);
@@ -276,6 +318,7 @@ impl Snapshots {
 
     /// Records that the driver has dropped the snapshot that it was writing, if there was one.
     pub(super) const fn on_dropped(&mut self) {
+        self.repeat_proof();
         self.taking = None;
     }
 

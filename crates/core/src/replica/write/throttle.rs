@@ -5,7 +5,8 @@
 //! intervals, and the log lacks a live voter, it admits writes at half the receiver's rate until
 //! that has caught up. Proposals wait for their turn as they do for [a disk](crate::replica::space).
 //!
-//! So no write is slowed for a silent member, or for a new copy beside healthy voters.
+//! So no write is slowed for a silent member, for a learner that is not going to vote, or for a new
+//! copy beside healthy voters. The leader reports such a new copy, so that its move can be undone.
 
 use core::time::Duration;
 
@@ -39,6 +40,10 @@ struct Round {
     received: u64,
     /// Time until which it counts as fetching or loading, unless it receives more.
     expected_by: Instant,
+    /// `true` if the member is among the [expected voters](Replica::expect_voters).
+    is_expected: bool,
+    /// `true` if its gap does not shrink, and no write is slowed for it.
+    is_outpaced: bool,
 }
 
 /// Limit for the writes, while one member catches up.
@@ -87,6 +92,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         self.throttle.limit.map(|limit| limit.receiver)
     }
 
+    /// Says which members are going to vote. That holds for the fetches that are under way.
+    #[doc(hidden)]
+    pub fn expect_voters(&mut self, voters: &[NodeId]) {
+        for (member, round) in self.throttle.rounds.iter_mut() {
+            round.is_expected = voters.contains(member);
+        }
+    }
+
+    /// Returns an expected voter whose gap does not shrink, although the log has all its voters.
+    #[doc(hidden)]
+    pub fn outpaced(&self) -> Option<NodeId> {
+        let mut rounds = self.throttle.rounds.iter();
+        let found = rounds.find(|(_, round)| round.is_expected && round.is_outpaced);
+        found.map(|(member, _)| *member)
+    }
+
     /// Measures a member that fetches, and sets the limit if its gap does not shrink.
     pub(crate) fn on_receiver(&mut self, now: Instant, from: NodeId, info: &SenderInfo) {
         // Messages with entries carry no facts, and every other one has the clock.
@@ -104,6 +125,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             written_before: self.throttle.written,
             received,
             expected_by: now + window,
+            is_expected: false,
+            is_outpaced: false,
         };
         let round = self.throttle.rounds.get_or_insert_with(from, || new);
         // A pause of the member says nothing about the rate of its link.
@@ -132,11 +155,20 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         let bytes_per_second = u64::try_from(rate).unwrap_or(u64::MAX).max(1);
         // A gap that shrinks by less than a tenth of what arrives would take too long to close.
         let is_shrinking = self.throttle.written - round.written_before < affordable / 10 * 9;
+        let is_lacking = !is_shrinking && self.lacks_live_voter(now, from);
+        let is_outpaced = !is_shrinking && !is_lacking;
+        self.throttle.rounds.insert(
+            from,
+            Round {
+                is_outpaced,
+                ..round
+            },
+        );
         if let Some(limit) = &mut self.throttle.limit {
             if limit.receiver == from {
                 limit.bytes_per_second = bytes_per_second;
             }
-        } else if !is_shrinking && self.lacks_live_voter(now, from) {
+        } else if is_lacking && (round.is_expected || self.is_promised_a_vote(from)) {
             self.throttle.limit = Some(Limit {
                 receiver: from,
                 bytes_per_second,
@@ -154,13 +186,22 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
     fn affordable(&self, received: u64, length: u64) -> u64 {
         // Without entries on disk, all that is written during a fetch has to stay in the log.
         let kept = self.config.snapshot_every_bytes;
-        if self.snapshots.shares_entries() || length <= kept {
+        if (self.snapshots.shares_entries() && !self.disks.is_full) || length <= kept {
             return received;
         }
         (u128::from(received) * u128::from(kept) / u128::from(length)) as u64
     }
 
-    /// Returns `true` if `receiver` is a voter, or may be meant to replace one that is silent.
+    /// Returns `true` if `member` votes, or is promoted automatically once it has caught up.
+    fn is_promised_a_vote(&self, member: NodeId) -> bool {
+        let members = self.log.configuration();
+        members.votes(member)
+            || members
+                .member(member)
+                .is_some_and(|member| member.wish.is_some())
+    }
+
+    /// Returns `true` if `receiver` is a voter, or a member beside a voter that is silent.
     fn lacks_live_voter(&self, now: Instant, receiver: NodeId) -> bool {
         let members = self.log.configuration();
         let is_lacking = |peer: &PeerStatus| members.votes(peer.id) && self.is_silent(now, peer);

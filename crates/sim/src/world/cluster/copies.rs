@@ -34,6 +34,10 @@ pub(in crate::world) struct Copy {
     pub(super) live_since: Option<Moment>,
     pub(super) live_at: Option<Moment>,
     pub(in crate::world) machine: Machine,
+    /// Time until which its snapshots fail.
+    pub(super) unsavable_until: Moment,
+    /// Time at which it has last stored a snapshot of its own.
+    pub(in crate::world) saved_at: Option<Moment>,
 }
 
 impl Copy {
@@ -151,6 +155,12 @@ impl World<'_> {
             }
             Task::SetMode(mode) => return self.set_mode(at, copy, mode),
             Task::Seal(_) | Task::Succeed(_) => return Switches::perform(self, at, copy, task),
+            Task::ExpectSeal(is_expected) => {
+                return self.tell(at, copy, Request::ExpectSeal(is_expected));
+            }
+            Task::ExpectVoters(voters) => {
+                return self.tell(at, copy, Request::ExpectVoters(voters));
+            }
             Task::Touch | Task::Switch(_) => return self.touch(at, awaited),
             task => unreachable!("no keeper asks for {task:?}"),
         }
@@ -160,8 +170,13 @@ impl World<'_> {
     fn set_mode(&mut self, at: At, copy: CopyId, mode: ReplicationMode) -> Verdict {
         self.trace.mark("a running log changed its mode");
         self[at].copy.mode = Some(mode);
+        self.tell(at, copy, Request::SetReplicationMode(None, mode))
+    }
+
+    /// Ends a task by a request that has no answer.
+    pub(super) fn tell(&mut self, at: At, copy: CopyId, request: Request) -> Verdict {
         self.driver(at.host).keeper.on_done(copy);
-        self.give(at, Input::Request(Request::SetReplicationMode(None, mode)))
+        self.give(at, Input::Request(request))
     }
 
     /// Commits an entry without effect.

@@ -114,6 +114,8 @@ struct LogFacts {
     policy: Policy,
     /// Policies of the generations before the latest.
     former_policies: Vec<Policy>,
+    /// Time of the first order of its generation that needs a seal.
+    switch_ordered: Option<Moment>,
     /// Last configuration that is committed, with its log index.
     committed: Option<(Position, Configuration)>,
     /// Each commit index, with the time at which it was first reached.

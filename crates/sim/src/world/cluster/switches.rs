@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::{Catalog, CopyId, Log, LogId, Order, Task};
 use quorate_core::{
-    Durability, Generation, Policy, Protocol, ReadLevel, ReplicationMode, Rng, WriteAck,
+    Durability, Generation, Policy, Protocol, ReadLevel, ReplicationMode, Rng, SealProof, WriteAck,
 };
 use quorate_host::HistoryId;
 use quorate_host::engine::Request;
@@ -16,7 +16,6 @@ use super::operator::{one_of, some_of};
 use crate::Moment;
 use crate::checker::Verdict;
 use crate::plan::cut;
-use crate::world::engine::Input;
 use crate::world::phases::Phase;
 use crate::world::{At, Event, World, index};
 
@@ -75,10 +74,42 @@ impl Switches {
             return Ok(());
         };
         world.cluster_mut().switches.planned.pop();
-        world.propose(
-            host,
-            Awaited::Nothing,
-            vec![Order::SetPolicy(log, draw_policy(rng))],
+        let order = Order::SetPolicy(log, draw_policy(rng));
+        if rng.one_in(6) {
+            Self::let_snapshots_fail(world, rng, log);
+        }
+        world.propose(host, Awaited::Nothing, vec![order])
+    }
+
+    /// Lets the snapshots of some or all voters of a log fail for a while.
+    fn let_snapshots_fail(world: &mut World<'_>, rng: &mut Rng, id: LogId) {
+        let entry = Arc::clone(&world.cluster().truth.logs[&id]);
+        let Some(log) = world.index_of(id, &entry) else {
+            return;
+        };
+        let lasts = rng.duration(Duration::from_millis(500), Duration::from_secs(6));
+        let until = world.now.after(lasts);
+        for voter in entry.hosts.iter().filter(|_| !rng.one_in(3)) {
+            let host = world.places[index(*voter)];
+            world[At { host, log }].copy.unsavable_until = until;
+        }
+    }
+
+    /// Checks that each voter of a log has stored a snapshot since another policy was ordered.
+    fn check_proofs(world: &World<'_>, log: usize, entry: &Log) -> Verdict {
+        let ordered = world.cluster().logs[log].switch_ordered;
+        let unproven = entry.hosts.iter().find(|voter| {
+            // The voter may have lost or changed its disk while its report was on the way.
+            let disks = world
+                .hosts
+                .iter()
+                .filter(|host| host.member == index(**voter));
+            disks.filter_map(|host| host.slots[log].copy.saved_at).max() < ordered
+        });
+        ensure(
+            unproven.is_none(),
+            "each voter has stored a snapshot before a seal (V10)",
+            || format!("{unproven:?} has not: {entry:?}"),
         )
     }
 
@@ -103,8 +134,7 @@ impl Switches {
             let run = world.hosts[at.host].run;
             world.after(wait, Event::Keeper(at.host, run, KeeperEvent::Strike(copy)));
         }
-        world.driver(at.host).keeper.on_done(copy);
-        world.give(at, Input::Request(request))
+        world.tell(at, copy, request)
     }
 
     /// Disturbs a log that is changing its protocol. `host` has just taken a step of that.
@@ -189,6 +219,15 @@ impl Switches {
         ensure(holds, "a log in memory is never sealed (V5)", what)?;
 
         let index = world.index_of(id, log);
+        if let Some(index) = index {
+            let now = world.now;
+            let ordered = &mut world.cluster_mut().logs[index].switch_ordered;
+            ordered.take_if(|_| next.is_some());
+            *ordered = ordered.or(log.wanted_policy.map(|_| now));
+            if truth.is_sealing(log) {
+                Self::check_proofs(world, index, log)?;
+            }
+        }
         let mut histories = world.histories.iter();
         let history = histories
             .position(|one| Some(one.log) == index && one.id.map(HistoryId::get) == log.history);
@@ -254,5 +293,17 @@ impl Switches {
                     generation.leader == world.id_of(at) && generation.epoch == state.status.epoch
                 });
         policy.unwrap_or(&facts.policy).write_ack == WriteAck::Quorum || is_first_primary
+    }
+}
+
+impl World<'_> {
+    /// Returns `true` if the snapshot that a copy begins now has to fail.
+    pub(in crate::world) fn fails_to_save(&mut self, at: At) -> bool {
+        let fails = self.phase == Phase::Faults && self.now < self[at].copy.unsavable_until;
+        if fails && self.running(at).state.sealing.proof == SealProof::Writing {
+            self.trace
+                .mark("a copy could not prove that it can be sealed");
+        }
+        fails
     }
 }
