@@ -100,6 +100,7 @@ impl fmt::Display for CopyId {
 /// Hosts, logs and changes. Clones share their records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Catalog {
     /// Number that rises with each order, apart from reports of progress.
     pub serial: u64,

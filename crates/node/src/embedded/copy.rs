@@ -84,7 +84,7 @@ impl<S: StateMachine> AnyNode for Node<S> {
 
     fn perform(&self, task: Task) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let tell = |call| drop(self.push(Request::Tell(call)));
+            let tell = |call| _ = self.push(Request::Tell(call));
             match task {
                 Task::Found => drop(self.found().await),
                 Task::Reconfigure(change) => drop(self.reconfigure(change).await),

@@ -283,7 +283,7 @@ async fn a_log_that_cannot_store_a_snapshot_serves_on_under_its_policy() {
         hosts[1]
             .set_policy("a", policy.parse().unwrap())
             .await
-            .unwrap()
+            .unwrap();
     };
     let says_why = |line: &str| line.contains("policy paxos") && line.contains("cannot save");
     set("paxos").await;
