@@ -9,6 +9,7 @@ use super::{Cluster, ClusterError, Handle};
 use crate::metrics::http::{self, Answer, Route, Site};
 use crate::metrics::{ALIVE_MAX, page};
 use crate::runtime::BoxFuture;
+#[cfg(feature = "tls")]
 use crate::runtime::tasks::spawn_blocking;
 
 impl Cluster {
