@@ -334,7 +334,8 @@ impl State {
         };
         self.sought.retain(|offer| offer.meta != snapshot);
         let kept = self.spare.as_ref().map(|spare| spare.meta.position);
-        if kept.is_none_or(|kept| kept < snapshot.position) {
+        // On disk, a snapshot replaces an earlier one that ends at the same log index.
+        if kept.is_none_or(|kept| kept <= snapshot.position) {
             (self.spare, self.hints_left) = (Some(sought), Self::HINTS);
         }
     }
