@@ -183,6 +183,7 @@ impl Protocol for PrimaryBackupProtocol {
             Message::Position { asked, .. } if *asked == epoch => {
                 claims(&[Claim::Vote { epoch, vote: to }])
             }
+            Message::Handover { last, .. } if last.epoch == epoch => claims(&[Claim::Leads(epoch)]),
             // A restarted primary hands over without having led its epoch.
             Message::Handover { .. }
             | Message::Position { .. }
