@@ -34,6 +34,8 @@ pub(crate) struct Snapshots {
     pub(crate) proof: SealProof,
     /// Value of `since` when the last snapshot began, if only the proof had asked for that one.
     since_before_proof: Option<u64>,
+    /// Log index of the last such snapshot that was stored.
+    proof_at: Option<Position>,
     newest: Option<SnapshotMeta>,
     /// `true` if the newest snapshot does not contain the whole state.
     lacks_state: bool,
@@ -74,6 +76,7 @@ impl Snapshots {
             copy_wanted: None,
             proof: SealProof::Unwanted,
             since_before_proof: None,
+            proof_at: None,
             newest,
             lacks_state,
             is_unreadable: false,
@@ -289,9 +292,11 @@ impl Snapshots {
         self.recent.on_stored(is_copy.then_some(snapshot.bytes));
         (self.configured, self.lacks_state) = (self.taken, !is_copy);
         self.newest = Some(snapshot);
-        if !is_better {
+        // A seal follows its proof at once, and feeds may still need the entries before both.
+        if !is_better && self.proof_at != Some(newest) {
             self.covered = newest;
         }
+        self.proof_at = self.since_before_proof.map(|_| snapshot.position);
         Some(self.covered)
     }
 
