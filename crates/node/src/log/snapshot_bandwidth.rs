@@ -73,6 +73,17 @@ impl<P> HeldReads<P> {
         self.reads.iter().any(|it| chunk_of(it) == chunk_of(task))
     }
 
+    /// Removes a read of another snapshot for the receiver of `task`, which has given that one up.
+    ///
+    /// Behind such reads, the new fetch would seem dead and be given up, too, again and again.
+    pub(super) fn take_outdated(&mut self, task: &SnapshotTask<P>) -> Option<SnapshotTask<P>> {
+        let (receiver, wanted, ..) = chunk_of(task)?;
+        let is_outdated = |(to, snapshot, _, _)| to == receiver && snapshot != wanted;
+        let mut reads = self.reads.iter();
+        let index = reads.position(|read| chunk_of(read).is_some_and(is_outdated))?;
+        self.reads.remove(index)
+    }
+
     /// Keeps a read, if there is a limit. Returns any other task.
     pub(super) fn hold(&mut self, task: SnapshotTask<P>) -> Option<SnapshotTask<P>> {
         if self.bandwidth.is_none() || chunk_of(&task).is_none() {
@@ -117,6 +128,24 @@ mod tests {
             offset,
             length: 100,
         }
+    }
+
+    #[test]
+    fn a_fetch_does_not_wait_behind_one_that_its_receiver_has_given_up() {
+        let of_later_snapshot = |receiver| {
+            let mut task = read(0);
+            if let SnapshotTask::Read { to, snapshot, .. } = &mut task {
+                *to = NodeId(receiver);
+                snapshot.position = Position(2);
+            }
+            task
+        };
+        let mut log = HeldReads::new(Bandwidth::new(1000));
+        assert!(log.hold(read(0)).is_none());
+        assert!(log.take_outdated(&read(100)).is_none());
+        assert!(log.take_outdated(&of_later_snapshot(3)).is_none());
+        assert!(log.take_outdated(&of_later_snapshot(2)).is_some());
+        assert_eq!(log.due_in(Instant::now()), None);
     }
 
     #[test]

@@ -240,6 +240,9 @@ impl<S: StateMachine> Work for SnapshotWork<S> {
             }
             self.tasks.take(&mut tasks);
             for task in tasks.drain(..) {
+                while let Some(outdated) = self.held.take_outdated(&task) {
+                    self.backlog.remove(Weight::of(&outdated));
+                }
                 if self.held.repeats(&task) {
                     self.backlog.remove(Weight::of(&task));
                 } else if let Some(task) = self.held.hold(task) {
