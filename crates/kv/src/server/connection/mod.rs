@@ -306,7 +306,9 @@ impl<M: Member> Connection<M> {
             // All logs of a host are on one disk.
             let mut routes = self.routing.map.routes.values();
             let is_stalled = stalls.iter().any(|word| text.starts_with(word));
-            if is_stalled {
+            // With `CLUSTERDOWN` alone, the router has refused the request, and has said why.
+            let cause = text.trim_start_matches("CLUSTERDOWN ");
+            if stalls.iter().any(|word| cause.starts_with(word)) {
                 self.routing.add_outages(text);
             }
             if is_stalled && routes.any(|route| route.member.is_disk_full()) {
