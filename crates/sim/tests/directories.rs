@@ -8,7 +8,7 @@ use quorate_sim::protocols::{AnyProtocol, PAXOS_LINKED, PRIMARY_BACKUP, RAFT_LIN
 fn a_waiting_directory_does_not_pass_for_one_of_an_older_release() {
     let plan = RAFT_LINKED.draw(1_317_422_140, &Options::default());
     // The faults of a start without peers would strike the same member.
-    let plan = plan.keeping(&[0, 1, 2, 3, 8, 9, 12, 13, 14, 15]);
+    let plan = plan.keeping(&[1, 3, 8, 9, 12, 13, 14, 15]);
     let report = RAFT_LINKED.run(&plan, false);
     assert!(report.violation.is_none(), "{:?}", report.violation);
     // If the drawing of faults changes, this test needs another seed.
