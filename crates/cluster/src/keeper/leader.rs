@@ -279,6 +279,9 @@ impl Keeper {
         // One round may meet a burst of writes. So the gap must not shrink in the next one either.
         let attempts_max = if state.outpaced == Some(host) {
             1
+        } else if state.slows_writes_for == Some(host) {
+            // Its earlier rounds say nothing about this one.
+            u64::MAX
         } else {
             ATTEMPTS_MAX
         };

@@ -381,6 +381,15 @@ fn a_move_is_undone_if_the_new_host_is_full_or_too_slow_but_not_while_data_arriv
     };
     assert!(is_undone(&mut moving(full), 2));
     assert!(is_undone(&mut moving(report(fetching(1, 5))), 2));
+    let mut slowed = moving(report(fetching(1, 5)));
+    let copy = slowed.local.copies.get_mut(&COPY).expect("it has one");
+    copy.log.as_mut().expect("it runs").slows_writes_for = Some(NodeId(2));
+    assert!(!is_undone(&mut slowed, 2));
+    let health = slowed.keeper.health().to_string();
+    assert!(
+        health.contains("% done. Writes are slowed down"),
+        "{health}"
+    );
     let mut bench = moving(report(fetching(1, 4)));
     assert!(!is_undone(&mut bench, 50));
     bench.report.as_mut().expect("it is heard").copies = report(fetching(2, 4)).copies;

@@ -85,7 +85,9 @@ impl View<'_> {
                 Some(SealStep::Ready) => continue,
                 Some(SealStep::Unproven) => "has yet to show that it can store a snapshot",
                 Some(SealStep::Impossible) => "cannot change its protocol",
-                _ => "has not heard of that",
+                // The catalog of this host is behind.
+                Some(SealStep::Storing | SealStep::Stored(_)) => "is sealed already",
+                None => "has not heard of that",
             };
             return Err(format!("the copy on host {host} {why}"));
         }

@@ -449,11 +449,18 @@ fn placement(view: &View<'_>, plan: &Plan<'_>, copy: CopyId, log: &Log) -> Optio
         (unmet, Some((state, change))) if change.is_open() => {
             let percent = percent(state);
             let hosts: Vec<_> = change.hosts.iter().map(ToString::to_string).collect();
-            let why = format!(
+            let mut why = format!(
                 "{}: it moves to hosts {}, {percent} % done",
                 change.why,
                 hosts.join(" ")
             );
+            let lead = view.lead(copy, log).and_then(|(_, lead)| lead);
+            if let Some(host) = lead.and_then(|lead| lead.slows_writes_for) {
+                let _ = write!(
+                    why,
+                    ". Writes are slowed down until host {host} has caught up"
+                );
+            }
             Some(unmet.map_or(Goal::Balance, |it| it.goal).unmet(why))
         }
         (Some(mut unmet), Some((ChangeState::Undone(why), _))) => {

@@ -146,7 +146,7 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
             Duration::ZERO
         };
         round.expected_by = now + window.max(loading);
-        let round = *round;
+        let mut round = *round;
         if elapsed < window {
             return;
         }
@@ -156,14 +156,8 @@ impl<L: ReplicatedLog, S: StateMachine> Replica<L, S> {
         // A gap that shrinks by less than a tenth of what arrives would take too long to close.
         let is_shrinking = self.throttle.written - round.written_before < affordable / 10 * 9;
         let is_lacking = !is_shrinking && self.lacks_live_voter(now, from);
-        let is_outpaced = !is_shrinking && !is_lacking;
-        self.throttle.rounds.insert(
-            from,
-            Round {
-                is_outpaced,
-                ..round
-            },
-        );
+        round.is_outpaced = !is_shrinking && !is_lacking;
+        self.throttle.rounds.insert(from, round);
         if let Some(limit) = &mut self.throttle.limit {
             if limit.receiver == from {
                 limit.bytes_per_second = bytes_per_second;
