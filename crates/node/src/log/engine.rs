@@ -120,7 +120,12 @@ fn recover<L: ReplicatedLog + Send + 'static, S: StateMachine>(
     let (config, budget) = (&parts.config, parts.config.replica.budget);
     let log = L::within(log(config.id, store.life()), &lane_limits::log(config));
     let decode = L::decoders(&log).message;
-    let member = store.recover::<L, S>(log, config.replica.clone(), state, parts.clocks.now())?;
+    let mut replica_config = config.replica.clone();
+    if let Some(bandwidth) = &parts.bandwidth {
+        let limit = &mut replica_config.snapshot_bytes_per_second;
+        *limit = bandwidth.further_limit(*limit);
+    }
+    let member = store.recover::<L, S>(log, replica_config, state, parts.clocks.now())?;
     let mut replica = member.replica;
     replica.store_entries(ENTRIES_PERCENT);
     let mut engine = EngineConfig::new(budget);

@@ -28,6 +28,18 @@ impl Bandwidth {
         })
     }
 
+    /// Returns the limit of a log if it is below this one, and otherwise zero, which means none.
+    ///
+    /// With two equal limits, each chunk would wait twice, and a chunk that its receiver asks for
+    /// again meanwhile would be sent twice.
+    pub(crate) const fn further_limit(&self, of_log: u64) -> u64 {
+        if of_log < self.bytes_per_second {
+            of_log
+        } else {
+            0
+        }
+    }
+
     /// Returns the time at which a chunk may be sent.
     fn book(&self, now: Instant, bytes: u32) -> Instant {
         let nanos = u64::from(bytes) * 1_000_000_000 / self.bytes_per_second;
@@ -146,6 +158,15 @@ mod tests {
         assert!(log.take_outdated(&of_later_snapshot(3)).is_none());
         assert!(log.take_outdated(&of_later_snapshot(2)).is_some());
         assert_eq!(log.due_in(Instant::now()), None);
+    }
+
+    #[test]
+    fn a_log_applies_only_a_limit_below_that_of_its_host() {
+        let host = Bandwidth::new(1000).expect("a limit");
+        assert_eq!(
+            [999, 1000, 0].map(|limit| host.further_limit(limit)),
+            [999, 0, 0]
+        );
     }
 
     #[test]
