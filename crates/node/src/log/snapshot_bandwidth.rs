@@ -117,7 +117,12 @@ impl<P> HeldReads<P> {
     pub(super) fn take_due(&mut self, now: Instant) -> Option<SnapshotTask<P>> {
         self.due_in(now).filter(Duration::is_zero)?;
         self.booked = None;
-        self.reads.pop_front()
+        let read = self.reads.pop_front()?;
+        // Receivers take turns, because one that long gets nothing gives its fetch up.
+        let receiver = |task: &SnapshotTask<P>| chunk_of(task).map(|(to, ..)| to);
+        let reads = self.reads.make_contiguous();
+        reads.sort_by_key(|other| receiver(other) == receiver(&read));
+        Some(read)
     }
 }
 

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::parts::{MemberMap, list_limit};
+use crate::parts::{MemberMap, SharedSort, list_limit};
 use crate::replica::ReplicaConfig;
 use crate::{Instant, NodeId, Position, SnapshotMeta};
 
@@ -81,6 +81,9 @@ impl Serving {
             reads_joined: asked.reads_joined,
         };
         self.receivers.insert(asked.to, receiver);
+        // Behind the chunks of a fetch that was given up, the next one would seem dead, too.
+        self.waiting
+            .retain(|other| other.to != asked.to || other.snapshot == asked.snapshot);
         if !self.waiting.contains(&asked) {
             self.waiting.push_back(asked);
         }
@@ -161,6 +164,9 @@ impl Serving {
         }
         let asked = self.waiting.pop_front()?;
         self.purse -= i64::from(asked.length);
+        // Receivers take turns, because one that long gets nothing gives its fetch up.
+        let waiting = self.waiting.make_contiguous();
+        waiting.order_by_key(|other| other.to == asked.to);
         Some(asked)
     }
 
@@ -273,6 +279,20 @@ mod tests {
             now = serving.deadline().expect("more waits");
         }
         assert!((99_000..=103_000).contains(&sent), "{sent} in ten seconds");
+    }
+
+    #[test]
+    fn receivers_take_turns_and_get_nothing_of_a_fetch_that_they_have_given_up() {
+        let mut serving = serving(2, 1000);
+        let mut former = piece(3, 0);
+        former.snapshot.checksum = 1;
+        for asked in [former, piece(2, 0), piece(2, 1000), piece(3, 0)] {
+            serving.ask(at(0), asked);
+        }
+        let served: Vec<_> = (1..9)
+            .filter_map(|second| serving.next(at(1000 * second)))
+            .collect();
+        assert_eq!(served, [piece(2, 0), piece(3, 0), piece(2, 1000)]);
     }
 
     #[test]
