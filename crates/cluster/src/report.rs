@@ -167,7 +167,7 @@ pub(crate) struct Sealing {
 pub(crate) enum SealStep {
     /// Its program has only one protocol, or its epochs are used up.
     Impossible,
-    /// It has yet to store a snapshot. From 0.1.3, it means that a large one is being written.
+    /// It has yet to store a snapshot. A host of 0.1.3 reports this while it writes a large one.
     Unproven,
     Ready,
     /// It knows that a seal is committed.

@@ -61,7 +61,7 @@ struct Answers {
     offer: Arc<Mutex<Offer>>,
 }
 
-/// What the caller gets at its next poll. That may come much later, so the task keeps this up to date.
+/// Result for the next poll of the caller. That may come much later, so the task keeps it current.
 #[derive(Default)]
 struct Offer {
     /// An answer has the time at which it was last known to be the present one.
