@@ -1,6 +1,6 @@
 //! Connection to the file of a database, which runs the statements of clients under a guard.
 
-use std::path::Path;
+use std::sync::Arc;
 
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::AuthContext;
@@ -10,6 +10,7 @@ use rusqlite::{OpenFlags, StatementStatus};
 
 use crate::error::clear_system_error;
 use crate::guard::{Guard, Phase, STEPS_PER_LOOK};
+use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, Value, rules};
 
 /// Largest text, blob or row, in bytes.
@@ -57,15 +58,17 @@ impl Room {
 pub(crate) struct Connection {
     pub(crate) raw: rusqlite::Connection,
     pub(crate) guard: Guard,
+    /// Declared behind the connection, which uses it until it is closed.
+    _vfs: Arc<Vfs>,
 }
 
 impl Connection {
-    pub(crate) fn open(file: &Path, may_create: bool) -> rusqlite::Result<Self> {
+    pub(crate) fn open(vfs: &Arc<Vfs>, may_create: bool) -> rusqlite::Result<Self> {
         let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
-        // This keeps other processes out, and saves the system calls for locks.
-        let vfs = if cfg!(unix) { "unix-excl" } else { "win32" };
-        let raw = rusqlite::Connection::open_with_flags_and_vfs(file, flags, vfs)?;
+        #[allow(unsafe_code, reason = "SQLite does not own the VFS")]
+        // SAFETY: `Self` holds the VFS, and drops `raw` first.
+        let raw = unsafe { vfs.connect(flags) }?;
         raw.set_prepared_statement_cache_capacity(CACHED_MAX);
         raw.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
         raw.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -79,7 +82,11 @@ impl Connection {
             STEPS_PER_LOOK.into(),
             Some(move || counter.spend(STEPS_PER_LOOK.into())),
         )?;
-        Ok(Self { raw, guard })
+        Ok(Self {
+            raw,
+            guard,
+            _vfs: Arc::clone(vfs),
+        })
     }
 
     /// Runs a statement of this crate. Returns the number in its first row, or zero.

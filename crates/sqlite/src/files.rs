@@ -8,6 +8,7 @@ use quorate::Cluster;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 use tempfile::{NamedTempFile, TempDir};
 
+use crate::checksums::DatabaseChecksums;
 use crate::connection::with_stack_for;
 use crate::digest::quoted;
 use crate::machine::DATABASE;
@@ -42,17 +43,18 @@ pub fn export(backup: impl AsRef<Path>, kind: &str, file: impl AsRef<Path>) -> i
 pub fn import(file: impl AsRef<Path>, kind: &str, backup: impl AsRef<Path>) -> io::Result<()> {
     let folder = TempDir::new_in(folder_of(backup.as_ref()))?;
     let source = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY);
+    let copy = folder.path().join(DATABASE);
     copy_pages(
         &source.map_err(io::Error::other)?,
-        &folder.path().join(DATABASE),
+        &mut Connection::open(&copy).map_err(io::Error::other)?,
     )?;
-    let machine = Sqlite::in_folder(folder.path(), 0)?;
+    let machine = Sqlite::in_folder(folder.path(), 0, DatabaseChecksums::of_file(&copy)?)?;
     with_stack_for(machine.writer.nested_bytes, || check(&machine.writer))
         .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
     Cluster::backup_machine(&machine, kind, backup.as_ref()).map_err(io::Error::other)
 }
 
-fn folder_of(file: &Path) -> &Path {
+pub(crate) fn folder_of(file: &Path) -> &Path {
     file.parent().unwrap_or(file)
 }
 

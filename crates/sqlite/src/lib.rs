@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
 
+mod checksums;
+mod closed;
 mod connection;
 mod database;
 mod digest;
@@ -15,6 +17,7 @@ mod rules;
 mod snapshot;
 mod statement;
 mod value;
+mod vfs;
 mod writer;
 
 pub use database::Database;

@@ -1,7 +1,7 @@
 //! The database as a state machine.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -11,16 +11,16 @@ use quorate::{
     StateMachine,
 };
 
+use crate::checksums::{DAMAGED, DatabaseChecksums, USUAL_PAGE_BYTES};
 use crate::readers::Readers;
 use crate::snapshot::{Snapshot, write_pages};
 use crate::statement::Command;
+use crate::vfs::{Vfs, with_time};
 use crate::writer::Writer;
-use crate::{Output, SqlError, Statement};
+use crate::{Output, SqlError, Statement, closed};
 
-/// Names of the files in the folder. The digest stands apart, so that the database has only the
-/// tables of its user.
+/// Name of the database in its folder.
 pub(crate) const DATABASE: &str = "database.sqlite";
-const DIGEST: &str = "digest";
 const UNKNOWN: &str = "the command is not one of this version of quorate-sqlite";
 
 /// State machine that is one SQLite database. Give it to
@@ -30,20 +30,25 @@ pub struct Sqlite {
     /// Declared first, so that the writer is the last to close the file, which it does without a sync.
     readers: Arc<Readers>,
     pub(crate) writer: Writer,
-    folder: PathBuf,
+    vfs: Arc<Vfs>,
     failure: Option<String>,
 }
 
 impl Sqlite {
-    pub(crate) fn in_folder(folder: &Path, digest: u64) -> io::Result<Self> {
-        let file = folder.join(DATABASE);
+    pub(crate) fn in_folder(
+        folder: &Path,
+        digest: u64,
+        checksums: DatabaseChecksums,
+    ) -> io::Result<Self> {
+        let vfs = Vfs::new(folder.join(DATABASE), checksums)?;
+        let writer = vfs.unless_damaged(Writer::open(&vfs, digest));
         Ok(Self {
-            writer: Writer::open(&file, digest).map_err(|error| match error {
+            writer: writer.map_err(|error| match error {
                 SqlError::Host(why) => io::Error::other(why),
                 other => io::Error::other(other),
             })?,
-            readers: Readers::new(file),
-            folder: folder.to_owned(),
+            readers: Readers::new(Arc::clone(&vfs)),
+            vfs,
             failure: None,
         })
     }
@@ -55,7 +60,9 @@ impl StateMachine for Sqlite {
 
     fn apply(&mut self, at: ApplyContext, command: &[u8]) -> Self::Reply {
         let command = Command::decode(command).ok_or_else(|| SqlError::Host(UNKNOWN.into()));
-        let reply = command.and_then(|command| self.writer.apply(at, &command));
+        let reply =
+            command.and_then(|command| with_time(at.time, || self.writer.apply(at, &command)));
+        let reply = self.vfs.unless_damaged(reply);
         if let Err(failure @ SqlError::Host(_)) = &reply {
             self.failure = Some(failure.to_string());
         }
@@ -74,11 +81,12 @@ impl StateMachine for Sqlite {
     }
 
     fn halted(&self) -> Option<&str> {
-        self.failure.as_deref()
+        let damage = self.vfs.is_damaged().then_some(DAMAGED);
+        self.failure.as_deref().or(damage)
     }
 
     fn snapshot(&self) -> Snapshot {
-        Snapshot::new(self.readers.view(), self.folder.clone(), self.digest())
+        Snapshot::new(self.readers.view(), Arc::clone(&self.vfs), self.digest())
     }
 
     fn restore(_: &mut dyn Iterator<Item = Bytes>) -> Result<Self, MalformedSnapshot> {
@@ -111,11 +119,13 @@ impl ClusterMachine for Sqlite {
 
 impl DiskMachine for Sqlite {
     fn open(_: &LogContext, folder: &Path) -> io::Result<Self> {
-        let mut digest = [0; 8];
-        if folder.join(DATABASE).try_exists()? {
-            io::Read::read_exact(&mut File::open(folder.join(DIGEST))?, &mut digest)?;
-        }
-        Self::in_folder(folder, u64::from_le_bytes(digest))
+        let file = folder.join(DATABASE);
+        let (digest, checksums) = if file.try_exists()? {
+            closed::read(&file)?
+        } else {
+            (0, DatabaseChecksums::new(USUAL_PAGE_BYTES))
+        };
+        Self::in_folder(folder, digest, checksums)
     }
 
     fn load(
@@ -123,20 +133,24 @@ impl DiskMachine for Sqlite {
         folder: &Path,
         chunks: &mut dyn Iterator<Item = Bytes>,
     ) -> io::Result<Self> {
-        let digest = write_pages(chunks, &File::create(folder.join(DATABASE))?)?;
-        Self::in_folder(folder, digest)
+        let (digest, checksums) = write_pages(chunks, &File::create_new(folder.join(DATABASE))?)?;
+        Self::in_folder(folder, digest, checksums)
     }
 
     fn close(self) -> io::Result<()> {
-        // Each commit is in the files already.
-        fs::write(self.folder.join(DIGEST), self.digest().to_le_bytes())
+        let digest = self.digest();
+        let vfs = Arc::clone(&self.vfs);
+        // The last connection moves the write-ahead log into the database, which changes checksums.
+        drop(self);
+        vfs.unless_damaged(Ok(())).map_err(io::Error::other)?;
+        closed::write(&vfs.file, digest, &vfs.checksums)
     }
 }
 
 impl fmt::Debug for Sqlite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sqlite")
-            .field("folder", &self.folder)
+            .field("file", &self.vfs.file)
             .finish_non_exhaustive()
     }
 }

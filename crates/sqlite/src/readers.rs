@@ -1,11 +1,11 @@
 //! Views of the database, on which queries and snapshots run beside the writes.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crate::connection::{Connection, Room, with_stack_for};
 use crate::guard::{Budget, QUERY_TIME_MAX, lock};
+use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, rules};
 
 /// Largest result of a query, in bytes.
@@ -13,20 +13,24 @@ const RESULT_BYTES_MAX: usize = 32 << 20;
 
 /// Connections that only read. There are as many as there were views at once.
 pub(crate) struct Readers {
-    file: PathBuf,
+    vfs: Arc<Vfs>,
     idle: Mutex<Vec<Connection>>,
 }
 
 impl Readers {
-    pub(crate) fn new(file: PathBuf) -> Arc<Self> {
+    pub(crate) fn new(vfs: Arc<Vfs>) -> Arc<Self> {
         Arc::new(Self {
-            file,
+            vfs,
             idle: Mutex::default(),
         })
     }
 
     /// Returns a view of all that is committed now.
     pub(crate) fn view(self: &Arc<Self>) -> Result<View, SqlError> {
+        self.vfs.unless_damaged(self.begin())
+    }
+
+    fn begin(self: &Arc<Self>) -> Result<View, SqlError> {
         let idle = lock(&self.idle).pop();
         let connection = idle.map_or_else(|| self.open(), Ok).map_err(SqlError::of)?;
         connection.own("BEGIN")?;
@@ -39,7 +43,7 @@ impl Readers {
     }
 
     fn open(&self) -> rusqlite::Result<Connection> {
-        let connection = Connection::open(&self.file, false)?;
+        let connection = Connection::open(&self.vfs, false)?;
         connection.raw.pragma_update(None, "query_only", true)?;
         Ok(connection)
     }
@@ -69,6 +73,6 @@ impl View {
         if connection.own("ROLLBACK").is_ok() {
             lock(&self.readers.idle).push(connection);
         }
-        output
+        self.readers.vfs.unless_damaged(output)
     }
 }

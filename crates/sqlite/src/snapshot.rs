@@ -6,16 +6,21 @@
 //! Pages are copied as they are. A dump or `VACUUM INTO` could renumber row ids.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use quorate::{EncodingError, SnapshotSource};
 use rusqlite::backup::{Backup, StepResult};
+use rusqlite::config::DbConfig;
 use tempfile::NamedTempFile;
 
 use crate::SqlError;
+use crate::checksums::DatabaseChecksums;
+use crate::connection::Connection;
+use crate::files::folder_of;
 use crate::readers::View;
+use crate::vfs::Vfs;
 
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 17;
@@ -26,33 +31,69 @@ const SYNC_EVERY: usize = 16 << 20;
 pub struct Snapshot {
     /// The state, until it is copied.
     view: Option<Result<View, SqlError>>,
-    folder: PathBuf,
+    source: Arc<Vfs>,
     digest: u64,
     head: Option<Bytes>,
     /// The pages. They are copied at once, because the write-ahead log grows as long as a view is open.
-    copy: Option<NamedTempFile>,
+    copy: Option<CopiedPages>,
+}
+
+/// File with the pages of a snapshot. It has checksums, too, or its damage would reach other hosts.
+struct CopiedPages {
+    file: NamedTempFile,
+    vfs: Arc<Vfs>,
+    /// Number of bytes that were read.
+    offset: u64,
+}
+
+impl CopiedPages {
+    fn new(view: &View, source: &Vfs) -> io::Result<Self> {
+        let file = NamedTempFile::new_in(folder_of(&source.file))?;
+        let checksums = DatabaseChecksums::new(source.checksums.page_bytes());
+        let vfs = Vfs::new(file.path().into(), checksums)?;
+        let mut target = Connection::open(&vfs, false).map_err(io::Error::other)?;
+        // A defensive connection insists on a journal.
+        let unguarded = target
+            .raw
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false);
+        unguarded.map_err(io::Error::other)?;
+        let copied = copy_pages(&view.connection.raw, &mut target.raw);
+        source.unless_damaged(Ok(())).map_err(io::Error::other)?;
+        copied.map(|()| Self {
+            file,
+            vfs,
+            offset: 0,
+        })
+    }
+
+    fn read(&mut self, bytes_max: usize) -> io::Result<Bytes> {
+        let pages = &self.vfs.checksums.pages;
+        let mut chunk = vec![0; bytes_max.min((pages.length() - self.offset) as usize)];
+        pages.read(self.file.as_file(), self.offset, &mut chunk)?;
+        self.offset += chunk.len() as u64;
+        Ok(chunk.into())
+    }
 }
 
 impl Snapshot {
-    pub(crate) const fn new(view: Result<View, SqlError>, folder: PathBuf, digest: u64) -> Self {
+    pub(crate) const fn new(view: Result<View, SqlError>, source: Arc<Vfs>, digest: u64) -> Self {
         Self {
             view: Some(view),
-            folder,
+            source,
             digest,
             head: None,
             copy: None,
         }
     }
 
-    fn copy(&mut self) -> io::Result<&File> {
+    fn copy(&mut self) -> io::Result<&mut CopiedPages> {
         if let Some(view) = self.view.take() {
-            let copy = NamedTempFile::new_in(&self.folder)?;
-            copy_pages(&view.map_err(io::Error::other)?.connection.raw, copy.path())?;
-            let numbers = [self.digest, copy.as_file().metadata()?.len()].map(u64::to_le_bytes);
+            let copy = CopiedPages::new(&view.map_err(io::Error::other)?, &self.source)?;
+            let numbers = [self.digest, copy.vfs.checksums.pages.length()].map(u64::to_le_bytes);
             self.head = Some([&[VERSION], numbers.as_flattened()].concat().into());
             self.copy = Some(copy);
         }
-        let copy = self.copy.as_ref().map(NamedTempFile::as_file);
+        let copy = self.copy.as_mut();
         copy.ok_or_else(|| io::Error::other("the first attempt has failed"))
     }
 
@@ -61,10 +102,7 @@ impl Snapshot {
         if let Some(head) = self.head.take() {
             return Ok(head);
         }
-        let length = bytes_max.clamp(1, 1 << 20);
-        let mut chunk = Vec::with_capacity(length);
-        self.copy()?.take(length as u64).read_to_end(&mut chunk)?;
-        Ok(chunk.into())
+        self.copy()?.read(bytes_max.clamp(1, 1 << 20))
     }
 }
 
@@ -82,13 +120,15 @@ impl SnapshotSource for Snapshot {
     }
 }
 
-/// Copies a database page by page into an empty or missing file.
-pub(crate) fn copy_pages(from: &rusqlite::Connection, to: &Path) -> io::Result<()> {
-    let copy = || {
-        let mut to = rusqlite::Connection::open(to)?;
+/// Copies a database page by page into an empty one.
+pub(crate) fn copy_pages(
+    from: &rusqlite::Connection,
+    to: &mut rusqlite::Connection,
+) -> io::Result<()> {
+    let mut copy = || {
         to.pragma_update(None, "synchronous", "OFF")?;
         to.pragma_update(None, "journal_mode", "OFF")?;
-        Backup::new(from, &mut to)?.step(-1)
+        Backup::new(from, to)?.step(-1)
     };
     match copy().map_err(io::Error::other)? {
         StepResult::Done => Ok(()),
@@ -96,11 +136,11 @@ pub(crate) fn copy_pages(from: &rusqlite::Connection, to: &Path) -> io::Result<(
     }
 }
 
-/// Writes the pages of a snapshot to a file, and returns the digest.
+/// Writes the pages of a snapshot to an empty file. Returns the digest, and the file's checksums.
 pub(crate) fn write_pages(
     chunks: &mut dyn Iterator<Item = Bytes>,
-    mut file: &File,
-) -> io::Result<u64> {
+    file: &File,
+) -> io::Result<(u64, DatabaseChecksums)> {
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut head = chunks.next().unwrap_or_default();
     if head.len() != HEAD_BYTES || head.get_u8() != VERSION {
@@ -109,17 +149,20 @@ pub(crate) fn write_pages(
         ));
     }
     let digest = head.get_u64_le();
+    let mut chunks = chunks.peekable();
+    let checksums = DatabaseChecksums::for_header(chunks.peek().map_or(&[], |first| first));
+    let pages = &checksums.pages;
     let mut unsynced = 0;
     for chunk in chunks {
-        file.write_all(&chunk)?;
+        pages.write(file, pages.length(), &chunk)?;
         unsynced += chunk.len();
         if unsynced >= SYNC_EVERY {
             file.sync_data()?;
             unsynced = 0;
         }
     }
-    if file.metadata()?.len() != head.get_u64_le() {
+    if pages.length() != head.get_u64_le() {
         return Err(invalid("the snapshot is incomplete"));
     }
-    Ok(digest)
+    Ok((digest, checksums))
 }

@@ -3,7 +3,7 @@
 //! A result may depend only on the command and on the contents of the file. So nothing that SQLite
 //! remembers in a connection may outlast a command: another copy may just have opened its own.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::error::MALFORMED;
 use crate::functions::{self, Sources};
 use crate::guard::{Budget, Phase, WalLimit, lock, too_much_work};
 use crate::statement::Command;
+use crate::vfs::Vfs;
 use crate::{Output, SqlError, Statement, Value, rules};
 
 // These four decide the results of stored commands, so they must never change.
@@ -57,12 +58,12 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn open(file: &Path, digest: u64) -> Result<Self, SqlError> {
-        let connection = Connection::open(file, true).map_err(SqlError::of)?;
+    pub(crate) fn open(vfs: &Arc<Vfs>, digest: u64) -> Result<Self, SqlError> {
+        let connection = Connection::open(vfs, true).map_err(SqlError::of)?;
         let sources = functions::replace(&connection).map_err(SqlError::of)?;
         let changes = Arc::default();
         configure(&connection, Arc::clone(&changes)).map_err(SqlError::of)?;
-        let mut wal = file.as_os_str().to_owned();
+        let mut wal = vfs.file.as_os_str().to_owned();
         wal.push("-wal");
         let mut this = Self {
             page_bytes: connection.own("PRAGMA page_size")?.unsigned_abs(),

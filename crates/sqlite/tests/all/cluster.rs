@@ -197,7 +197,6 @@ async fn a_copy_whose_rows_differ_is_rebuilt() {
             .unwrap()
             == [text]
     };
-    until("the wrong row is in use", async || reads("wrong").await).await;
     database
         .execute("UPDATE t SET n = 1", params![])
         .await

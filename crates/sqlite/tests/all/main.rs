@@ -3,6 +3,8 @@
 
 mod cluster;
 mod copies;
+#[cfg(unix)]
+mod damage;
 mod hosts;
 mod large;
 #[path = "../../../quorate/examples/heal/ports.rs"]

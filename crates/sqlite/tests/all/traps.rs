@@ -338,6 +338,8 @@ fn a_row_that_differs_changes_the_digest_once_it_is_written() {
             .unwrap()
             .execute("UPDATE t SET a = ?", [value])
             .unwrap();
+        // Without checksums, as if the memory had been at fault.
+        std::fs::write(folder.path().join("digest"), [0; 8]).unwrap();
         let mut machine = open(folder.path());
         machine
             .apply(at(2), &command(&["UPDATE t SET b = 1"]))

@@ -1,0 +1,43 @@
+//! The file that a clean stop writes beside the database, so that the database has only the tables
+//! of its user.
+//!
+//! ```text
+//! digest (u64) | version 1 (u8) | checksums (postcard) | XXH3 of all before (u64)    little-endian
+//! ```
+//! Version 0.1.3 reads and writes only the digest. So it never leaves outdated checksums behind.
+
+use std::path::Path;
+use std::{fs, io};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::checksums::DatabaseChecksums;
+
+const NAME: &str = "digest";
+const VERSION: u8 = 1;
+
+pub(crate) fn write(database: &Path, digest: u64, checksums: &DatabaseChecksums) -> io::Result<()> {
+    let contents = (digest.to_le_bytes(), VERSION, checksums);
+    let mut bytes = postcard::to_extend(&contents, Vec::new()).map_err(io::Error::other)?;
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    fs::write(database.with_file_name(NAME), bytes)
+}
+
+/// Returns the digest and the checksums of a closed database.
+pub(crate) fn read(database: &Path) -> io::Result<(u64, DatabaseChecksums)> {
+    let bytes = fs::read(database.with_file_name(NAME))?;
+    if let Ok(digest) = bytes[..].try_into() {
+        // A restore would run old SQL again, perhaps with another SQLite.
+        let checksums = DatabaseChecksums::of_file(database)?;
+        return Ok((u64::from_le_bytes(digest), checksums));
+    }
+    let contents = bytes
+        .split_last_chunk()
+        .filter(|(contents, hash)| xxh3_64(contents).to_le_bytes() == **hash)
+        .and_then(|(contents, _)| postcard::from_bytes(contents).ok());
+    let Some((digest, VERSION, checksums)) = contents else {
+        let why = "the checksums of the database are damaged, or those of a later version";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    };
+    Ok((u64::from_le_bytes(digest), checksums))
+}
