@@ -56,7 +56,7 @@ tests:
         alertname: QuorateShardDown
         exp_alerts:
           - exp_labels: {job: quorate, log: shard-2, severity: critical}
-            exp_annotations: {summary: shard-2 takes no writes. quorate-kv status names the next step.}
+            exp_annotations: {summary: shard-2 takes no writes. The page of any host names the next step.}
 
   - name: the cluster gets time to mend what it can
     interval: 1m
@@ -153,4 +153,40 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="QuorateStateDiffers"}', value: 1}
+          - {labels: '{alertname="QuorateFilesDamaged"}', value: 1}
+
+  - name: each goal that stays unmet is told, also an unknown one, in both forms
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x360}
+      - {series: 'quorate_has_leader{job="compact",instance="a"}', values: 1+0x360}
+      - {series: 'quorate_cluster_log_unmet_goal{job="compact",instance="a",log="acme",goal="unknown"}', values: 1+0x360}
+      - {series: 'quorate_cluster_log_unmet_goal{job="compact",instance="a",log="acme",goal="leader"}', values: 1+0x360}
+      - {series: 'quorate_cluster_catalog_unmet_goal{job="compact",instance="a",goal="zones"}', values: 1+0x360}
+      - {series: 'quorate_has_leader{job="full",instance="a",log="log-0"}', values: 1+0x360}
+      - {series: 'quorate_cluster_log_unmet_goal{job="full",instance="a",log="acme",goal="version"}', values: 1+0x360}
+      # This host is cut off, but leads a log with one copy.
+      - {series: 'quorate_has_leader{job="full",instance="c",log="log-0"}', values: 0+0x360}
+      - {series: 'quorate_has_leader{job="full",instance="c",log="log-2"}', values: 1+0x360}
+      - {series: 'quorate_cluster_log_unmet_goal{job="full",instance="c",log="acme",goal="copies"}', values: 1+0x360}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 59m, exp_samples: []}
+      - {expr: *firing, eval_time: 1h, exp_samples: [&goals {labels: '{alertname="QuorateGoalNotMet"}', value: 3}]}
+      - {expr: *firing, eval_time: 6h, exp_samples: [*goals, {labels: '{alertname="QuorateLoadUneven"}', value: 1}]}
+
+  - name: the troubles of a copy are told in the compact form, which leaves out their zeros
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",instance="a"}', values: 1+0x5}
+      - {series: 'quorate_disk_full{job="quorate",instance="a"}', values: 0+0x5}
+      - {series: 'quorate_disk_full{job="quorate",instance="a",log="acme"}', values: _ 1 1 1 1}
+      - {series: 'quorate_state_differs{job="quorate",instance="a",log="acme"}', values: _ 1 stale}
+      - {series: 'quorate_state_differences_total{job="quorate",instance="b",log="acme"}', values: 0 1 1}
+      - {series: 'quorate_files_damaged{job="quorate",instance="a",log="acme"}', values: _ 1 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="QuorateHostFull"}', value: 1}
+          - {labels: '{alertname="QuorateStateDiffers"}', value: 2}
           - {labels: '{alertname="QuorateFilesDamaged"}', value: 1}

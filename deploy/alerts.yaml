@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Scrape the hosts of each cluster as one job, with "quorate" in its name.
-# They serve for quorate-kv, with --seeds or --peers, and for a program on `Cluster`.
+# They serve for quorate-kv, with --seeds or --peers, and for a program on `Cluster`, and for both forms of the metrics.
 # Each host reports the health of the whole cluster, and one that is cut off sees all others down. So the rules take the median.
 groups:
   - name: quorate
@@ -23,7 +23,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.log }} takes no writes. quorate-kv status names the next step."
+          summary: "{{ $labels.log }} takes no writes. The page of any host names the next step."
       - alert: QuorateSlotsFrozen
         expr: max by (job) (quorate_cluster_frozen_slots) > 0
         for: 1m
@@ -103,18 +103,34 @@ groups:
         annotations:
           summary: The catalog has too few live voters. Start them, or add a host.
       - alert: QuorateGoalNotMet
-        # The other goals have alerts of their own, or cost only speed.
-        expr: count by (job, goal) (quorate_cluster_log_unmet_goal{goal=~"drain|hosts|zones"} and on (job, instance) quorate_has_leader == 1)
+        # It names the exceptions, which have alerts of their own, so that it covers each new goal.
+        # Only hosts that hear the leader of the catalog count. The full form of a `Cluster` calls that log-0.
+        expr: >-
+          count by (job, goal) (
+          (quorate_cluster_log_unmet_goal{goal!~"service|leader|balance"}
+          or quorate_cluster_catalog_unmet_goal{goal!~"service|leader|balance"})
+          and on (job, instance) quorate_has_leader{log=~"|log-0"} == 1)
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Shards have not met the goal {{ $labels.goal }} for an hour. quorate-kv status says why."
+          summary: "Logs have not met the goal {{ $labels.goal }} for an hour. The page of any host says why."
+      - alert: QuorateLoadUneven
+        # These goals cost only speed, and evening out a large cluster takes hours.
+        expr: >-
+          count by (job, goal) (
+          (quorate_cluster_log_unmet_goal{goal=~"leader|balance"}
+          or quorate_cluster_catalog_unmet_goal{goal=~"leader|balance"})
+          and on (job, instance) quorate_has_leader{log=~"|log-0"} == 1)
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "Logs have not met the goal {{ $labels.goal }} for six hours. The page of any host says why."
       - alert: QuorateProblem
         expr: quantile by (job) (0.5, quorate_cluster_problems) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: A host waits to be added, is full, or is cut off from the leader of the catalog. See quorate-kv status.
+          summary: A host waits to be added, is full, or is cut off from the leader of the catalog. See the page of any host.
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         for: 15m

@@ -31,7 +31,7 @@ image() { env -i PATH="$work/bin:$PATH" "$@" timeout -s TERM 5 sh "$work/entrypo
 said=$(image) && [[ $said == *"ready id=1 "* ]] || { echo "$said"; exit 1; }
 said=$(image QUORATE_ID=2) && [[ $said == "quorate-kv: "*--data* ]] || { echo "$said"; exit 1; }
 
-promtool check rules --lint-fatal alerts.yaml
+promtool check config --lint-fatal prometheus.yaml
 promtool test rules alerts-test.yaml
 
 python3 -m venv "$work/python"

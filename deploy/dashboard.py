@@ -1,7 +1,7 @@
 """dashboard.py QUORATE_KV PROMETHEUS: starts four hosts on loopback with the command of kubernetes.yaml, and puts them under load.
 
-The fourth must join by itself and get keys of database 0, each query of grafana.json must return data,
-and each metric of alerts.yaml must exist.
+The fourth must join by itself and get keys of database 0, each query of grafana.json must return data
+from the compact form, and each metric of alerts.yaml must exist in the forms that should have it.
 """
 import json
 import math
@@ -21,7 +21,8 @@ import yaml
 TIME_MAX = 90
 PODS = 4
 # These have a series only while a goal is not met, and with certificates.
-RARE = {"quorate_cluster_log_unmet_goal", "quorate_certificate_expiry_timestamp_seconds"}
+RARE = {"quorate_cluster_log_unmet_goal", "quorate_cluster_catalog_unmet_goal",
+        "quorate_certificate_expiry_timestamp_seconds"}
 
 
 def reserved_address():
@@ -42,7 +43,9 @@ def queries():
     panels = [target["expr"] for panel in json.loads(read("grafana.json"))["panels"] for target in panel["targets"]]
     alerted = set(re.findall(r"quorate_\w+", read("alerts.yaml"))) - RARE
     spread = f'count(count by (instance) (quorate_shard_keys{{database="0",shard!="0"}} > 0)) == {PODS}'
-    return panels + sorted(alerted) + [spread, f'count(quorate_cluster_host_heard{{host="{PODS}"}} == 1) == {PODS}']
+    joined = f'count(quorate_cluster_host_heard{{host="{PODS}"}} == 1) == {PODS}'
+    compact = [name for name in alerted if not name.startswith("quorate_shard_")]
+    return panels + sorted(compact) + sorted(f"full_{name}" for name in alerted) + [spread, joined]
 
 
 def arguments(pod, work, clients, peers, metrics):
@@ -93,7 +96,12 @@ def main(server, program, work, started):
 
     for pod in range(PODS):
         start(server, *arguments(pod, work, clients, peers, metrics))
-    config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [{"job_name": "quorate", "static_configs": [{"targets": metrics}]}]}
+    (compact,) = yaml.safe_load(read("prometheus.yaml"))["scrape_configs"]
+    compact["static_configs"] = [{"targets": metrics}]
+    # The full form gets other names, so that it answers no query of the dashboard.
+    rename = {"source_labels": ["__name__"], "target_label": "__name__", "replacement": "full_$1"}
+    full = {**compact, "job_name": "full", "params": {}, "metric_relabel_configs": [rename]}
+    config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [compact, full]}
     pathlib.Path(f"{work}/prometheus.yml").write_text(json.dumps(config))
     start(program, f"--config.file={work}/prometheus.yml", f"--storage.tsdb.path={work}/tsdb", f"--web.listen-address={prometheus}")
     empty, until = queries(), time.monotonic() + TIME_MAX

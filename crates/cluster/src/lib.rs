@@ -30,6 +30,8 @@ mod downtime;
 mod driver;
 mod heard;
 mod keeper;
+#[doc(hidden)]
+pub mod metrics;
 mod planner;
 mod report;
 mod settings;

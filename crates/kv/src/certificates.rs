@@ -118,21 +118,10 @@ impl InUse {
         }
     }
 
-    /// Returns each setting with its first expiry, in seconds since 1970. Blocks on the disk.
+    /// Adds their expiries. Blocks on the disk.
     #[cfg(feature = "metrics")]
-    pub(crate) fn expiries(&self) -> Vec<(&'static str, Option<u64>)> {
-        let mut all = Vec::new();
-        if let Some(expiry) = self.clients.as_ref().map(ServerTls::expiry) {
-            all.extend([("tls-cert", expiry.own), ("tls-ca", expiry.authorities)]);
-        }
-        if let Network::Tls(tls) = &self.network {
-            let expiry = tls.expiry();
-            all.extend([
-                ("peer-tls-cert", expiry.own),
-                ("peer-tls-ca", expiry.authorities),
-            ]);
-        }
-        all
+    pub(crate) fn write(&self, metrics: &mut quorate_cluster::metrics::Metrics) {
+        quorate_node::monitor::write_certificates(metrics, &self.network, self.clients.as_ref());
     }
 }
 

@@ -105,20 +105,8 @@ fn describe(panic: &PanicHookInfo<'_>) -> String {
     }
 }
 
-fn dropped_lines() -> usize {
+pub(crate) fn dropped_lines() -> usize {
     DROPPED.load(Ordering::Relaxed)
-}
-
-/// Returns the number of dropped lines in the text format of Prometheus.
-#[cfg(feature = "metrics")]
-pub(crate) fn metrics() -> String {
-    let name = "quorate_output_lines_dropped_total";
-    let count = dropped_lines();
-    format!(
-        "# HELP {name} Log lines that were dropped, because standard error was not read\n\
-         # TYPE {name} counter\n\
-         {name} {count}\n"
-    )
 }
 
 impl Write for Queue {

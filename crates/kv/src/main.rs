@@ -8,7 +8,7 @@ mod logging;
 mod metrics;
 mod protocol;
 #[cfg(feature = "metrics")]
-mod shard_metrics;
+mod site;
 mod start;
 mod tools;
 
@@ -216,7 +216,7 @@ async fn run(
     let serving = async {
         check_addresses(settings, &node)?;
         if let Some(metrics) = &surroundings.metrics {
-            metrics.serve(&node, shards, &counters).await?;
+            metrics.serve(&node, &host, &counters).await?;
         }
         // Clients are accepted last: they are better refused than kept waiting.
         serve(

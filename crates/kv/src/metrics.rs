@@ -4,13 +4,15 @@ use quorate_kv::KvStore;
 use quorate_kv::config::Options;
 use quorate_kv::server::ServerMetrics;
 #[cfg(feature = "metrics")]
-use quorate_node::tasks::{spawn, spawn_blocking};
+use quorate_node::tasks::spawn;
 use quorate_node::{Host, Node};
 #[cfg(feature = "metrics")]
 use tokio::net::TcpListener;
 
 use crate::End;
 use crate::certificates::InUse;
+#[cfg(feature = "metrics")]
+use crate::site::ServerSite;
 
 /// Address and sources of the metrics.
 pub(crate) struct Endpoint {
@@ -48,7 +50,7 @@ impl Endpoint {
     pub(crate) async fn serve(
         &self,
         node: &Node<KvStore>,
-        host: Option<&Host>,
+        host: &Host,
         server: &ServerMetrics,
     ) -> Result<(), End> {
         let Self {
@@ -60,39 +62,9 @@ impl Endpoint {
         match TcpListener::bind(address).await {
             Ok(listener) => {
                 tracing::info!(address, "metrics");
-                let sources = (
-                    node.clone(),
-                    server.clone(),
-                    options.clone(),
-                    certificates.clone(),
-                );
-                let (first, host) = (node.clone(), host.cloned());
-                let logs = {
-                    let server = server.clone();
-                    move || crate::shard_metrics::counted_logs(first.clone(), server.clone())
-                };
-                let more = move || {
-                    let (node, server, options, certificates) = sources.clone();
-                    let host = host.clone();
-                    async move {
-                        let files = spawn_blocking(move || of_files(&options, &certificates));
-                        let text = server.text(&node).await + &files.await.unwrap_or_default();
-                        let text = text + &crate::logging::metrics();
-                        match host {
-                            Some(host) => {
-                                text + &crate::shard_metrics::text(&node, &host, &server).await
-                            }
-                            None => text,
-                        }
-                    }
-                };
-                spawn(quorate_node::serve_metrics_of_host(
-                    node.clone(),
-                    listener,
-                    more,
-                    logs,
-                    Some(crate::shard_metrics::verdicts(server)),
-                ));
+                let data = options.data.clone();
+                let site = ServerSite::new(node, host, server, data, certificates.clone());
+                spawn(site.serve(listener));
                 Ok(())
             }
             Err(error) if *required => Err(End::new(
@@ -112,7 +84,7 @@ impl Endpoint {
     pub(crate) async fn serve(
         &self,
         _: &Node<KvStore>,
-        _: Option<&Host>,
+        _: &Host,
         _: &ServerMetrics,
     ) -> Result<(), End> {
         let Self {
@@ -127,23 +99,4 @@ impl Endpoint {
             Ok(())
         }
     }
-}
-
-/// Returns the metrics of the data directory and of the certificates. Blocks on the disk.
-#[cfg(feature = "metrics")]
-fn of_files(options: &Options, certificates: &InUse) -> String {
-    let files = (options.data.iter())
-        .flat_map(|dir| [dir.clone(), dir.join(crate::tools::LOGS)])
-        .flat_map(std::fs::read_dir)
-        .flatten()
-        .flatten();
-    let bytes: u64 = files
-        .filter_map(|file| Some(file.metadata().ok()?.len()))
-        .sum();
-    let text = format!(
-        "# HELP quorate_disk_used_bytes Size of the files in the data directory\n\
-         # TYPE quorate_disk_used_bytes gauge\n\
-         quorate_disk_used_bytes {bytes}\n"
-    );
-    text + &quorate_node::certificate_metrics(&certificates.expiries())
 }

@@ -54,9 +54,7 @@ impl InUse {
 
     #[cfg(feature = "metrics")]
     #[allow(clippy::unused_self, reason = "the other version has certificates")]
-    pub(crate) const fn expiries(&self) -> Vec<(&'static str, Option<u64>)> {
-        Vec::new()
-    }
+    pub(crate) const fn write(&self, _: &mut quorate_cluster::metrics::Metrics) {}
 }
 
 pub(crate) enum ToServer {}

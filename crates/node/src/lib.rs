@@ -105,7 +105,8 @@ mod error;
 mod host;
 mod log;
 #[cfg(feature = "metrics")]
-mod metrics;
+#[doc(hidden)]
+pub mod monitor;
 mod offline;
 #[cfg(any(feature = "metrics", feature = "embedded"))]
 #[cfg_attr(
@@ -138,10 +139,7 @@ pub use log::request::{Applied, Digest, PeerProgress};
 pub use log::session::{Session, SessionConfig};
 pub use log::status::{HealthStatus, Leadership, Load, NodeStatus};
 #[cfg(feature = "metrics")]
-pub use metrics::{
-    Verdicts, certificate_metrics, serve_metrics, serve_metrics_of_host, serve_metrics_of_logs,
-    serve_metrics_with,
-};
+pub use monitor::member::{serve_metrics, serve_metrics_of_logs, serve_metrics_with};
 pub use offline::{
     StoppedLogs, StoppedMember, create_from_state, read_set_aside, read_stopped_member,
 };

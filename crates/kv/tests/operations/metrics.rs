@@ -119,12 +119,21 @@ fn the_dashboard_asks_for_metrics_that_exist() {
     let member = Member::start(1, dir.path(), &more);
     member.until("QUORATE DATABASE 1 CREATE raft\n", "+OK\r\n");
     member.until("SET a 1\n", "+OK\r\n");
-    let said = get(&metrics, "/metrics").1;
     let dashboard = include_str!("../../../../deploy/grafana.json");
     let queries = dashboard.lines().filter(|line| line.contains("\"expr\""));
     let queries = queries.collect::<String>();
     assert!(names(&queries).len() > 10, "{queries}");
-    assert!(names(&queries).is_subset(&names(&said)), "{said}");
+    for (path, series) in [
+        ("/metrics", "quorate_shard_is_leader{shard=\"1\"}"),
+        (
+            "/metrics?form=compact",
+            "quorate_is_leader{log=\"shard-1\"}",
+        ),
+    ] {
+        until(|| get(&metrics, path).1.contains(series));
+        let said = get(&metrics, path).1;
+        assert!(names(&queries).is_subset(&names(&said)), "{said}");
+    }
 }
 
 #[test]

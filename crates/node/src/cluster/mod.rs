@@ -236,19 +236,6 @@ impl Cluster {
         }
     }
 
-    /// Returns the [health](Health::metrics) and the [metrics of this host](Host::metrics), in the
-    /// text format of Prometheus. In the latter, a log is labelled with `log-` and its number.
-    ///
-    /// # Cancel safety
-    /// Safe to cancel: it changes nothing.
-    #[cfg(feature = "metrics")]
-    pub async fn metrics(&self) -> String {
-        let text = self.health().await.metrics() + &self.0.host.metrics().await;
-        #[cfg(feature = "tls")]
-        let text = text + &self.0.certificates.metrics().await;
-        text
-    }
-
     /// Returns the handle for injecting faults into the links to other hosts, for tests and demos.
     pub fn faults(&self) -> &Faults {
         self.0.transport.faults()

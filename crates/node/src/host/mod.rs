@@ -8,8 +8,6 @@ mod first_log;
 mod log_config;
 #[cfg(feature = "embedded")]
 pub(crate) mod mailbox;
-#[cfg(feature = "metrics")]
-mod metrics;
 mod named_log;
 mod operations;
 mod own_journal;
@@ -452,6 +450,20 @@ impl Host {
         };
         let done = spawn(call.instrument(span)).await;
         done.map_err(|error| StartError::Panicked(error.to_string()))?
+    }
+}
+
+#[cfg(feature = "metrics")]
+impl Host {
+    pub(crate) fn logs_and_former_times(
+        &self,
+    ) -> (registry::Openings, crate::log::stages::StageTimes) {
+        self.state.logs.all_and_former_times()
+    }
+
+    pub(crate) fn shared_links(&self) -> Vec<quorate_transport::LaneStatus> {
+        let parts = lock(&self.state.shared).clone();
+        parts.map_or_else(Vec::new, |parts| parts.transport.links())
     }
 }
 

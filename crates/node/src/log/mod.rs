@@ -27,6 +27,8 @@ pub(crate) mod peer_inbox;
 pub(crate) mod pending;
 pub(crate) mod request;
 pub(crate) mod retries;
+#[cfg(feature = "metrics")]
+pub(crate) mod sample;
 pub(crate) mod session;
 pub(crate) mod snapshot_bandwidth;
 pub(crate) mod snapshot_loading;

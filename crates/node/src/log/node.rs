@@ -471,11 +471,6 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    #[cfg(feature = "metrics")]
-    pub(crate) fn stage_times(&self) -> &crate::log::stages::StageTimes {
-        &self.handle.stages
-    }
-
     /// Queues a request for the event loop.
     pub(crate) fn push(&self, request: Request<S>) -> Result<(), RequestError> {
         let RequestLimits { retry_after, .. } = self.handle.refusal;

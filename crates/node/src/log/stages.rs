@@ -40,18 +40,19 @@ impl Histogram {
         }
     }
 
-    /// Returns the upper bound of each bucket with the number of durations up to there, their total number, and their sum.
+    /// Returns the upper bound of each bucket in seconds with its number of durations, and the sum
+    /// of all durations.
     #[cfg(feature = "metrics")]
-    pub(crate) fn read(&self) -> (Vec<(Duration, u64)>, u64, Duration) {
-        let mut count = 0;
-        let buckets = self.buckets.iter().enumerate().map(|(index, bucket)| {
-            count += bucket.load(Ordering::Relaxed);
-            (FIRST * (1 << index), count)
-        });
-        let buckets = buckets.collect();
-        count += self.longer.load(Ordering::Relaxed);
+    pub(crate) fn read(&self) -> (Vec<(f64, u64)>, Duration) {
+        let bounds = (0..BUCKETS).map(|index| (FIRST * (1 << index)).as_secs_f64());
+        let counts = self.counters().map(|count| count.load(Ordering::Relaxed));
         let sum = Duration::from_nanos(self.nanos.load(Ordering::Relaxed));
-        (buckets, count, sum)
+        (bounds.chain([f64::INFINITY]).zip(counts).collect(), sum)
+    }
+
+    #[cfg(feature = "metrics")]
+    fn counters(&self) -> impl Iterator<Item = &AtomicU64> {
+        self.buckets.iter().chain([&self.longer, &self.nanos])
     }
 }
 
@@ -66,6 +67,27 @@ pub(crate) struct StageTimes {
     pub(crate) network: Histogram,
     /// From then on until it is applied.
     pub(crate) applying: Histogram,
+}
+
+#[cfg(feature = "metrics")]
+impl StageTimes {
+    pub(crate) const fn named(&self) -> [(&'static str, &Histogram); 4] {
+        [
+            ("waiting", &self.waiting),
+            ("disk", &self.disk),
+            ("network", &self.network),
+            ("applying", &self.applying),
+        ]
+    }
+
+    /// Adds the times of `other`. No event loop may write to `self`.
+    pub(crate) fn add(&self, other: &Self) {
+        for ((_, own), (_, other)) in self.named().into_iter().zip(other.named()) {
+            for (sum, more) in own.counters().zip(other.counters()) {
+                sum.fetch_add(more.load(Ordering::Relaxed), Ordering::Relaxed);
+            }
+        }
+    }
 }
 
 /// Measures the stages of one member.

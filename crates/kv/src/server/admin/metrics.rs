@@ -1,11 +1,11 @@
 //! Metrics of a server, in the text format of Prometheus.
 
-use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_cluster::Health;
+use quorate_cluster::metrics::{Form, Metrics};
 use quorate_node::Node;
 
 use super::cluster_health::ClusterHealth;
@@ -138,31 +138,30 @@ impl ServerMetrics {
     /// Returns the health of a cluster with a catalog, in the text format of Prometheus.
     #[allow(clippy::unused_async, reason = "its callers await it")]
     pub async fn cluster_text(&self) -> String {
+        let mut metrics = Metrics::default();
+        self.write_cluster(&mut metrics, Form::Full);
+        metrics.into_text()
+    }
+
+    /// Adds the metrics of [`Self::cluster_text`].
+    #[doc(hidden)]
+    pub fn write_cluster(&self, metrics: &mut Metrics, form: Form) {
         let Some(router) = self.router() else {
-            return String::new();
+            return;
         };
         let health = ClusterHealth::of(&router).and_then(ClusterHealth::merged);
-        let health = health.filter(|health| !health.hosts.is_empty());
-        let mut text = health.map(|health| health.metrics()).unwrap_or_default();
-        let frozen = router.keeping.frozen(Duration::ZERO);
-        let frozen = frozen.iter().map(|it| usize::from(it.1.len())).sum();
-        let ports = lock(&router.keeping.taken_ports).len();
-        for (name, help, value) in [
-            ("frozen_slots", "Slots that are frozen on this host", frozen),
-            (
-                "ports_taken",
-                "Ports of data sets at which this host cannot listen",
-                ports,
-            ),
-        ] {
-            let name = format!("quorate_cluster_{name}");
-            let _ = writeln!(
-                text,
-                "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}"
-            );
+        if let Some(health) = health.filter(|health| !health.hosts.is_empty()) {
+            metrics.health(&health, form);
         }
-        text
+        let frozen = router.keeping.frozen(Duration::ZERO);
+        let frozen: usize = frozen.iter().map(|it| usize::from(it.1.len())).sum();
+        let help = "Slots that are frozen on this host";
+        metrics.put("cluster_frozen_slots", help, frozen);
+        let ports = lock(&router.keeping.taken_ports).len();
+        let help = "Ports of data sets at which this host cannot listen";
+        metrics.put("cluster_ports_taken", help, ports);
     }
+
     /// Counts the command at this index of [`COMMANDS`].
     pub(crate) fn on_command(&self, index: usize) {
         self.0.commands[index].fetch_add(1, Ordering::Relaxed);
@@ -186,71 +185,36 @@ impl ServerMetrics {
     /// Returns the counters, the size of the store of `node`, and the memory of the process, in the
     /// text format of Prometheus.
     pub async fn text(&self, node: &Node<KvStore>) -> String {
-        let (counters, mut text) = (&*self.0, String::new());
+        let mut metrics = Metrics::default();
+        self.write(&mut metrics, node).await;
+        metrics.into_text()
+    }
+
+    /// Adds the metrics of [`Self::text`]. It waits for `node` only after it has added the others.
+    #[doc(hidden)]
+    pub async fn write(&self, metrics: &mut Metrics, node: &Node<KvStore>) {
+        let counters = &*self.0;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let mut family = |name: &str, help: &str, samples: &[(String, u64)]| {
-            let kind = if name.ends_with("_total") {
-                "counter"
-            } else {
-                "gauge"
-            };
-            let _ = writeln!(
-                text,
-                "# HELP quorate_{name} {help}\n# TYPE quorate_{name} {kind}"
-            );
-            for (labels, value) in samples {
-                let _ = writeln!(text, "quorate_{name}{labels} {value}");
-            }
-        };
-        let labelled = |label: &str, names: &[&str], counters: &[AtomicU64]| {
-            let sample = |(name, counter)| (format!("{{{label}=\"{name}\"}}"), get(counter));
-            names.iter().zip(counters).map(sample).collect::<Vec<_>>()
-        };
-        let names: Vec<_> = COMMANDS.iter().map(|spec| spec.name).collect();
-        let commands = labelled("command", &names, &counters.commands);
-        family(
-            "commands_total",
-            "Commands of clients, also refused ones",
-            &commands,
-        );
-        let errors = labelled("error", &ERRORS, &counters.errors);
-        family(
-            "errors_total",
-            "Errors that clients got, by their first word",
-            &errors,
-        );
-        let store = StoreStatus::of(node).await;
-        let single = [
-            (
-                "connections_total",
-                "Connections that were accepted",
-                Some(get(&counters.connections)),
-            ),
-            ("clients", "Connected clients", Some(get(&counters.clients))),
-            ("keys", "Keys", store.map(|it| it.keys)),
-            (
-                "keys_expiring",
-                "Keys with an expiry",
-                store.map(|it| it.expiring),
-            ),
-            (
-                "data_bytes",
-                "Size of all keys and values in a snapshot",
-                store.map(|it| it.bytes),
-            ),
-            (
-                "memory_bytes",
-                "Resident memory of the process; 0 if unknown",
-                Some(resident().unwrap_or(0)),
-            ),
-        ];
-        for (name, help, value) in single {
-            family(
-                name,
-                help,
-                value.map(|value| (String::new(), value)).as_slice(),
-            );
+        let help = "Commands of clients, also refused ones";
+        let mut commands = metrics.family("commands_total", help);
+        for (spec, counter) in COMMANDS.iter().zip(&counters.commands) {
+            commands.add(&[("command", &spec.name)], get(counter));
         }
-        text
+        let help = "Errors that clients got, by their first word";
+        let mut errors = metrics.family("errors_total", help);
+        for (word, counter) in ERRORS.iter().zip(&counters.errors) {
+            errors.add(&[("error", word)], get(counter));
+        }
+        let help = "Connections that were accepted";
+        metrics.put("connections_total", help, get(&counters.connections));
+        metrics.put("clients", "Connected clients", get(&counters.clients));
+        let help = "Resident memory of the process; 0 if unknown";
+        metrics.put("memory_bytes", help, resident().unwrap_or(0));
+        if let Some(store) = StoreStatus::of(node).await {
+            metrics.put("keys", "Keys", store.keys);
+            metrics.put("keys_expiring", "Keys with an expiry", store.expiring);
+            let help = "Size of all keys and values in a snapshot";
+            metrics.put("data_bytes", help, store.bytes);
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use quorate_node::monitor::{self, Asked, ClusterSite, Site};
 use serde_json::{Value, json};
 
 use super::*;
@@ -11,6 +12,7 @@ use super::*;
 async fn request(address: SocketAddr, line: &'static str) -> (u16, String, String) {
     let ask = move || {
         let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         write!(stream, "{line} HTTP/1.1\r\nHost: {address}\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
@@ -34,6 +36,8 @@ async fn one_port_has_metrics_probes_json_and_page_and_ends_with_its_host() {
         ("GET /livez", 200),
         ("GET /readyz", 503),
         ("GET /health", 200),
+        ("GET /metrics?form=compact", 200),
+        ("GET /metrics?form=other", 404),
         ("GET /other", 404),
         ("POST /health", 405),
     ] {
@@ -76,4 +80,88 @@ async fn one_port_has_metrics_probes_json_and_page_and_ends_with_its_host() {
         .unwrap()
         .unwrap();
     hosts.stop().await;
+}
+
+/// Returns the value of a series.
+fn value(metrics: &str, series: &str) -> u64 {
+    let rest = metrics.lines().find_map(|line| line.strip_prefix(series));
+    let rest = rest.unwrap_or_else(|| panic!("no {series} in {metrics}"));
+    rest.trim().parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compact_metrics_name_each_log_and_keep_the_times_of_dropped_ones() {
+    const WRITES: &str = "quorate_host_stage_seconds_count{stage=\"applying\"}";
+    let mut hosts = Hosts::new(1);
+    hosts.start_host(1).await;
+    let host = &hosts[1];
+    // The cluster's own log has this name, too.
+    let created = host.create::<Sum>("catalog", spec("raft").copies(1));
+    let client = created.await.unwrap();
+    for _ in 0..30 {
+        client.execute(&1).await.unwrap();
+    }
+    let is_well = |health: &Health| {
+        health
+            .log("catalog")
+            .is_some_and(|log| log.unmet.is_empty())
+    };
+    hosts.until(1, is_well).await;
+    let text = host.compact_metrics().await;
+    assert!(value(&text, "quorate_log_applied{log=\"catalog\"}") >= 29);
+    assert_eq!(value(&text, "quorate_has_leader "), 1);
+    assert!(text.matches("log=").count() <= 14, "{text}");
+    let full = host.metrics().await;
+    assert!(full.contains("quorate_stage_seconds_count{log=\"log-1\","));
+
+    let before = value(&text, WRITES);
+    assert!(before >= 29);
+    host.drop("catalog").await.unwrap();
+    let began = Instant::now();
+    while host.metrics().await.contains("log-1") {
+        assert!(began.elapsed() < PATIENCE);
+        sleep(Duration::from_millis(20)).await;
+    }
+    assert!(value(&host.compact_metrics().await, WRITES) >= before);
+    hosts.stop().await;
+}
+
+/// Site whose scrapes never end, as if their clients did not read.
+struct EndlessScrapes;
+
+impl Site for EndlessScrapes {
+    fn metrics(&self, _: quorate_cluster::metrics::Form) -> Asked<'_, String> {
+        Box::pin(std::future::pending())
+    }
+
+    fn live(&self) -> Asked<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn ready(&self) -> Asked<'_, ()> {
+        self.live()
+    }
+
+    fn cluster(&self) -> Option<&dyn ClusterSite> {
+        None
+    }
+}
+
+/// The clock stands still while `request` blocks, so no time limit frees a place.
+#[tokio::test(start_paused = true)]
+async fn idle_connections_and_slow_scrapes_hold_up_no_probe() {
+    for sent in ["", "GET /li", "GET /metrics HTTP/1.0\r\n\r\n"] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = |_| {
+            let mut stream = TcpStream::connect(address).unwrap();
+            stream.write_all(sent.as_bytes()).unwrap();
+            stream
+        };
+        let _held: Vec<_> = (0..100).map(connect).collect();
+        tokio::select! {
+            () = monitor::serve(std::sync::Arc::new(EndlessScrapes), listener) => unreachable!(),
+            answer = request(address, "GET /readyz") => assert_eq!(answer.0, 200),
+        }
+    }
 }

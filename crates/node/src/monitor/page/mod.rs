@@ -1,18 +1,17 @@
 //! The health of a cluster as JSON, and the page that shows it. `docs/monitoring.md` lists the keys.
 
-use std::sync::Arc;
-
 use hyper::header::CONTENT_SECURITY_POLICY;
 use quorate_cluster::{Health, LogHealth, Standing};
 use quorate_core::NodeId;
 use serde::Serialize;
 
-use super::http::{Answer, content, unavailable};
+use super::ClusterSite;
+use super::http::{Answer, content};
 use crate::runtime::system::random;
 use crate::runtime::tasks::spawn_blocking;
 
 /// Returns the page. It holds no data, and asks for [`json`] by itself.
-pub(crate) fn html() -> Answer {
+pub(super) fn html() -> Answer {
     let nonce = format!("{:016x}{:016x}", random(), random());
     let page = format!(
         include_str!("index.html"),
@@ -33,14 +32,14 @@ pub(crate) fn html() -> Answer {
     answer
 }
 
-/// Returns the health as `host` sees it.
-pub(crate) async fn json(host: NodeId, health: Arc<Health>) -> Answer {
+/// Returns the health as this host sees it.
+pub(super) async fn json(site: &dyn ClusterSite) -> Result<Answer, String> {
+    let (host, health) = site.health().await?;
     // Thousands of logs take milliseconds, for which no event loop should wait.
     let encoded = spawn_blocking(move || serde_json::to_string(&HealthJson::of(host, &health)));
-    match encoded.await {
-        Ok(json) => content("application/json", json.expect("all keys are texts") + "\n"),
-        Err(_) => unavailable("this host is stopping"),
-    }
+    let json = encoded.await.map_err(|_| "this host is stopping")?;
+    let json = json.expect("all keys are texts") + "\n";
+    Ok(content("application/json", json))
 }
 
 #[derive(Serialize)]
